@@ -1,6 +1,7 @@
+import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { Services } from '#actors/services.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { backoffMs, pause } from '#runtime/database/backoff.ts';
+import { pause } from '#runtime/database/backoff.ts';
 import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
 import { isStoreUnavailable } from '#runtime/objects/s3-errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -34,7 +35,10 @@ export function createRetrying({ host, log, over }: RetryOptions): Services['ret
           loggedAt = host.clock.now();
           log.warn({ error }, 'work waits for the object store');
         }
-        await pause(host, backoffMs(BACKOFF, failures, host.random()));
+        await pause(
+          host,
+          backoffMs(failures, BACKOFF, () => host.random()),
+        );
       }
     }
   };

@@ -6,7 +6,7 @@ export interface BackoffOptions {
 }
 
 /**
- * The delay before restart number `attempt` (from 1). It doubles from `minMs` to `maxMs`, with jitter so that actors do not restart
+ * The delay before retry or restart number `attempt` (from 1). It doubles from `minMs` to `maxMs`, with jitter so that callers do not retry
  * together.
  */
 export function backoffMs(attempt: number, options: BackoffOptions, random: () => number): number {

@@ -1,8 +1,9 @@
+import { type BackoffOptions, backoffMs } from '#runtime/actor/backoff.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { type Backoff, backoffMs, pause } from './backoff.ts';
+import { pause } from './backoff.ts';
 
 /**
  * Classifies database errors by whether a retry can succeed.
@@ -96,13 +97,13 @@ export interface RetryOptions {
   readonly host: Host;
   /** The maximum number of attempts, including the first. Default: 12, which takes about 15 s with the default backoff. */
   readonly attempts?: number;
-  readonly backoff?: Backoff;
+  readonly backoff?: BackoffOptions;
   /** Called before each delay. */
   readonly onRetry?: (error: unknown, failures: number) => void;
 }
 
 const ATTEMPTS = 12;
-const BACKOFF: Backoff = { minMs: 50, maxMs: 2_000, jitter: 0.2 };
+const BACKOFF: BackoffOptions = { minMs: 50, maxMs: 2_000, jitter: 0.2 };
 
 /**
  * Runs `work`, and retries it after transient failures such as a restarting server or a deadlock.
@@ -118,7 +119,10 @@ export async function withDatabaseRetry<T>(work: () => Promise<T>, options: Retr
     } catch (error) {
       if (failures >= attempts || !isRetryable(error)) throw error;
       onRetry?.(error, failures);
-      await pause(host, backoffMs(backoff, failures, host.random()));
+      await pause(
+        host,
+        backoffMs(failures, backoff, () => host.random()),
+      );
     }
   }
 }

@@ -1,6 +1,6 @@
+import { type BackoffOptions, backoffMs } from '#runtime/actor/backoff.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-import { type Backoff, backoffMs } from './backoff.ts';
 import type { SqlClient } from './sql-client.ts';
 
 /**
@@ -26,14 +26,14 @@ interface WatchOptions {
   readonly first: SqlClient;
   /** Opens another connection. Rejects if the database is unavailable or is the wrong one. */
   readonly connect: () => Promise<SqlClient>;
-  readonly backoff?: Backoff;
+  readonly backoff?: BackoffOptions;
   /** The server is on another machine, and so can disappear without closing its connections. */
   readonly remote?: boolean;
   /** The ping for a remote server. A rejection counts as a loss. Default: `select 1`. */
   readonly check?: (client: SqlClient) => Promise<unknown>;
 }
 
-const BACKOFF: Backoff = { minMs: 50, maxMs: 1_000, jitter: 0.2 };
+const BACKOFF: BackoffOptions = { minMs: 50, maxMs: 1_000, jitter: 0.2 };
 const PING_MS = 5_000;
 /** The ping timeout. It is longer than any event loop stall of a healthy process. */
 const PONG_MS = 10_000;
@@ -85,11 +85,14 @@ export function watchConnection({
     });
   };
   const retry = (failures: number): void => {
-    wait = host.scheduler.after(backoffMs(backoff, failures, host.random()), () => {
-      connecting = connect().then(arrived, () => {
-        if (!closed) retry(failures + 1);
-      });
-    });
+    wait = host.scheduler.after(
+      backoffMs(failures, backoff, () => host.random()),
+      () => {
+        connecting = connect().then(arrived, () => {
+          if (!closed) retry(failures + 1);
+        });
+      },
+    );
   };
   const arrived = async (next: SqlClient): Promise<void> => {
     if (closed) return next.close();

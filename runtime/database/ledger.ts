@@ -1,7 +1,7 @@
+import type { BackoffOptions } from '#runtime/actor/backoff.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import type { Backoff } from './backoff.ts';
 import { isRetryable, withDatabaseRetry } from './connection-errors.ts';
 
 /**
@@ -48,7 +48,7 @@ export interface LedgerOptions<Change, Outcome> {
   readonly maxQueued?: number;
   /** The maximum number of attempts of a commit with transient failures. Default: 12, about 15 s. */
   readonly attempts?: number;
-  readonly backoff?: Backoff;
+  readonly backoff?: BackoffOptions;
 }
 
 interface Entry<Change, Outcome> {

@@ -1,10 +1,10 @@
 import { mkdir } from 'node:fs/promises';
 
+import { type BackoffOptions, backoffMs } from '#runtime/actor/backoff.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { claimFolder } from '#runtime/os/folder-owner.ts';
 
-import { type Backoff, backoffMs } from '../backoff.ts';
 import type { DatabaseLog } from '../database-log.ts';
 import type { SqlClient } from '../sql-client.ts';
 import { clusterFolder } from './cluster-folder.ts';
@@ -41,7 +41,7 @@ export interface EmbeddedOptions extends ClusterOptions {
   readonly dieWithParent?: boolean;
 }
 
-const BACKOFF: Backoff = { minMs: 100, maxMs: 5_000, jitter: 0.2 };
+const BACKOFF: BackoffOptions = { minMs: 100, maxMs: 5_000, jitter: 0.2 };
 /** A server that ran this long was healthy, so its exit resets the backoff. */
 const HEALTHY_MS = 30_000;
 const PORT_TRIES = 3;
@@ -115,9 +115,12 @@ function superviseServer({ cluster, first, guard, host, log, release }: Supervis
     });
   };
   const startLater = (): void => {
-    wait = host.scheduler.after(backoffMs(BACKOFF, failures, host.random()), () => {
-      starting = startAgain();
-    });
+    wait = host.scheduler.after(
+      backoffMs(failures, BACKOFF, () => host.random()),
+      () => {
+        starting = startAgain();
+      },
+    );
   };
   const startAgain = async (): Promise<void> => {
     try {

@@ -1,19 +1,20 @@
 import { describe, expect, it } from 'vitest';
-import { backoffMs, pause, settlesWithin } from '#runtime/database/backoff.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
+import { pause, settlesWithin } from '#runtime/database/backoff.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const BACKOFF = { minMs: 100, maxMs: 1_000, jitter: 0.2 };
 
 describe('backoffMs', () => {
   it('doubles up to the maximum delay', () => {
-    expect([1, 2, 3, 4, 5, 6, 5_000].map((failures) => backoffMs(BACKOFF, failures, 0.5))).toEqual([
+    expect([1, 2, 3, 4, 5, 6, 5_000].map((failures) => backoffMs(failures, BACKOFF, () => 0.5))).toEqual([
       100, 200, 400, 800, 1_000, 1_000, 1_000,
     ]);
   });
 
   it('varies by the jitter in both directions', () => {
-    expect(backoffMs(BACKOFF, 1, 0)).toBe(80);
-    expect(backoffMs(BACKOFF, 1, 0.999_999)).toBe(120);
+    expect(backoffMs(1, BACKOFF, () => 0)).toBe(80);
+    expect(backoffMs(1, BACKOFF, () => 0.999_999)).toBeCloseTo(120, 3);
   });
 });
 
