@@ -7,6 +7,7 @@ import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 
+import { ClusterNode } from '../entities/cluster.ts';
 import { parseLine, readDump, type DumpHeader, type DumpLine } from './dump-file.ts';
 import { loadTables, type OnTable } from './dump-tables.ts';
 
@@ -52,6 +53,8 @@ export async function importGrid(options: ImportOptions): Promise<ImportReport> 
     await orm.migrator.up({ to: last });
     const rows = await loadTables(orm.em.fork().getKysely<unknown>(), readDump(file, signal), onTable);
     await orm.migrator.up();
+    // The coordinators of the exported grid may still run, and their leases may still be valid. They are no members of this grid.
+    await orm.em.fork().nativeUpdate(ClusterNode, {}, { status: 'gone' });
     objects = await options.openObjects();
     const taken = await loadObjects(objects, options, stored);
     await orm.migrator.unlogMigration(UNFINISHED_IMPORT);

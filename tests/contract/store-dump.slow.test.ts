@@ -18,6 +18,7 @@ import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import { exportGrid } from '#store/dump/export-grid.ts';
 import { importGrid } from '#store/dump/import-grid.ts';
 import { entities } from '#store/entities.ts';
+import { ClusterNode } from '#store/entities/cluster.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -67,7 +68,9 @@ async function exported(withObjects = true) {
   await runner.store.recordObjects([large, objects.keep(Buffer.from('small')), { sha256: 'f'.repeat(64), size: 9 }], 5);
   const file = path.join(await temporaryFolder('dump'), 'grid.export');
   const report = await exportGrid({ orm, objects, file, key: KEY, withObjects, at: 99, ...calm });
-  return { orm, objects, file, report, large };
+  // An import differs from its source in this alone.
+  const members = await orm.em.fork().nativeUpdate(ClusterNode, { status: { $ne: 'gone' } }, { status: 'gone' });
+  return { orm, objects, file, report, large, members };
 }
 
 async function contents(orm: MikroORM): Promise<Record<string, unknown>> {
@@ -124,6 +127,14 @@ describe('an export', () => {
     // The new installation must not reuse a fence.
     const next = (from: MikroORM) => sql<{ next: number }>`select nextval('attempt_fence') as next`.execute(from.em.fork().getKysely());
     expect((await next(target)).rows).toEqual((await next(orm)).rows);
+  });
+
+  it('of a running grid does not make its coordinators members of the imported grid', async () => {
+    const { file, members } = await exported();
+    const target = await opened('empty');
+    await take(file, target);
+    expect(members).toBeGreaterThan(0);
+    expect(await target.em.fork().count(ClusterNode, { status: { $ne: 'gone' } })).toBe(0);
   });
 
   it('with rows of several megabytes is imported in small batches', async () => {
