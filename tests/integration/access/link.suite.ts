@@ -40,6 +40,8 @@ async function faultyAgent(scene: Scene, givenHello?: unknown) {
     decode: (raw) => raw as ToAgent,
     onOpen: () => void (opened += 1),
     onRefused: () => void (opened += 1),
+    // The link does not send a hello with a reserved key, such as `__proto__`, and would try it for ever.
+    onUnreachable: () => void (opened += givenHello === undefined ? 0 : 1),
     onMessage(message) {
       received.push(message);
       if (message.type === 'loadModel') link.send({ type: 'modelState', model: name, state: 'ready', memoryBytes: 1 });
