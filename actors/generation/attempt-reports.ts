@@ -21,13 +21,11 @@ export class AttemptReports {
   readonly #generation: Generation;
   readonly #attempts: Attempts;
   readonly #end: GenerationEnd;
-  readonly #askedAt: number;
 
   constructor(generation: Generation, attempts: Attempts, end: GenerationEnd) {
     this.#generation = generation;
     this.#attempts = attempts;
     this.#end = end;
-    this.#askedAt = generation.context.clock.now();
   }
 
   tokens({ generation: id, sequence, from, tokens, text, logprobs = [], promptTokens }: Report<'tokens'>): void {
@@ -46,7 +44,7 @@ export class AttemptReports {
     const isFirst = args.revived === undefined && log.countFor(work) === 0;
     attempt.output.add(text);
     log.add(tokens, text, logprobs);
-    attempt.speed.output(context.clock.now(), log.countFor(work), isFirst ? this.#askedAt : null);
+    attempt.speed.output(context.clock.now(), log.countFor(work), isFirst ? this.#generation.askedAt : null);
     args.sink.text(text, tokens.length, logprobs);
   }
 

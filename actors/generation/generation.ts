@@ -17,6 +17,8 @@ export type AttemptState = 'cancel' | 'stopped';
 export class Generation {
   readonly context: Context<typeof GenerationProtocol>;
   readonly args: GenerationArgs;
+  /** Monotonic, ms. The time to the first token counts from here. */
+  readonly askedAt: number;
   readonly limits: GenerationLimits;
   readonly quorum: number;
   readonly log: TokenLog;
@@ -32,6 +34,7 @@ export class Generation {
 
   constructor(context: Context<typeof GenerationProtocol>, args: GenerationArgs) {
     const { work } = args;
+    this.askedAt = context.clock.now();
     this.context = context;
     this.args = args;
     this.limits = { ...LIMITS, ...args.limits };
