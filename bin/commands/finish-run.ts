@@ -8,12 +8,12 @@ import { EXIT, note, printError, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
-import { isOver } from '#sdk/client/follow-job.ts';
-import { retrying } from '#sdk/client/follow.ts';
+import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { ResultsChanged } from '#sdk/client/job-updates.ts';
 import { followLogs } from '#sdk/client/read-logs.ts';
 import { type FetchedResults, fetchResults, outputOpener, shardReportsOf } from '#sdk/client/results/fetch-results.ts';
+import { resumingOpener } from '#sdk/client/results/resume-output.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
 import { interruptible } from './interruptible.ts';
@@ -39,7 +39,8 @@ export async function finishRun(
   const staging = !prints || options.out !== undefined ? new Staging(folder) : undefined;
   await interruptible(async (signal) => {
     const open = outputOpener(client, submitted.id, signal);
-    const printer = prints ? new OutputPrinter((shard) => retrying(() => open(shard), signal)) : undefined;
+    const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
+    const printer = prints ? new OutputPrinter(resumingOpener(open, { untilOver, signal }), signal) : undefined;
     async function onReports(reports: readonly ShardReport[], job: JobSummary): Promise<void> {
       await printer?.print(reports);
       if (!isOver(job)) await staging?.addEarly(reports, open, signal);

@@ -45,7 +45,7 @@ export async function runLocally(job: PackedJob, { out, json }: RunDelivery, gri
       const report = reportOf(job, row, result, result.ok ? { sha256: await hashFile(outputPath), size: result.size } : null);
       const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(outputPath));
       const prints = job.spec.outputs === undefined && json !== true;
-      if (prints) await new OutputPrinter(open).print([report]);
+      if (prints) await new OutputPrinter(open, signal).print([report]);
       if (result.ok && (!prints || out !== undefined)) {
         const target = path.resolve(out ?? DEFAULT_OUT);
         const { files } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });

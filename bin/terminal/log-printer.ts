@@ -5,9 +5,10 @@ import type { LogEntry } from '#contract/api/shard-reports.ts';
 
 type Output = NodeJS.WritableStream & { readonly isTTY?: boolean; readonly destroyed?: boolean };
 
-/** Writes, and waits while the reader is behind. A reader that closes the pipe, like `head`, is not an error. */
-export async function writeTo(output: Output, data: string | Uint8Array): Promise<void> {
-  if (data.length > 0 && output.destroyed !== true && !output.write(data)) await once(output, 'drain').catch(() => {});
+/** Writes, and waits while the reader is behind. A reader that closes the pipe, like `head`, is not an error. `signal` ends the wait. */
+export async function writeTo(output: Output, data: string | Uint8Array, signal?: AbortSignal): Promise<void> {
+  if (data.length === 0 || output.destroyed === true || output.write(data)) return;
+  await once(output, 'drain', { signal }).catch(() => signal?.throwIfAborted());
 }
 
 /** What a program on another machine wrote must not steer the reader's terminal. Colours, tabs and line ends pass. */

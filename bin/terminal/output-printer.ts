@@ -11,10 +11,12 @@ export class OutputPrinter {
   /** Whether the cursor of the terminal is behind output that has no line end. */
   isMidLine = false;
   readonly #open: OpenOutput;
+  readonly #signal: AbortSignal;
   readonly #decoder = new TextDecoder();
 
-  constructor(open: OpenOutput) {
+  constructor(open: OpenOutput, signal: AbortSignal) {
     this.#open = open;
+    this.#signal = signal;
   }
 
   /** Prints those that have a result, in this order. @throws what `outputBytes` throws */
@@ -36,8 +38,8 @@ export class OutputPrinter {
   }
 
   #write(bytes: Buffer): Promise<void> {
-    if (!process.stdout.isTTY) return writeTo(process.stdout, bytes);
+    if (!process.stdout.isTTY) return writeTo(process.stdout, bytes, this.#signal);
     if (bytes.length > 0) this.isMidLine = bytes.at(-1) !== 0x0a;
-    return writeTo(process.stdout, safeForTerminal(this.#decoder.decode(bytes, { stream: true })));
+    return writeTo(process.stdout, safeForTerminal(this.#decoder.decode(bytes, { stream: true })), this.#signal);
   }
 }

@@ -1,4 +1,6 @@
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
@@ -23,19 +25,28 @@ export interface StageOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A hidden folder inside a results folder, where outputs wait until they are moved into place. It is created at its first use. */
+function isOnDisk({ stdout, files = [] }: StagedOutput): boolean {
+  return (stdout === undefined || existsSync(stdout)) && files.every(({ staged }) => existsSync(staged));
+}
+
+/**
+ * A hidden folder inside a results folder, where outputs wait until they are moved into place. It is created at its first use. The user may
+ * delete it while a job runs; its outputs are then downloaded again.
+ */
 export class Staging {
-  readonly #parent: string;
+  readonly #folder: string;
   readonly #outputs = new Map<number, StagedOutput>();
-  #folder: Promise<string> | null = null;
   #names = 0;
 
   constructor(parent: string) {
-    this.#parent = parent;
+    this.#folder = path.join(parent, `${STAGING_PREFIX}${randomUUID().slice(0, 8)}`);
   }
 
-  folder(): Promise<string> {
-    return (this.#folder ??= mkdir(this.#parent, { recursive: true }).then(() => mkdtemp(path.join(this.#parent, STAGING_PREFIX))));
+  async folder(): Promise<string> {
+    if (existsSync(this.#folder)) return this.#folder;
+    await mkdir(path.dirname(this.#folder), { recursive: true });
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    return this.#folder;
   }
 
   /** Downloads the outputs that are not staged yet, or were staged with other bytes. Returns the output of each report that has one. */
@@ -57,8 +68,7 @@ export class Staging {
   }
 
   async remove(): Promise<void> {
-    const folder = await this.#folder?.catch(() => undefined);
-    if (folder !== undefined) await rm(folder, { recursive: true, force: true });
+    if (existsSync(this.#folder)) await rm(this.#folder, { recursive: true, force: true });
   }
 
   async #stage(report: AcceptedShard, open: OpenOutput, { onOutput, signal }: StageOptions): Promise<StagedOutput> {
@@ -66,7 +76,7 @@ export class Staging {
     onOutput?.();
     const { sha256 } = report.output;
     const known = this.#outputs.get(report.shard);
-    if (known?.sha256 === sha256) return known;
+    if (known?.sha256 === sha256 && isOnDisk(known)) return known;
     const folder = await this.folder();
     const newFile = (): string => path.join(folder, String((this.#names += 1)));
     const output: StagedOutput =

@@ -2,7 +2,7 @@ import { Writable } from 'node:stream';
 
 import { expect, it } from 'vitest';
 
-import { LogPrinter } from '#bin/terminal/log-printer.ts';
+import { LogPrinter, writeTo } from '#bin/terminal/log-printer.ts';
 
 async function printed(
   labelled: boolean,
@@ -45,4 +45,11 @@ it('keeps the lines and characters of interleaved shards whole, and marks a gap'
 it('lets colours reach a terminal, and no other control sequence', async () => {
   const output = await printed(false, true, [[0, 0, '\x1b[31mred\x1b[0m\r\x1b]52;c;eA==\x07\n']]);
   expect(output.toString()).toBe('\x1b[31mred\x1b[0m\r\ufffd]52;c;eA==\ufffd\n');
+});
+
+it('stops waiting for a reader that reads nothing when it is interrupted', async () => {
+  const interrupt = new AbortController();
+  const written = writeTo(new Writable({ highWaterMark: 1, write() {} }), 'more than fits', interrupt.signal);
+  interrupt.abort(new Error('interrupted'));
+  await expect(written).rejects.toThrow('interrupted');
 });
