@@ -43,6 +43,7 @@ import type { Capabilities, ToAgent, FromAgent } from '#contract/agent/agent-lin
 import type { Pause, Vitals } from '#contract/agent/vitals.ts';
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
 import { createSystem } from '#runtime/actor/system.ts';
+import { messageOf } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
@@ -301,8 +302,4 @@ function printGpus(gpus: Capabilities['gpus'], problems: readonly string[], log:
     else log.info({ gpu: name, memoryBytes, engine }, 'models use this GPU');
   }
   for (const problem of problems) log.warn({ problem }, 'GPU detection failed');
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto';
 import { access, constants, readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import { defaultUseOf } from '#contract/gguf/default-context.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
 import { inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
@@ -12,8 +11,9 @@ import type { OfferedModel, OfferedUpstream } from '#agent/models/offered-model.
 import { isProjectorName, withProjectors } from '#agent/models/own-projectors.ts';
 import { memoryBytes } from '#agent/telemetry/memory.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { defaultUseOf } from '#contract/gguf/default-context.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 
@@ -84,10 +84,6 @@ export async function readUpstreams(
     }
   }
   return offered;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 /** Undefined if the built-in engine runs all model files. It always runs those whose settings llama-server would ignore. */

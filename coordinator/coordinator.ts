@@ -2,6 +2,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import path from 'node:path';
 
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { answersActor } from '#actors/audit/answers.actor.ts';
 import { createDeviceService } from '#actors/device/device-service.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
@@ -111,7 +112,6 @@ export interface Coordinator {
   stop(): Promise<void>;
 }
 
-const ASK = { timeoutMs: 10_000 };
 const LEDGER_BATCH = 500;
 const LEDGER_DELAY_MS = 10;
 const UNENCRYPTED =
@@ -390,7 +390,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
       tls: tls && { pin: tls.pin, isSelfSigned: tls.isSelfSigned, certFile: tls.certFile },
       database: database.kind,
       async enrolmentToken(name) {
-        const { token } = await tenants.createToken({ name, uses: 1, ttlSeconds: 300, trusted: true, builder: true }, ASK);
+        const { token } = await tenants.createToken({ name, uses: 1, ttlSeconds: 300, trusted: true, builder: true }, SLOW_ASK);
         return token;
       },
       stop,

@@ -1,7 +1,7 @@
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { pause } from '#runtime/database/backoff.ts';
+import { pause } from '#runtime/actor/pause.ts';
 import type { GridError } from '#runtime/errors.ts';
 import { partitionOf } from '#store/partition.ts';
 

@@ -1,15 +1,14 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { createSignInLink, type SignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import { keyState } from '#contract/api/key-state.ts';
-import type { Clock } from '#runtime/actor/host.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
-
-const ASK = { timeoutMs: 10_000 };
 
 /** What the user who starts a coordinator can do without a key. That user has access to the database anyway; no route offers this. */
 export interface Operator {
@@ -23,20 +22,20 @@ export interface Operator {
 
 export function createOperator({ tenants, store, clock }: { tenants: TenantRef; store: Store; clock: Clock }): Operator {
   async function createAdminKey(name: string): Promise<string> {
-    const { key, row } = await tenants.createKey({ tenant: 'default', name, role: 'admin' }, ASK);
+    const { key, row } = await tenants.createKey({ tenant: 'default', name, role: 'admin' }, SLOW_ASK);
     await store.recordAuditEvents([localKeyEvent('corpgrid up', row)]);
     return key;
   }
   return {
     createAdminKey,
     async createFirstKey() {
-      const keys = await tenants.listKeys(undefined, ASK);
+      const keys = await tenants.listKeys(undefined, SLOW_ASK);
       const hasAdmin = keys.some((key) => key.role === 'admin' && key.session !== true && keyState(key, clock.wall()) === 'valid');
       return hasAdmin ? null : createAdminKey('first admin');
     },
     async isValid(key) {
       try {
-        return (await tenants.authenticate(key, ASK)) !== null;
+        return (await tenants.authenticate(key, SLOW_ASK)) !== null;
       } catch (error) {
         if (Refusal.is(error) && error.code === 'UNAUTHENTICATED') return false;
         throw error;

@@ -1,7 +1,7 @@
-import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { Services } from '#actors/services.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { pause } from '#runtime/database/backoff.ts';
+import { pause } from '#runtime/actor/pause.ts';
 import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
 import { isStoreUnavailable } from '#runtime/objects/s3-errors.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -45,6 +45,11 @@ export class GridError extends Refusal {
   }
 }
 
+/** The message of any thrown value. */
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
 /** Transient refusals of the actor runtime and the cluster. Their messages name internals, so they are not shown to users. */
 const TRANSIENT = new Set(['ASK_TIMEOUT', 'ACTOR_CLOSED', 'MAILBOX_FULL', 'NODE_LOST']);
 

@@ -1,6 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 
+import { messageOf } from '#runtime/errors.ts';
 import { runSeeds, type Played, type Tally } from '#tests/simulation/run-seeds.ts';
 import { WORLDS } from '#tests/simulation/worlds/worlds.ts';
 
@@ -117,7 +118,7 @@ async function main(args: readonly string[]): Promise<number> {
   try {
     options = readOptions(args);
   } catch (error) {
-    process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n${USAGE}\n`);
+    process.stderr.write(`${messageOf(error)}\n${USAGE}\n`);
     return 2;
   }
   if (options !== null) return run(options);

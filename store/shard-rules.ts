@@ -1,5 +1,6 @@
 import type { AttemptState, ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
 
 import { partitionOf } from './partition.ts';
 import { applyUpdate, type ReputationUnderChange } from './reputation-rules.ts';
@@ -215,7 +216,7 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
 }
 
 function pauseAfter(failures: number, { firstMs, maxMs }: { readonly firstMs: number; readonly maxMs: number }): number {
-  return Math.round(Math.min(maxMs, firstMs * 2 ** (failures - 1)));
+  return Math.round(backoffMs(failures, { minMs: firstMs, maxMs }));
 }
 
 interface Found {

@@ -1,9 +1,10 @@
-import type { GenerationResult } from '#actors/generation/generation-sink.ts';
-import { traitsOf } from '#contract/inference/model-settings.ts';
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { GenerationArgs } from '#actors/generation/generation-args.ts';
+import type { GenerationResult } from '#actors/generation/generation-sink.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
+import { traitsOf } from '#contract/inference/model-settings.ts';
 import type { AuditFinding } from '#contract/receipts/answer-receipt.ts';
 import { defineActor, type Settled } from '#runtime/actor/actor.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
@@ -71,8 +72,6 @@ interface Due {
 
 /** The account for audits that no client requested. */
 const ACCOUNT = { tenant: 'grid', apiKey: 'audits' };
-
-const ASK = { timeoutMs: 10_000 };
 
 export const answersActor = defineActor({
   protocol: AnswersProtocol,
@@ -264,13 +263,13 @@ export const answersActor = defineActor({
       // Read the device again: it may have registered GPUs since it was first seen.
       const gpus = (await deviceOf(seen.device, true))?.capabilities?.gpus ?? [];
       const engine = engineOf(receipt.statement.engine, gpus);
-      const { replicas } = await pool.report(undefined, ASK);
+      const { replicas } = await pool.report(undefined, SLOW_ASK);
       const unlike = replicas
         .filter((replica) => replica.state !== 'ready' || replica.engine !== engine || replica.cpuBytes !== undefined)
         .map(({ device }) => device);
       // The tolerance depends on the auditor's replica, which may have been loaded for this audit.
       const tolerance = async ({ device: auditor, stages }: GenerationResult): Promise<Tolerance> => {
-        const now = await pool.report(undefined, ASK);
+        const now = await pool.report(undefined, SLOW_ASK);
         const replica = now.replicas.find(({ device, state }) => device === auditor && state === 'ready');
         const isOffloaded = replica?.cpuBytes !== undefined || (engine !== null && traitsOf(receipt.statement.engine).isOffloaded);
         // The engines of stages from before a coordinator's restart are unknown.

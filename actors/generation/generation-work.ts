@@ -1,5 +1,6 @@
 import { imagesOf, MAX_IMAGE_TOKENS, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 import { type GenerationFailure, type GenerationRequest, type ModelTask, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
 
 /** Pure functions of a generation's work: the request of each attempt, limits, charges and retry pauses. Times are in milliseconds. */
 
@@ -190,7 +191,7 @@ function bytesRead(work: Work): number {
   return bytes + work.task.documents.length * Buffer.byteLength(work.task.query);
 }
 
-const FIRST_PAUSE_MS = 250;
+const BACKOFF = { minMs: 250, maxMs: Infinity, jitter: 0.5 };
 
 /**
  * The pause before the same replica is tried again: at least what it requested, and otherwise 250 ms, doubled per lost attempt. A jitter of
@@ -199,6 +200,6 @@ const FIRST_PAUSE_MS = 250;
  * @param random uniform in [0, 1)
  */
 export function pauseBefore({ retryAfterMs }: Failure, moves: number, random: number): number {
-  const pause = FIRST_PAUSE_MS * 2 ** Math.max(0, moves - 1) * (0.5 + random);
+  const pause = backoffMs(Math.max(1, moves), BACKOFF, () => random);
   return Math.max(pause, retryAfterMs ?? 0);
 }

@@ -1,3 +1,4 @@
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -11,8 +12,6 @@ export interface RevivedArgs extends Omit<GenerationArgs, 'pool' | 'modelFile' |
   readonly models: ModelsRef;
   readonly localModels: ModelsRef;
 }
-
-const ASK = { timeoutMs: 5_000 };
 
 /** A generation that an earlier coordinator started. The device's replayed messages wait in the mailbox until the model's pool is found. */
 export const revivedGenerationActor = defineActor({

@@ -1,3 +1,4 @@
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
@@ -22,7 +23,6 @@ export interface HistoryArgs {
   readonly stagger: number;
 }
 
-const ASK = { timeoutMs: 5_000 };
 /** A period is sampled at least this long after its end, when its usage and attempts have been committed. */
 const SETTLE_MS = 1_000;
 const MAX_STAGGER_MS = 2_000;

@@ -1,3 +1,4 @@
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel } from '#contract/inference/models.ts';
@@ -7,8 +8,6 @@ import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import { chooseContext } from './choose-context.ts';
 import type { ModelsRef } from './model-pool.protocol.ts';
-
-const ASK = { timeoutMs: 10_000 };
 
 /** `split` is set by a load, and null ends it. */
 type SettingsChange = ConfigureModel & { readonly split?: number | null };
@@ -25,7 +24,7 @@ export async function configureModel(
   given: string,
   change: SettingsChange,
 ): Promise<ModelSettingsRow> {
-  const served = (await models.names(undefined, ASK)).map(({ model }) => model.name);
+  const served = (await models.names(undefined, SLOW_ASK)).map(({ model }) => model.name);
   const [rows, storedModels] = await refuseWhileUnavailable(() => Promise.all([store.listModelSettings(), store.listStoredModels()]));
   // The settings of a model whose agents are gone can still be changed, so that its aliases can be freed.
   const names = new Set([...served, ...rows.map((row) => row.name)]);
@@ -44,7 +43,7 @@ export async function configureModel(
   models.configured({ name, settings });
   if (stored === undefined || change.contextSize === undefined) return { name, settings };
   const contextSize =
-    change.contextSize === 'auto' ? chooseContext(stored, settings, await models.machines(undefined, ASK)) : change.contextSize;
+    change.contextSize === 'auto' ? chooseContext(stored, settings, await models.machines(undefined, SLOW_ASK)) : change.contextSize;
   const row = await refuseWhileUnavailable(() => store.updateStoredModel(stored, { contextSize }));
   if (row !== null) models.stored(row);
   return { name, settings };

@@ -1,3 +1,4 @@
+import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import { IMAGE_INPUTS } from '#contract/inference/chat-image.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -16,7 +17,6 @@ export interface ModelsRouterArgs {
   readonly foundModels: FoundModels;
 }
 
-const ASK = { timeoutMs: 3_000 };
 /** A model's router is stopped only after two checks in a row find no device with the file: a coordinator may just be slow. */
 const REVIEW_MS = 300_000;
 /** How often the set of other coordinators is checked for changes. */
@@ -54,7 +54,7 @@ export const modelsRouterActor = defineActor({
     }
 
     async function poolsOf(name: string, sha256: string): Promise<ModelPoolRef[]> {
-      const found = await gathered((models) => models.find(name, ASK));
+      const found = await gathered((models) => models.find(name, FORWARDED_ASK));
       return found.flatMap((one) => (one?.model.sha256 === sha256 ? [one.pool] : []));
     }
 
@@ -84,7 +84,7 @@ export const modelsRouterActor = defineActor({
     function lookUp(name: string): Promise<readonly (FoundModel | null)[]> {
       const known = lookups.get(name);
       if (known !== undefined) return known;
-      const asked = gathered((models) => models.find(name, ASK)).finally(() => {
+      const asked = gathered((models) => models.find(name, FORWARDED_ASK)).finally(() => {
         if (lookups.get(name) === asked) lookups.delete(name);
       });
       lookups.set(name, asked);
@@ -102,7 +102,7 @@ export const modelsRouterActor = defineActor({
       });
     }
 
-    const namesEverywhere = (): Promise<(readonly FoundModel[])[]> => gathered((models) => models.names(undefined, ASK));
+    const namesEverywhere = (): Promise<(readonly FoundModel[])[]> => gathered((models) => models.names(undefined, FORWARDED_ASK));
 
     function joinedByName(everywhere: readonly (readonly FoundModel[])[]): FoundModel[] {
       const byName = Map.groupBy(everywhere.flat(), ({ model }) => model.name);
@@ -142,7 +142,7 @@ export const modelsRouterActor = defineActor({
       stageHosts: (query) =>
         answerWhenDone(
           context,
-          gathered((models) => models.stageHosts(query, ASK)),
+          gathered((models) => models.stageHosts(query, FORWARDED_ASK)),
           (everywhere) => everywhere.flat(),
         ),
       stored(row) {
@@ -163,7 +163,7 @@ export const modelsRouterActor = defineActor({
       machines: () =>
         answerWhenDone(
           context,
-          gathered((models) => models.machines(undefined, ASK)),
+          gathered((models) => models.machines(undefined, FORWARDED_ASK)),
           (everywhere) => everywhere.flat(),
         ),
       reload: () => void local.reload(),
@@ -172,7 +172,7 @@ export const modelsRouterActor = defineActor({
       list: () =>
         answerWhenDone(
           context,
-          gathered((models) => models.list(undefined, ASK)),
+          gathered((models) => models.list(undefined, FORWARDED_ASK)),
           (everywhere) => {
             const byFile = Map.groupBy(everywhere.flat(), ({ model }) => `${model.name} ${model.sha256}`);
             return [...byFile.values()].flatMap((same) => mergedReport(same) ?? []);

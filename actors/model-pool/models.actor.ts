@@ -1,7 +1,8 @@
-import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
-import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
+import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
+import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -23,7 +24,6 @@ import {
 } from './model-pool.protocol.ts';
 import { surveyHosts } from './split/survey.ts';
 
-const ASK = { timeoutMs: 5_000 };
 /** A model with no file and no replica is dropped only after two checks in a row: its last device may be reconnecting. */
 const REVIEW_MS = 300_000;
 

@@ -1,3 +1,4 @@
+import { gib } from '#contract/gib.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { ServingDevice } from './model-pool.protocol.ts';
@@ -52,5 +53,5 @@ function whyNone({ serving, replicas, needsBytes, hasQuarantine, isRuledOut }: P
   if (replicas.length > 0) return hasQuarantine ? 'no device that is not in quarantine has it ready' : 'no replica is ready';
   if (needsBytes === null) return 'no connected device offers it';
   if (serving.size === 0) return 'no connected device serves models';
-  return `it needs about ${(needsBytes / 1024 ** 3).toFixed(1)} GiB of memory, and no connected device has that`;
+  return `it needs about ${gib(needsBytes)} of memory, and no connected device has that`;
 }

@@ -1,3 +1,5 @@
+import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
+
 import type { Acquirer, ModelPoolRef, PoolReport, ReplicaReport } from './model-pool.protocol.ts';
 
 /** A model's pool on one coordinator, with its latest report. */
@@ -9,11 +11,9 @@ export interface ReportedPool {
   sent: number;
 }
 
-const ASK = { timeoutMs: 3_000 };
-
 /** Asks each pool for its report, and skips those that do not reply. */
 export async function reportsOf(pools: readonly ModelPoolRef[]): Promise<ReportedPool[]> {
-  const reports = await Promise.all(pools.map((pool) => pool.report(undefined, ASK).catch(() => null)));
+  const reports = await Promise.all(pools.map((pool) => pool.report(undefined, FORWARDED_ASK).catch(() => null)));
   return pools.flatMap((pool, i) => (reports[i] ? [{ pool, report: reports[i], sent: 0 }] : []));
 }
 

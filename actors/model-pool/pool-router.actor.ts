@@ -1,3 +1,4 @@
+import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -13,7 +14,6 @@ export interface PoolRouterArgs {
   readonly pools: () => Promise<readonly ModelPoolRef[]>;
 }
 
-const ASK = { timeoutMs: 3_000 };
 /** How long pool reports are cached, so that not every request queries all coordinators. */
 const FRESH_MS = 250;
 
@@ -74,7 +74,7 @@ export const poolRouterActor = defineActor({
       let refused: unknown;
       for (const pool of await all()) {
         try {
-          return await pool.load({ device }, ASK);
+          return await pool.load({ device }, FORWARDED_ASK);
         } catch (error) {
           refused ??= error;
         }
@@ -83,13 +83,13 @@ export const poolRouterActor = defineActor({
     }
 
     async function unloadAll(device: string | undefined): Promise<void> {
-      await Promise.all((await all()).map((pool) => pool.unload({ device }, ASK)));
+      await Promise.all((await all()).map((pool) => pool.unload({ device }, FORWARDED_ASK)));
     }
 
     async function wholeReport(): Promise<PoolReport> {
       const [first, ...rest] = await all();
       if (first === undefined) throw new GridError('UNREACHABLE', `no coordinator answers for model ${model.name}`);
-      const here = await first.report(undefined, ASK);
+      const here = await first.report(undefined, FORWARDED_ASK);
       const there = await reportsOf(rest);
       return mergedReport([here, ...there.flatMap(({ report }) => report ?? [])]) ?? here;
     }

@@ -1,4 +1,5 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
 
 import type { Arrival } from './arrival.ts';
 import type { ServingDevice } from './model-pool.protocol.ts';
@@ -56,7 +57,7 @@ export function markFailed(entry: Entry, reason: string, now: number): boolean {
   const before = now - entry.failedAt < STABLE_MS ? entry.crashes : 0;
   entry.crashes = crashed ? before + 1 : 0;
   entry.failedAt = now;
-  entry.retryMs = crashed ? Math.min(RETRY_MS, CRASH_RETRY_MS * 2 ** (entry.crashes - 1)) : RETRY_MS;
+  entry.retryMs = crashed ? backoffMs(entry.crashes, { minMs: CRASH_RETRY_MS, maxMs: RETRY_MS }) : RETRY_MS;
   entry.reason = reason;
   const again = isWanted(entry) && entry.retryMs < RETRY_MS;
   entry.state = 'failed';

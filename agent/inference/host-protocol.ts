@@ -1,7 +1,6 @@
 import { z } from 'zod';
 
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
-import type { Offload } from './offload.ts';
 import {
   GenerationEndingMessage,
   GenerationFailure,
@@ -12,6 +11,9 @@ import {
 } from '#contract/inference/generation.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { AnswerStatement } from '#contract/receipts/answer-receipt.ts';
+import { messageOf } from '#runtime/errors.ts';
+
+import type { Offload } from './offload.ts';
 
 /**
  * The messages between an agent and its inference host. The agent validates everything it receives, because a malicious model file might
@@ -141,5 +143,5 @@ export const FromHost = z.discriminatedUnion('type', [
 export type FromHost = z.infer<typeof FromHost>;
 
 export function shortReason(error: unknown): string {
-  return (error instanceof Error ? error.message : String(error)).slice(0, 2000);
+  return messageOf(error).slice(0, 2000);
 }

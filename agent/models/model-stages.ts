@@ -7,6 +7,7 @@ import type { StagePart } from '#contract/inference/split-plan.ts';
 import { routeOf } from '#contract/inference/stage-frame.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { ModelFiles } from './model-files.ts';
@@ -160,7 +161,7 @@ export class ModelStages {
     }; // prettier-ignore
     this.#held.set(spec.model, held);
     this.#args.context.pipe(this.#start(held, command), (result) => {
-      if (!result.ok) this.#fail(held, result.error instanceof Error ? result.error.message : String(result.error));
+      if (!result.ok) this.#fail(held, messageOf(result.error));
     });
   }
 

@@ -16,6 +16,7 @@ import { hasImages } from '#contract/inference/chat-image.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { type AnswerSigner, createAnswerSigner, type Signatory, type SignedParts } from './answer-signer.ts';
@@ -271,7 +272,7 @@ export const modelsActor = defineActor({
         } else log.warn({ model, error: result.error }, 'model not fetched');
         if (wanted === null) return;
         if (result.ok || wanted.sha256 !== sha256) return load(wanted);
-        tellState(model, 'failed', 0, `the file could not be fetched: ${reasonOf(result.error)}`);
+        tellState(model, 'failed', 0, `the file could not be fetched: ${messageOf(result.error)}`);
       });
     }
 
@@ -414,8 +415,4 @@ function hashesOf(offer: OfferedModel | OfferedUpstream): string[] {
 /** False if one of its files was evicted. */
 function isHere(offer: OfferedModel | OfferedUpstream): boolean {
   return 'engine' in offer || filesOf(offer).every((file) => existsSync(file.path));
-}
-
-function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

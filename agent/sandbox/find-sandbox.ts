@@ -1,5 +1,7 @@
+import { messageOf } from '#runtime/errors.ts';
+
 import { findBubblewrap, type LinuxMachine } from './bubblewrap/find-bubblewrap.ts';
-import { type FoundSandbox, messageOf } from './sandbox-problem.ts';
+import { type FoundSandbox } from './sandbox-problem.ts';
 import { bareProcess } from './sandbox.ts';
 
 export type { FoundSandbox };

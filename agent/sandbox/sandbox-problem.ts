@@ -1,3 +1,5 @@
+import { messageOf } from '#runtime/errors.ts';
+
 import type { Sandbox } from './sandbox.ts';
 import { ProbeFailed, type Violations } from './self-test.ts';
 
@@ -35,8 +37,4 @@ export async function problemOf(result: Promise<Violations>, { name, subject, fi
 
 export function withoutCommands(sandbox: Sandbox, problem: SandboxProblem | null): FoundSandbox {
   return problem === null ? { sandbox } : { sandbox: { ...sandbox, takesPrograms: false }, problem };
-}
-
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -7,17 +7,14 @@ import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { statusOf } from '#contract/api/device-status.ts';
 import { gpusInSum } from '#contract/api/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
+import { gib } from '#contract/gib.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
-const GIB = 1024 ** 3;
-
-function gib(bytes: number | null): string | null {
-  return bytes === null ? null : `${(bytes / GIB).toFixed(1)} GiB`;
-}
+const size = (bytes: number | null): string | null => (bytes === null ? null : gib(bytes));
 
 function printDevices(devices: readonly DeviceSummary[]): void {
   printTable(
@@ -29,7 +26,7 @@ function printDevices(devices: readonly DeviceSummary[]): void {
       d.site,
       d.os === null ? null : `${d.os}-${d.arch}`,
       d.cores,
-      gib(d.memoryBytes),
+      size(d.memoryBytes),
       gpuWords(d.gpus),
       d.running,
       d.slots,
@@ -48,7 +45,7 @@ function stateWords(device: DeviceSummary): string {
 function gpuWords(gpus: readonly GpuSummary[]): string | null {
   const all = gpusInSum(gpus);
   if (all === null) return null;
-  return `${all.names}: ${all.usedBytes === null ? '' : `${gib(all.usedBytes)} of `}${gib(all.memoryBytes)}`;
+  return `${all.names}: ${all.usedBytes === null ? '' : `${size(all.usedBytes)} of `}${size(all.memoryBytes)}`;
 }
 
 function printGpus({ gpus, models }: DeviceSummary): void {
@@ -59,9 +56,9 @@ function printGpus({ gpus, models }: DeviceSummary): void {
       at,
       gpu.name,
       gpu.driver,
-      gpu.unified ? 'the machine’s' : gib(gpu.memoryBytes),
-      gib(gpu.usedBytes),
-      gib(gpu.modelBytes),
+      gpu.unified ? 'the machine’s' : size(gpu.memoryBytes),
+      size(gpu.usedBytes),
+      size(gpu.modelBytes),
       gpu.celsius === null ? null : `${Math.round(gpu.celsius)} °C`,
       gpu.unused === null
         ? models.flatMap((m) => (m.gpus?.includes(at) === true ? [m.name] : [])).join(', ') || 'none now'
@@ -129,13 +126,13 @@ export function deviceCommands(program: Command): void {
     const { devices, present, cores, coresClaimed, slots, running, memoryBytes, memoryClaimedBytes, gpus } = cluster;
     printTable(
       ['DEVICES', 'PRESENT', 'CORES', 'CLAIMED', 'SLOTS', 'RUNNING', 'MEMORY', 'CLAIMED'],
-      [[devices, present, cores, coresClaimed, slots, running, gib(memoryBytes), gib(memoryClaimedBytes)]],
+      [[devices, present, cores, coresClaimed, slots, running, size(memoryBytes), size(memoryClaimedBytes)]],
     );
     if (gpus.length === 0) return;
     print('');
     printTable(
       ['BACKEND', 'GPUS', 'FREE', 'VRAM', 'CLAIMED', 'USED BY MODELS AND OTHERS'],
-      gpus.map((g) => [g.backend, g.gpus, g.gpusFree, gib(g.vramBytes), gib(g.vramClaimedBytes), gib(g.vramUsedBytes)]),
+      gpus.map((g) => [g.backend, g.gpus, g.gpusFree, size(g.vramBytes), size(g.vramClaimedBytes), size(g.vramUsedBytes)]),
     );
   });
 

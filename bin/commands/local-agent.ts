@@ -3,15 +3,15 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Coordinator } from '#coordinator/coordinator.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { nodeFlags } from '../launcher/node-flags.js';
 import { type AccessOptions, ownerAccessOf } from './access-options.ts';
 import { ROOT } from './settings.ts';
 
-/** The delay before an agent is restarted. It doubles with each exit, up to `LONGEST_PAUSE_MS`. */
-const FIRST_PAUSE_MS = 500;
-const LONGEST_PAUSE_MS = 30_000;
+/** The delay before an agent is restarted. */
+const BACKOFF = { minMs: 500, maxMs: 30_000 };
 
 export interface LocalAgentOptions {
   readonly coordinator: Pick<Coordinator, 'enrolmentToken' | 'tls'>;
@@ -82,9 +82,10 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
   }
 
   async function keepRunning(): Promise<void> {
-    for (let pause = FIRST_PAUSE_MS; !stopping.signal.aborted; pause = Math.min(pause * 2, LONGEST_PAUSE_MS)) {
+    for (let exits = 1; !stopping.signal.aborted; exits++) {
       await runOnce();
       if (stopping.signal.aborted) return;
+      const pause = backoffMs(exits, BACKOFF);
       process.stderr.write(`the local agent exited; restarting it in ${pause} ms\n`);
       await sleep(pause, undefined, { signal: stopping.signal }).catch(() => {});
     }

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { gib } from '#bin/terminal/gib.ts';
+import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
@@ -79,7 +79,7 @@ function printModels(models: readonly ModelReport[]): void {
       m.name,
       m.facts &&
         `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`,
-      gib(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
+      modelSize(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
       needsOf(m),
       contextOf(m),
       [`${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`, ...arrivalsOf(m.replicas)].join(', '),
@@ -101,7 +101,7 @@ function loadOf({ speed: { tokensPerSecond, firstTokenMs }, queued }: ModelRepor
 /** From one sequence to the usual number of them. */
 function needsOf({ needsBytes, minBytes }: ModelReport): string | null {
   if (needsBytes === null) return null;
-  return [...new Set([gib(minBytes ?? needsBytes), gib(needsBytes)])].join(' to ');
+  return [...new Set([modelSize(minBytes ?? needsBytes), modelSize(needsBytes)])].join(' to ');
 }
 
 function fitsOn({ fitsOn: devices, fitsGpusOf }: ModelReport): string {

@@ -5,7 +5,7 @@ import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
 import { oidcSettingsOf } from '#gateway/access/oidc-settings.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
@@ -165,9 +165,7 @@ async function storeKey(coordinator: Coordinator, url: string, dataFolder: strin
   try {
     return { file, isDefault: await storeOperatorKey(file, coordinator, { url, dataFolder }) };
   } catch (error) {
-    note(
-      `no key was stored for commands (CORPGRID_CREDENTIALS=none turns this off): ${error instanceof Error ? error.message : String(error)}`,
-    );
+    note(`no key was stored for commands (CORPGRID_CREDENTIALS=none turns this off): ${messageOf(error)}`);
     return null;
   }
 }

@@ -1,4 +1,4 @@
-import { gib } from '#bin/terminal/gib.ts';
+import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printTable } from '#bin/terminal/print.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import type { SplitPreview, StagePlacement } from '#contract/inference/split-plan.ts';
@@ -24,7 +24,7 @@ function printStages(subject: string, stages: readonly (StagePlacement & { reado
       name,
       to === from + 1 ? String(to) : `${from + 1}-${to}`,
       engine ?? 'CPU',
-      gib(memoryBytes),
+      modelSize(memoryBytes),
       ...(hasState ? [state ?? null] : []),
     ]),
   );

@@ -1,4 +1,4 @@
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 
 import { convertModel, inspectModel } from './conversion.ts';
 import type { ConversionReport, ConversionRequest } from './converter.ts';
@@ -17,7 +17,7 @@ await send(
     (result) => ({ result }),
     (error: unknown) => {
       if (error instanceof GridError) return { code: error.code, message: error.message, path: error.path, fix: error.fix };
-      return { code: 'MODEL_FAILED', message: `the conversion failed: ${error instanceof Error ? error.message : String(error)}` };
+      return { code: 'MODEL_FAILED', message: `the conversion failed: ${messageOf(error)}` };
     },
   ),
 );

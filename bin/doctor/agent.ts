@@ -5,6 +5,7 @@ import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { installBubblewrap } from '#bin/commands/install-bubblewrap.ts';
+import { gib } from '#contract/gib.ts';
 
 import { checkBuilder } from './builder.ts';
 import { type Finding, ok, runCheck, type Verdict, warn } from './finding.ts';
@@ -60,7 +61,7 @@ export async function checkGpus(root?: string): Promise<(readonly [check: string
   const { gpus, uses } = await planGpus(found.gpus, { selection: 'auto', environment: process.env, tryEngine: tryOwnEngine });
   const verdicts = gpus.map(({ name, memoryBytes, isSizeUnknown, integrated, driver }, at): [string, Verdict] => {
     const noSize = isSizeUnknown === true ? 'memory size unknown' : 'in the machine’s memory';
-    const memory = memoryBytes === 0 ? noSize : `${(memoryBytes / 1024 ** 3).toFixed(1)} GiB`;
+    const memory = memoryBytes === 0 ? noSize : gib(memoryBytes);
     const text = `${name}, ${memory}${driver === null ? '' : `, driver ${driver}`}`;
     const use = uses[at] ?? { reason: 'not checked' };
     if (typeof use === 'string') return [`gpu ${at}`, ok(`${text}: computes models with ${use}`)];

@@ -1,4 +1,5 @@
 import { Refusal } from '#runtime/actor/errors.ts';
+import { messageOf } from '#runtime/errors.ts';
 
 /** The result of one check of this installation. */
 export interface Finding {
@@ -22,7 +23,7 @@ export async function runCheck(check: string, work: () => Promise<Verdict> | Ver
   try {
     return { check, ...(await work()) };
   } catch (error) {
-    const detail = error instanceof Error ? error.message : String(error);
+    const detail = messageOf(error);
     const fix = Refusal.is(error) ? error.fix : undefined;
     return { check, ...fail(detail, fix ?? advice) };
   }

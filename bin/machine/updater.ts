@@ -11,6 +11,7 @@ import { type Machine, readMachine, releaseFolder, writeMachine } from '#agent/m
 import { type StagedRelease, stageUpdate } from '#agent/machine/stage-release.ts';
 import { checkAgent } from '#bin/service/check-agent.ts';
 import { Installation, MAX_UPDATE_REASON_LENGTH, type UpdateMessage } from '#contract/agent/agent-update.ts';
+import { messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
@@ -32,7 +33,7 @@ export interface Updater extends AgentUpdates {
   stopped(isForUpdate: boolean): Promise<void>;
 }
 
-const reasonOf = (error: unknown): string => (error instanceof Error ? error.message : String(error)).slice(0, MAX_UPDATE_REASON_LENGTH);
+const reasonOf = (error: unknown): string => messageOf(error).slice(0, MAX_UPDATE_REASON_LENGTH);
 
 /** Undefined if the folder has no machine.json. `stop` stops the agent. */
 export async function openUpdater(folder: string, log: Log, stop: () => void): Promise<Updater | undefined> {

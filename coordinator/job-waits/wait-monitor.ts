@@ -1,3 +1,4 @@
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import { type JobOutline, outlineOf } from '#actors/job/job-outline.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
@@ -16,7 +17,6 @@ import { withDiskHold } from '../guard-job-service.ts';
 import { describeWait } from './describe-wait.ts';
 
 const POLL_MS = 1_000;
-const ASK = { timeoutMs: 10_000 };
 /** An explanation checks every device. These bound the work of one poll; the other jobs follow in later polls. */
 const MAX_DEVICE_CHECKS = 100_000;
 const MAX_EXPLANATIONS = 20;
@@ -101,7 +101,7 @@ export class WaitMonitor {
   }
 
   async #poll(): Promise<void> {
-    const attempts = await this.#args.placement.attemptCounts(undefined, ASK);
+    const attempts = await this.#args.placement.attemptCounts(undefined, SLOW_ASK);
     for (const id of this.#holders.keys()) if (!attempts.has(id)) this.#holders.delete(id);
     for (const [id, job] of this.#idle) {
       if (attempts.get(id) === 0) continue;

@@ -1,5 +1,6 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { TenantName } from '#contract/api/tenant-policy.ts';
 import { JobId, Sha256 } from '#contract/primitives.ts';
@@ -10,8 +11,6 @@ import { bearerOf, whenClosed } from '../http/requests.ts';
 import type { Answered } from './audit-entry.ts';
 import type { AuditLog } from './audit-log.ts';
 import { changesState, denial, takesKey } from './permissions.ts';
-
-const ASK = { timeoutMs: 5_000 };
 
 type Draft = { -readonly [Field in 'action' | 'by' | 'parameter' | 'owner' | 'response' | 'identity']?: Answered[Field] };
 

@@ -1,5 +1,6 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 
+import { ASK } from '#actors/ask-deadlines.ts';
 import { acceptMislabelledJson } from '#gateway/http/limits.ts';
 import { allowOrigins } from '#gateway/http/origins.ts';
 import { authenticate, bearerOf, causeOf, serverRefusal } from '#gateway/http/requests.ts';
@@ -22,7 +23,6 @@ import { resumeOpenAiStream } from './openai/stream-events.ts';
 
 /** The model API below `/v1`: the routes of each dialect, and those that they share. */
 
-const ASK = { timeoutMs: 5_000 };
 const MESSAGES = /^\/v1\/messages(?:[/?]|$)/;
 const SHARED = /^\/v1\/(?:models|streams)(?:[/?]|$)/;
 

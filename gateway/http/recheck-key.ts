@@ -1,10 +1,10 @@
 import type { FastifyInstance } from 'fastify';
 
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 
 import { bearerOf } from './requests.ts';
 
-const ASK = { timeoutMs: 5_000 };
 const READS = new Set(['GET', 'HEAD', 'OPTIONS']);
 /** Routes that change stored state. Completions are not among them: they use the key cache, which saves a query per request. */
 const WRITABLE = /^\/(?:api\/|v1\/files|v1\/batches)/;

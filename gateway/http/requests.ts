@@ -3,6 +3,7 @@ import type { ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { z } from 'zod';
 
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { Principal, TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { ProblemJson } from '#contract/api/live.ts';
 import { explainIssues } from '#contract/explain.ts';
@@ -14,8 +15,6 @@ import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 import type { GatewayArgs } from '../context.ts';
 
 /** Shared by all endpoints: authentication, request validation and error responses. */
-
-const ASK = { timeoutMs: 5_000 };
 
 export async function authenticate(tenants: TenantRef, key: string | undefined): Promise<Principal> {
   if (key === undefined || key === '') {

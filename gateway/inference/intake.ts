@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
@@ -9,7 +10,6 @@ import type { AdmissionControl, Admitted } from './admission.ts';
 import { modelNotFound } from './errors.ts';
 import { mayCall } from './model-names.ts';
 
-const ASK = { timeoutMs: 5_000 };
 /** Rate limits assume at most this many output tokens until the real count is known. */
 const USUAL_TOKENS = 1_024;
 const BYTES_PER_TOKEN = 4;

@@ -1,6 +1,7 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
+import { ASK } from '#actors/ask-deadlines.ts';
 import { ModelPattern, Role } from '#contract/api/access.ts';
 import { TenantName } from '#contract/api/tenant-policy.ts';
 import { Label } from '#contract/primitives.ts';
@@ -34,8 +35,6 @@ export const NewToken = z.strictObject({
   trusted: z.boolean().default(false),
 });
 export const ById = z.object({ id: z.string().min(1).max(100) });
-
-const ASK = { timeoutMs: 5_000 };
 
 /** Keys and enrolment tokens, for admins only. A secret is returned once. */
 export function adminRoutes(app: FastifyInstance, { tenants, services, tls }: GatewayArgs): void {

@@ -1,3 +1,4 @@
+import { ASK } from '#actors/ask-deadlines.ts';
 import { DeviceState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import type { ActorReport } from '#runtime/actor/inspect.ts';
 import { PARTITIONS } from '#store/store.ts';
@@ -8,7 +9,6 @@ import type { Readiness } from './readiness.ts';
 
 export type MetricsSource = Pick<GatewayArgs, 'actors' | 'deviceService' | 'models' | 'services' | 'version'>;
 
-const ASK = { timeoutMs: 5_000 };
 const OPEN_JOB_STATES = ['queued', 'running', 'paused', 'sealing'] as const;
 const ALL_PARTITIONS = Array.from({ length: PARTITIONS }, (_, partition) => partition);
 

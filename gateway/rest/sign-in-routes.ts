@@ -1,6 +1,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 
+import { ASK } from '#actors/ask-deadlines.ts';
 import { secretHash } from '#actors/tenant/key.ts';
 import { createSignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
@@ -14,7 +15,6 @@ import { grantFor } from '../access/oidc-settings.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
 
-const ASK = { timeoutMs: 5_000 };
 const SESSION_SECONDS = 12 * 3_600;
 
 export const Code = z.strictObject({ code: z.string().min(1).max(100) });

@@ -1,13 +1,13 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin, tenantScope } from '../http/requests.ts';
 
-const ASK = { timeoutMs: 10_000 };
 export const Query = z.strictObject({
   tenant: z.string().max(120).optional(),
   key: z.string().max(120).optional(),
@@ -28,7 +28,7 @@ export function usageRoutes(app: FastifyInstance, { tenants, services, usageLog 
   /** Limits set on a misspelt key would have no effect. */
   async function keyNamed(params: unknown): Promise<string> {
     const { id } = parse(ById, params);
-    if ((await tenants.listKeys(undefined, ASK)).some((key) => key.id === id)) return id;
+    if ((await tenants.listKeys(undefined, SLOW_ASK)).some((key) => key.id === id)) return id;
     throw new GridError('NOT_FOUND', `there is no key ${id}`, { path: 'id', fix: '`corpgrid keys list` shows their ids' });
   }
 
@@ -36,9 +36,9 @@ export function usageRoutes(app: FastifyInstance, { tenants, services, usageLog 
   app.get('/api/usage', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     const { tenant, key, from, to } = parse(Query, request.query);
-    await usageLog.flush(undefined, ASK);
+    await usageLog.flush(undefined, SLOW_ASK);
     const sums = await services.store.usageSums({ tenant: tenantScope(by) ?? tenant ?? null, apiKey: key ?? null, from, to });
-    const names = new Map((await tenants.listKeys(undefined, ASK)).map(({ id, name }) => [id, name]));
+    const names = new Map((await tenants.listKeys(undefined, SLOW_ASK)).map(({ id, name }) => [id, name]));
     return sums.map((sum): UsageReport => ({ ...sum, keyName: names.get(sum.apiKey) ?? null }));
   });
 

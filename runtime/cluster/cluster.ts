@@ -1,5 +1,5 @@
+import { pause } from '#runtime/actor/pause.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
-import { pause } from '#runtime/database/backoff.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
 import { CLUSTER_TIMES, type ClusterOptions } from './cluster-options.ts';

@@ -1,4 +1,4 @@
-import { pause } from '#runtime/database/backoff.ts';
+import { pause } from '#runtime/actor/pause.ts';
 
 import type { ClusterOptions } from './cluster-options.ts';
 import type { FailureDetector } from './failure-detector.ts';

@@ -1,9 +1,8 @@
 import { type BackoffOptions, backoffMs } from '#runtime/actor/backoff.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { pause } from '#runtime/actor/pause.ts';
 import { GridError } from '#runtime/errors.ts';
-
-import { pause } from './backoff.ts';
 
 /**
  * Classifies database errors by whether a retry can succeed.

@@ -2,7 +2,9 @@ import type { AnyEntity, Constructor, EntityClass, EntitySchema, MigrationObject
 import { Migrator, type Migration } from '@mikro-orm/migrations';
 import { defineConfig, MikroORM, type Options } from '@mikro-orm/postgresql';
 import { type Kysely, sql } from 'kysely';
-import { GridError } from '#runtime/errors.ts';
+
+import { GridError, messageOf } from '#runtime/errors.ts';
+
 import { isRetryable, READ_ONLY } from './connection-errors.ts';
 import type { DatabaseLog } from './database-log.ts';
 import { checkDatabaseUrl, databaseName } from './database-url.ts';
@@ -234,7 +236,7 @@ function lockHeld(cause: unknown): GridError {
 }
 
 function interrupted(cause: unknown): GridError {
-  const why = cause instanceof Error ? cause.message : String(cause);
+  const why = messageOf(cause);
   return new GridError('DATABASE', `PostgreSQL failed during the database migration: ${why}`, {
     fix: 'Start again: no data is lost, and all steps are repeated. If it fails again, check the log, disk and memory of PostgreSQL.',
     cause,

@@ -1,5 +1,7 @@
 import { Unpackr } from 'msgpackr';
 
+import { messageOf } from '#runtime/errors.ts';
+
 import { createAudit, MAX_VALUES } from './audit.ts';
 import { Encoder } from './encoder.ts';
 import { LinkViolation } from './violation.ts';
@@ -30,7 +32,7 @@ export function createCodec(maxValues = MAX_VALUES): Codec {
       try {
         return unpackr.unpack(bytes) as unknown;
       } catch (error) {
-        throw new LinkViolation(`The bytes cannot be decoded: ${error instanceof Error ? error.message : String(error)}`);
+        throw new LinkViolation(`The bytes cannot be decoded: ${messageOf(error)}`);
       }
     },
   };

@@ -1,4 +1,5 @@
 import type { Host } from '#runtime/actor/host.ts';
+import { messageOf } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 
 import {
@@ -166,10 +167,6 @@ export function createServerHandshake(options: ServerHandshakeOptions): ServerHa
 export function sendRefusal(socket: SocketLike, reason: RefusalReason, asked: Asked, key: KeyPair): void {
   socket.send(writeRefused(signRefused(reason, asked, key)));
   socket.close(CLOSE.refused, reason);
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 function hex(publicKey: Uint8Array | string): string {

@@ -1,6 +1,7 @@
 import type { Redis } from 'ioredis';
 
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
+import { messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { Presence, PresenceEntry, PresenceRenewal } from './presence.ts';
@@ -103,7 +104,7 @@ export async function openRedisPresence(options: RedisPresenceOptions): Promise<
 
   function failed(error: unknown): void {
     if (closed) return;
-    const message = error instanceof Error ? error.message : String(error);
+    const message = messageOf(error);
     if (message.includes(FORGOTTEN)) {
       log.warn({}, 'Redis lost its data; rebuilding presence');
       state = 'behind';

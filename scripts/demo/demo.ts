@@ -5,6 +5,7 @@ import { parseArgs } from 'node:util';
 import { untilStopped } from '#bin/commands/until-stopped.ts';
 import { EXIT } from '#bin/terminal/print.ts';
 import { layersText } from '#contract/inference/split-plan.ts';
+import { messageOf } from '#runtime/errors.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { mustRun, stagesOf } from '#tests/support/split-grid.ts';
@@ -143,6 +144,6 @@ try {
   if (code === EXIT.interrupted) process.exit(code);
   process.exitCode = code;
 } catch (error) {
-  process.stderr.write(`\nThe demo failed: ${error instanceof Error ? error.message : String(error)}\n`);
+  process.stderr.write(`\nThe demo failed: ${messageOf(error)}\n`);
   process.exitCode = EXIT.failed;
 }

@@ -2,7 +2,7 @@ import { mkdir, realpath, rm, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { Refusal } from '#runtime/actor/errors.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 /**
@@ -23,7 +23,7 @@ export async function saveFile(file: string, content: string | AsyncIterable<Uin
     else await writeFile(file, content);
   } catch (cause) {
     if (Refusal.is(cause)) throw cause;
-    throw new GridError('BAD_REQUEST', `cannot write ${file}: ${cause instanceof Error ? cause.message : String(cause)}`, {
+    throw new GridError('BAD_REQUEST', `cannot write ${file}: ${messageOf(cause)}`, {
       path: option,
       fix: 'choose a writable path with enough free space',
       cause,

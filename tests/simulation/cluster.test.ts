@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 
 import { defineActor } from '#runtime/actor/actor.ts';
+import { pause } from '#runtime/actor/pause.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { ActorRef } from '#runtime/actor/ref.ts';
 import { partitionOfEntity } from '#runtime/cluster/assignment.ts';
 import type { ClusterTimes } from '#runtime/cluster/cluster-options.ts';
-import { pause } from '#runtime/database/backoff.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { clusterWorld, WORLD_PARTITIONS, type World, type WorldNode } from '#tests/support/cluster-world.ts';
 import { type Counted, ReportProtocol } from '#tests/support/counter-entity.ts';

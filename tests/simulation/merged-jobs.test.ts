@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { INLINE_LIMIT } from '#contract/primitives.ts';
-import { pause } from '#runtime/database/backoff.ts';
+import { pause } from '#runtime/actor/pause.ts';
 import type { ShardRange } from '#store/rows.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';

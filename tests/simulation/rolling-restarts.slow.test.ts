@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
+import { pause } from '#runtime/actor/pause.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
-import { pause } from '#runtime/database/backoff.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { clusterWorld, type World } from '#tests/support/cluster-world.ts';
 

@@ -2,7 +2,7 @@ import { describe, expect, it, vi } from 'vitest';
 
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { verifyReceipt } from '#contract/receipts/receipt.ts';
-import { pause } from '#runtime/database/backoff.ts';
+import { pause } from '#runtime/actor/pause.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';

@@ -14,8 +14,8 @@ import type { ToAgent, Capabilities, FromAgent, RunCommand, VoteMessage } from '
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
+import { pause } from '#runtime/actor/pause.ts';
 import { createSystem, type System } from '#runtime/actor/system.ts';
-import { pause } from '#runtime/database/backoff.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -1,5 +1,6 @@
 import type { StageCapacity } from '#actors/device/stage-claim.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
+import { gib } from '#contract/gib.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 
 import { type PlannedStage, plannedStage, planSplit, siteCountOf, type SplitPlan, type StageMachine, tokenMsOf } from './plan-split.ts';
@@ -89,7 +90,7 @@ export function whyNoPlan({ model, count, sequences }: SplitNeed, machines: read
   const chosen = sizes.slice(0, count ?? maxStages);
   const needed = model.bytesOf(0, model.cuts.at(-1) ?? 0, sequences.at(-1) ?? 1);
   const free = chosen.reduce((sum, bytes) => sum + bytes, 0);
-  return `its layers need more than ${gib(needed)} GiB, and do not fit the ${gib(free)} GiB that ${chosen.length} machines have free`;
+  return `its layers need more than ${gib(needed)}, and do not fit the ${gib(free)} that ${chosen.length} machines have free`;
 }
 
 /** Limits the planner's input in a large fleet to the machines with the most memory. Those that are `preferred` come first. */
@@ -103,8 +104,4 @@ export function candidatesOf<M extends { readonly device: string; readonly memor
   // Half of the places go by main memory, because a few large servers may hold what many small GPUs cannot.
   const rest = sorted.slice(MAX_CANDIDATES / 2).sort((a, b) => preferred(b) - preferred(a) || b.memoryBytes - a.memoryBytes);
   return [...sorted.slice(0, MAX_CANDIDATES / 2), ...rest.slice(0, MAX_CANDIDATES / 2)];
-}
-
-function gib(bytes: number): string {
-  return (bytes / 1024 ** 3).toFixed(1);
 }

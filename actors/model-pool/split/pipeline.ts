@@ -1,3 +1,4 @@
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { StageClaim, StageEvent, StageStatus } from '#actors/device/stage-claim.ts';
 import { layersText } from '#contract/inference/split-plan.ts';
@@ -18,7 +19,6 @@ export interface PipelineEnd {
   readonly successor?: ModelPoolRef;
 }
 
-const ASK = { timeoutMs: 5_000 };
 /** Includes the time in which a device evicts idle models. */
 const RESERVE = { timeoutMs: 30_000 };
 const TICK_MS = 250;

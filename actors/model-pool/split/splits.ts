@@ -1,3 +1,4 @@
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { isSameStage } from '#contract/agent/stage-link.ts';
 import { permits } from '#contract/inference/model-settings.ts';
@@ -36,7 +37,6 @@ interface Attempt {
   readonly isFirst?: boolean;
 }
 
-const ASK = { timeoutMs: 5_000 };
 /** How long an attempt's result stands for further requests, and for loads that nobody waits for. */
 const OUTCOME_MS = 1_000;
 const BACKGROUND_MS = 5_000;

@@ -1,11 +1,12 @@
+import { backoffMs } from '#runtime/actor/backoff.ts';
+
 import { RETRY_MS } from '../model-pool.state.ts';
 
 /** `refused`: it had no memory for the stage. `crash`: a loaded stage ended or hung. `load`: the stage did not load. */
 export type FailureKind = 'refused' | 'crash' | 'load';
 
-const FIRST_DELAY_MS = 100;
-/** Shorter than a pipeline waits for a replacement, so that a machine whose stage crashed can replace itself. */
-const MAX_DELAY_MS = 2_000;
+/** The maximum is shorter than a pipeline waits for a replacement, so that a machine whose stage crashed can replace itself. */
+const BACKOFF = { minMs: 100, maxMs: 2_000 };
 const MEMORY_MS = 600_000;
 const SUSPECT_MS = 3_600_000;
 
@@ -23,7 +24,7 @@ export class StageFailures {
     const before = this.#failures.get(device);
     const count = (before?.count ?? 0) + 1;
     const isLasting = kind === 'load' && (!isServing || before?.kind === 'load');
-    const delayMs = isLasting ? RETRY_MS : Math.min(MAX_DELAY_MS, FIRST_DELAY_MS * 2 ** (count - 1));
+    const delayMs = isLasting ? RETRY_MS : backoffMs(count, BACKOFF);
     this.#failures.set(device, { at: now, count, kind, until: now + delayMs });
   }
 

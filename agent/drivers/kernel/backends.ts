@@ -6,8 +6,9 @@ import { completeOutput } from '#agent/drivers/complete-output.ts';
 import type { DriverContext } from '#agent/drivers/driver.ts';
 import { installCommand } from '#agent/engines/engines.ts';
 import { backendOf, type KernelBackend, KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import { messageOf } from '#runtime/errors.ts';
 
-import { messageOf, NOT_INSTALLED } from './child/kernel-error.ts';
+import { NOT_INSTALLED } from './child/kernel-error.ts';
 import { runKernelProcess, WEBGPU } from './kernel-process.ts';
 import { KNOWN_ARGS, KNOWN_INPUT, KNOWN_LAUNCH, KNOWN_OUTPUT, KNOWN_SOURCES } from './known-kernel.ts';
 import { runKernel } from './run-kernel.ts';

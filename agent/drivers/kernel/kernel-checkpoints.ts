@@ -4,11 +4,11 @@ import path from 'node:path';
 
 import type { DriverCheckpoints } from '#agent/drivers/driver.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
+import { messageOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { checkpointSize } from './child/checkpoint-file.ts';
-import { messageOf } from './child/kernel-error.ts';
 import type { TaskCheckpoints } from './child/protocol.ts';
 
 /** The agent's side of a kernel's checkpoints. */

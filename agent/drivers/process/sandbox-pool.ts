@@ -4,6 +4,7 @@ import { availableParallelism } from 'node:os';
 import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { DriverContext, DriverRequest } from '../driver.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
@@ -79,8 +80,7 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
         if (how === 'close' || isClosed || key === null || !tree.isReusable) return close(opened);
         const timer = scheduler.after(IDLE_MS, () => void close(opened));
         idle.set(opened, timer);
-        const [oldest] = idle.keys();
-        if (idle.size > MAX_IDLE && oldest !== undefined) void close(oldest);
+        evictOldest(idle, MAX_IDLE, close);
       },
     };
   }

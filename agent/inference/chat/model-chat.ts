@@ -1,4 +1,5 @@
 import type { ChatMessage, GenerationRequest, Thinking, ToolSpec } from '#contract/inference/generation.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import { type Place, thinkingParameters } from '../reasoning.ts';
 import { HERMES } from './call-formats.ts';
@@ -114,8 +115,7 @@ export class ModelChat {
     const output = this.#outputs.get(key) ?? outputOf({ toolUse, grammar, jsonSchema, calls, reasoning, place });
     this.#outputs.delete(key);
     this.#outputs.set(key, output);
-    const [oldest] = this.#outputs.keys();
-    if (this.#outputs.size > KEPT_OUTPUTS && oldest !== undefined) this.#outputs.delete(oldest);
+    evictOldest(this.#outputs, KEPT_OUTPUTS);
     return output;
   }
 

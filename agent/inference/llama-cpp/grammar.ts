@@ -1,5 +1,7 @@
 import { type Llama, LlamaGrammar, LlamaGrammarEvaluationState, type LlamaModel } from 'node-llama-cpp';
 
+import { evictOldest } from '#runtime/evict-oldest.ts';
+
 import { addonGrammarOf, bindingsOf } from './addon.ts';
 import type { GrammarState } from './sequence.ts';
 
@@ -23,9 +25,8 @@ export function createGrammars(llama: Llama, model: LlamaModel): (text: string) 
     let grammar = compiled.get(text);
     if (grammar === undefined) {
       grammar = new LlamaGrammar(llama, { grammar: text });
-      const [oldest] = compiled.keys();
-      if (compiled.size >= KEPT && oldest !== undefined) compiled.delete(oldest);
       compiled.set(text, grammar);
+      evictOldest(compiled, KEPT);
     }
     const state = new LlamaGrammarEvaluationState({ model, grammar });
     return {

@@ -1,6 +1,7 @@
 import { getLlama } from 'node-llama-cpp';
 
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
+import { messageOf } from '#runtime/errors.ts';
 
 import { findGpuPackages, missingLibrary } from './gpu-packages.ts';
 
@@ -15,5 +16,5 @@ try {
   answer({ gpu: llama.gpu, names: await llama.getGpuDeviceNames(), memoryBytes: total, integrated: total > 0 && unifiedSize >= total });
 } catch (error) {
   const missing = engine === undefined ? null : missingLibrary(engine);
-  answer({ gpu: null, reason: missing ?? (error instanceof Error ? error.message : String(error)) });
+  answer({ gpu: null, reason: missing ?? messageOf(error) });
 }

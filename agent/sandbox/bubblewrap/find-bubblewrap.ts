@@ -3,8 +3,10 @@ import { access, constants } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
+import { messageOf } from '#runtime/errors.ts';
+
 import { type Cgroups, claimCgroups, hasDelegationMark } from '../cgroup.ts';
-import { type FoundSandbox, messageOf, problemOf, type SandboxProblem, withoutCommands } from '../sandbox-problem.ts';
+import { type FoundSandbox, problemOf, type SandboxProblem, withoutCommands } from '../sandbox-problem.ts';
 import { bareProcess } from '../sandbox.ts';
 import { testImage, testLinuxProcess, testLinuxTree } from '../self-test.ts';
 import { createBubblewrap } from './bubblewrap.ts';

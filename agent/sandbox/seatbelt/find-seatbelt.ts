@@ -1,4 +1,6 @@
-import { type FoundSandbox, messageOf, problemOf, withoutCommands } from '../sandbox-problem.ts';
+import { messageOf } from '#runtime/errors.ts';
+
+import { type FoundSandbox, problemOf, withoutCommands } from '../sandbox-problem.ts';
 import { bareProcess } from '../sandbox.ts';
 import { testMemoryLimit, testProcess, testTree } from '../self-test.ts';
 import { LIBSYSTEM, type LibSystem, openLibSystem } from './libsystem.ts';

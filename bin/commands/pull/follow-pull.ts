@@ -1,4 +1,4 @@
-import { gib } from '#bin/terminal/gib.ts';
+import { modelSize } from '#bin/terminal/model-size.ts';
 import { shown } from '#bin/terminal/print.ts';
 import { showFollowing } from '#bin/terminal/progress.ts';
 import type { PullReport } from '#contract/inference/models.ts';
@@ -26,5 +26,5 @@ function pullLine({ state, received, size, file, step, resumesAt }: PullReport, 
   if (state === 'checking') return step ?? 'verifying the checksum';
   if (resumesAt !== undefined) return `the server's rate limit is reached; waiting until ${new Date(resumesAt).toTimeString().slice(0, 8)}`;
   if (size === null) return 'contacting the server';
-  return `${doing} ${gib(received)} of ${gib(size)} (${Math.floor((100 * received) / size)} %)${file === undefined ? '' : `: ${file}`}`;
+  return `${doing} ${modelSize(received)} of ${modelSize(size)} (${Math.floor((100 * received) / size)} %)${file === undefined ? '' : `: ${file}`}`;
 }

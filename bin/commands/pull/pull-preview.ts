@@ -1,4 +1,4 @@
-import { gib } from '#bin/terminal/gib.ts';
+import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printTable } from '#bin/terminal/print.ts';
 import type { FitKind, ModelPreview } from '#contract/inference/model-fit.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
@@ -20,19 +20,19 @@ export function printPreview({
   split,
   missingDiskBytes,
 }: ModelPreview): void {
-  const needs = [...new Set([gib(minBytes), gib(needsBytes)])].join(' to ');
+  const needs = [...new Set([modelSize(minBytes), modelSize(needsBytes)])].join(' to ');
   printTable(
     ['MODEL', 'KIND', 'FILE', 'DOWNLOAD', 'NEEDS', 'CONTEXT'],
-    [[name, `${kindOf(facts)} (${facts.architecture})`, isConverted ? 'safetensors' : file, gib(size), needs, contextSize]],
+    [[name, `${kindOf(facts)} (${facts.architecture})`, isConverted ? 'safetensors' : file, modelSize(size), needs, contextSize]],
   );
   print('');
   if (devices.length === 0) print('no connected device serves models');
   else {
     printTable(
       ['DEVICE', 'MEMORY', 'GPU MEMORY', 'FITS'],
-      devices.map((d) => [d.name, gib(d.memoryBytes), d.gpuBytes === 0 ? null : gib(d.gpuBytes), FITS[d.fit]]),
+      devices.map((d) => [d.name, modelSize(d.memoryBytes), d.gpuBytes === 0 ? null : modelSize(d.gpuBytes), FITS[d.fit]]),
     );
   }
   if (split !== undefined && devices.length > 0) printPlan(name, split);
-  if (missingDiskBytes > 0) print(`the grid’s disk lacks ${gib(missingDiskBytes)} for this download`);
+  if (missingDiskBytes > 0) print(`the grid’s disk lacks ${modelSize(missingDiskBytes)} for this download`);
 }

@@ -1,5 +1,5 @@
 import { checkModel } from '#actors/model-download/check-model.ts';
-import { gib } from '#bin/terminal/gib.ts';
+import { modelSize } from '#bin/terminal/model-size.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { ModelName, type PullModel, type PullReport } from '#contract/inference/models.ts';
@@ -23,7 +23,7 @@ export async function uploadModel(client: GridClient, given: PullModel): Promise
   const local = await findLocalModel(source);
   const opened = await openLocalModel(local);
   if (opened !== null && opened.size > MODEL_LIMIT)
-    throw new GridError('TOO_LARGE', `a model file can be at most ${gib(MODEL_LIMIT)}`, { path: 'source' });
+    throw new GridError('TOO_LARGE', `a model file can be at most ${modelSize(MODEL_LIMIT)}`, { path: 'source' });
   const name = checkedName(wanted.name ?? (quantize === undefined ? local.name : `${local.name}:${quantize}`));
   // Only the grid knows whether an adapter or a projector fits its model.
   if (opened !== null && wanted.base === undefined && wanted.asProjector !== true) await checkModel(opened);
@@ -50,7 +50,7 @@ function checkedName(given: string): string {
 /** Reads the file twice: for its hash, and to upload it. @throws GridError HASH_MISMATCH before anything is sent */
 function sendFile(client: GridClient, file: ByteFile, expected: string | undefined): Promise<CutFile> {
   return withProgress(async (progress) => {
-    const show = (done: string) => (bytes: number) => progress.update(`${done} ${gib(bytes)} of ${gib(file.size)}`);
+    const show = (done: string) => (bytes: number) => progress.update(`${done} ${modelSize(bytes)} of ${modelSize(file.size)}`);
     const cut = await cutFile(file, { onRead: show('read') });
     const { sha256 } = cut.file;
     if (expected !== undefined && expected !== sha256) {

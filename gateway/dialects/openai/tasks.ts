@@ -1,3 +1,4 @@
+import { ASK } from '#actors/ask-deadlines.ts';
 import { logitOf } from '#contract/inference/relevance.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import { admitAndParse, type Call, type InferenceContext } from '#gateway/inference/intake.ts';
@@ -8,8 +9,6 @@ import { BadChatRequest, openAiError, type OpenAiErrorReply } from './errors.ts'
 import { missingParameter, parseEmbeddingRequest, parseRerankRequest } from './schema-search.ts';
 
 /** `POST /v1/embeddings` and `POST /v1/rerank`: tasks that return numbers instead of text. */
-
-const ASK = { timeoutMs: 5_000 };
 
 /** This error is known only once the model has returned a vector. */
 function tooManyDimensions(max: number, requestId: string): OpenAiErrorReply {

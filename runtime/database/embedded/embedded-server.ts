@@ -2,7 +2,7 @@ import { mkdir } from 'node:fs/promises';
 
 import { type BackoffOptions, backoffMs } from '#runtime/actor/backoff.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import { claimFolder } from '#runtime/os/folder-owner.ts';
 
 import type { DatabaseLog } from '../database-log.ts';
@@ -129,7 +129,7 @@ function superviseServer({ cluster, first, guard, host, log, release }: Supervis
       log.info({ pid: current?.pid, port }, 'PostgreSQL is ready again.');
     } catch (error) {
       failures += 1;
-      log.error({ error: error instanceof Error ? error.message : String(error) }, 'PostgreSQL could not be restarted; retrying.');
+      log.error({ error: messageOf(error) }, 'PostgreSQL could not be restarted; retrying.');
       if (!stopping) startLater();
     }
   };

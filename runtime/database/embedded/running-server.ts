@@ -2,10 +2,10 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Host } from '#runtime/actor/host.ts';
+import { pause } from '#runtime/actor/pause.ts';
 import { GridError } from '#runtime/errors.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
-import { pause } from '../backoff.ts';
 import { isConnectionLost } from '../connection-errors.ts';
 import type { DatabaseLog } from '../database-log.ts';
 import type { Cluster } from './cluster.ts';

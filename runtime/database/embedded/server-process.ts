@@ -2,10 +2,10 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 
 import type { Host } from '#runtime/actor/host.ts';
+import { pause, settlesWithin } from '#runtime/actor/pause.ts';
 import { GridError } from '#runtime/errors.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
-import { pause, settlesWithin } from '../backoff.ts';
 import type { Cluster } from './cluster.ts';
 import { readPostmasterPid } from './postmaster-pid.ts';
 import { signal } from './processes.ts';

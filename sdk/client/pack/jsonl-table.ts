@@ -1,7 +1,7 @@
 import { resolverOf } from '#contract/jobs/placeholders.ts';
 import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { INLINE_LIMIT, MIB } from '#contract/primitives.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 
 import { counted } from './amounts.ts';
@@ -78,7 +78,7 @@ function parseLine(text: string, keepsNumbers: boolean, name: string, line: numb
     const fix = isDocument
       ? "JSONL has one whole value per line: convert a JSON array with `jq -c '.[]'`"
       : 'write one JSON value per line';
-    const reason = (error instanceof Error ? error.message : String(error)).replace(/ \(line 1 column \d+\)$/, '');
+    const reason = messageOf(error).replace(/ \(line 1 column \d+\)$/, '');
     throw lineError(name, line, `is not JSON: ${reason}`, fix);
   }
   return text.trimStart().startsWith('{') ? (value as Record<string, unknown>) : {};

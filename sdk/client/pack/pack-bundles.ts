@@ -1,7 +1,7 @@
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import { path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { encodeListing, type Entry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
@@ -168,7 +168,7 @@ async function packWorkdirArchive(packing: Packing, location: string, name: stri
 async function packTree(packing: Packing, label: string, { files, others }: Tree): Promise<PackedObject> {
   packing.step = `reading ${label}`;
   const changed = (cause: unknown): GridError => {
-    const message = `${label} changed while it was packed: ${cause instanceof Error ? cause.message : String(cause)}`;
+    const message = `${label} changed while it was packed: ${messageOf(cause)}`;
     return new GridError('CONFLICT', message, { fix: 'submit again when nothing writes to it, or move that file out of it', cause });
   };
   const described = await mapBounded(files, CONCURRENT_READS, async (file) => {

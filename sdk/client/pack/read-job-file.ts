@@ -1,7 +1,7 @@
 import { type Document, isAlias, isCollection, isPair, isScalar, LineCounter, parseDocument, visit } from 'yaml';
 
 import { MIB } from '#contract/primitives.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 
 import { lineError, readLines, type TextSource } from './read-lines.ts';
 
@@ -100,7 +100,7 @@ function valueOf(document: Document, name: string): unknown {
   try {
     return document.toJS({ maxAliasCount: -1 });
   } catch (cause) {
-    throw new GridError('BAD_SPEC', `${name} cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
+    throw new GridError('BAD_SPEC', `${name} cannot be read: ${messageOf(cause)}`, { cause });
   }
 }
 

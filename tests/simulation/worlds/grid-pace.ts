@@ -1,5 +1,5 @@
+import { pause } from '#runtime/actor/pause.ts';
 import { CLUSTER_TIMES } from '#runtime/cluster/cluster-options.ts';
-import { pause } from '#runtime/database/backoff.ts';
 import { ConnectionLost, type Pace } from '#store/memory/transaction.ts';
 import type { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 

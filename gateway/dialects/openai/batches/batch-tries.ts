@@ -1,11 +1,12 @@
 import { z } from 'zod';
 
+import { backoffMs } from '#runtime/actor/backoff.ts';
+
 /** After this many counted failures, the error becomes the line's result. */
 const TRIES = 4;
 const LONGEST_LIMIT_MS = 60_000;
-/** The initial delay before a line is retried when no replica can serve it. It doubles up to the maximum. */
-const ABSENT_MS = 1_000;
-const LONGEST_ABSENT_MS = 15_000;
+/** The delay before a line is retried when no replica can serve it. */
+const ABSENT_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
 
 /** Refusals that the line did not cause: no device has the model or capacity for it, or a dependency is unavailable. */
 const ABSENT: ReadonlySet<string | null | undefined> = new Set(['unreachable', 'rate_limit_exceeded', 'database']);
@@ -33,8 +34,8 @@ export class LineTries {
     // Jitter spreads the retries of lines that were refused together.
     if (limitedMs !== undefined) return Math.min(LONGEST_LIMIT_MS, limitedMs * (1 + random()));
     const isAbsent = status === 404 ? mayCome : ABSENT.has(Refused.safeParse(body).data?.error.code);
-    if (isAbsent) return Math.min(LONGEST_ABSENT_MS, ABSENT_MS * 2 ** this.#absent++);
+    if (isAbsent) return backoffMs(++this.#absent, ABSENT_BACKOFF);
     if ((status !== 429 && status !== 503) || ++this.#failed === TRIES) return null;
-    return 500 * 2 ** this.#failed;
+    return backoffMs(this.#failed, { minMs: 1_000, maxMs: Infinity });
   }
 }

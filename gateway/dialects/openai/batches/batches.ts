@@ -1,12 +1,13 @@
 import { text } from 'node:stream/consumers';
 
-import { isInScope } from '#contract/api/access.ts';
-import { withAliases } from '#gateway/inference/model-names.ts';
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { isInScope } from '#contract/api/access.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import { IGNORED_HEADER } from '#gateway/inference/ignored-header.ts';
 import { type Call, nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
+import { withAliases } from '#gateway/inference/model-names.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { BatchResultRow, BatchRow } from '#store/rows.ts';
 
@@ -41,7 +42,6 @@ const HOLD_MS = 10_000;
 const AGAIN_MS = 3_000;
 /** After a failover, devices reconnect one by one, so a missing model may still appear within this time. */
 const FLEET_BACK_MS = 60_000;
-const ASK = { timeoutMs: 5_000 };
 
 const OPEN: ReadonlySet<BatchObject['status']> = new Set(['validating', 'in_progress', 'finalizing', 'cancelling']);
 

@@ -1,6 +1,7 @@
 import * as fc from 'fast-check';
 import { afterEach, describe, expect, it } from 'vitest';
-import { pause } from '#runtime/database/backoff.ts';
+
+import { pause } from '#runtime/actor/pause.ts';
 import { createLedger, type LedgerOptions } from '#runtime/database/ledger.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
 

@@ -1,4 +1,4 @@
-import type { Host } from '#runtime/actor/host.ts';
+import type { Host } from './host.ts';
 
 /** Resolves after `ms` of the host's time. */
 export function pause(host: Host, ms: number): Promise<void> {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
+
 import { backoffMs } from '#runtime/actor/backoff.ts';
-import { pause, settlesWithin } from '#runtime/database/backoff.ts';
+import { pause, settlesWithin } from '#runtime/actor/pause.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const BACKOFF = { minMs: 100, maxMs: 1_000, jitter: 0.2 };
