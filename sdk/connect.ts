@@ -11,6 +11,7 @@ import { connectionOf } from './client/credentials.ts';
 import { findEnvironment, findJob, findLock, newest } from './client/find-one.ts';
 import { createGridClient } from './client/grid-client.ts';
 import type { PackedJob } from './client/pack-job.ts';
+import { protectInputs } from './client/results/used-results.ts';
 import { submitOverSocket } from './client/submit-over-socket.ts';
 import type { JobDefinition } from './job-definition.ts';
 import { jobHandle } from './job-handle.ts';
@@ -104,7 +105,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
 
   async function start(job: PackedJob): Promise<Job> {
     const { submitPacked } = await import('./client/submit-job.ts');
-    await submitPacked({ ...client, submit }, [job]);
+    for (const { id, module } of await submitPacked({ ...client, submit }, [job])) await protectInputs(job.locations, [id, module]);
     return jobHandle(client, gridKey, job.id, [...job.leftOut.map(({ path, reason }) => `left out: ${path} ${reason}`), ...job.warnings]);
   }
 

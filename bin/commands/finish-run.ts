@@ -4,7 +4,7 @@ import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progres
 import { exitFor, failureLines, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
 import { LogPrinter } from '#bin/terminal/log-printer.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
-import { EXIT, note, printError, printJson } from '#bin/terminal/print.ts';
+import { EXIT, note, print, printError, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
@@ -16,13 +16,11 @@ import { type FetchedResults, fetchResults, outputOpener, shardReportsOf } from 
 import { resumingOpener } from '#sdk/client/results/resume-output.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
-import { interruptible } from './interruptible.ts';
+import { type Destinations, type Following, returnCommand, whileFollowing } from './way-back.ts';
 
 export const DEFAULT_OUT = 'results';
 
-export interface RunDelivery {
-  /** The folder that the user named. Without one, declared outputs go to `./results`, and standard output is only printed. */
-  readonly out?: string | undefined;
+export interface RunDelivery extends Destinations {
   readonly json?: boolean | undefined;
 }
 
@@ -32,12 +30,21 @@ export async function finishRun(
   submitted: JobSummary,
   options: RunDelivery & { readonly wait: boolean },
 ): Promise<void> {
-  if (!options.wait) return options.json === true ? printJson(submitted) : printJob(submitted);
+  if (!options.wait && options.json === true) return printJson(submitted);
+  if (!options.wait) {
+    printJob(submitted);
+    return print(`  results: ${returnCommand(submitted.id, options)}`);
+  }
   note(`job ${submitted.id}${submitted.shards === 1 ? '' : `; live output: corpgrid logs ${submitted.id} --follow`}`);
+  await deliver(client, submitted, { ...options, cancels: true });
+}
+
+/** Follows a job to its end. It prints standard output, downloads files, describes the outcome and sets the exit code. */
+export async function deliver(client: GridClient, submitted: JobSummary, options: RunDelivery & Following): Promise<void> {
   const folder = path.resolve(options.out ?? DEFAULT_OUT);
   const prints = submitted.hasOutputs !== true && options.json !== true;
   const staging = !prints || options.out !== undefined ? new Staging(folder) : undefined;
-  await interruptible(async (signal) => {
+  await whileFollowing(client, submitted, options, async (signal) => {
     const open = outputOpener(client, submitted.id, signal);
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
     const printer = prints ? new OutputPrinter(resumingOpener(open, { untilOver, signal }), signal) : undefined;
@@ -46,7 +53,7 @@ export async function finishRun(
       if (!isOver(job)) await staging?.addEarly(reports, open, signal);
     }
     try {
-      const followed = await followOrCancel(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
+      const followed = await followToEnd(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
       const job = followed instanceof ResultsChanged ? followed.job : followed;
       const saves = staging !== undefined && (job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
@@ -84,26 +91,19 @@ export function download(
   );
 }
 
-type Following = ProgressOptions & { readonly signal: AbortSignal };
+type Progress = ProgressOptions & { readonly signal: AbortSignal };
 
-async function followOrCancel(client: GridClient, job: JobSummary, options: Following): Promise<JobSummary | ResultsChanged> {
+async function followToEnd(client: GridClient, job: JobSummary, options: Progress): Promise<JobSummary | ResultsChanged> {
   try {
     return job.shards === 1 ? await followWithLogs(client, job, options) : await showJobProgress(client, job.id, options);
   } catch (error) {
     if (error instanceof ResultsChanged) return error;
-    if (!options.signal.aborted) throw error;
-    const now = await client.control(job.id, 'cancel').catch(() => client.job(job.id));
-    note(
-      isOver(now)
-        ? `job ${job.id} is ${now.state}; \`corpgrid retry ${job.id} --failed\` runs the remaining shards`
-        : `job ${job.id} continues`,
-    );
     throw error;
   }
 }
 
 /** A single shard shows its messages as a local program would. Its stdout is among them unless that is the result. */
-async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports }: Following): Promise<JobSummary> {
+async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports }: Progress): Promise<JobSummary> {
   const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
   const selection = { stream: job.hasOutputs === true ? undefined : ('stderr' as const), signal };
   const [summary] = await Promise.all([

@@ -1,19 +1,18 @@
-import path from 'node:path';
-
 import type { Command } from 'commander';
 
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, failureLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
-import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { exitFor, failureLines, printJob } from '#bin/terminal/job-summary.ts';
+import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
-import { CONTROLLED, findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
+import { CONTROLLED, findJob, newest, newestCutShort } from '#sdk/client/find-one.ts';
 import { isOver, whyWaiting } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
-import { interruptible } from './interruptible.ts';
+import { ignoreHangupUnderNohup } from './hangup.ts';
+import type { ResultsOptions } from './results-command.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
 export function withGrid(command: Command): Command {
@@ -21,7 +20,8 @@ export function withGrid(command: Command): Command {
     .option('--url <url>', 'URL of the grid, or comma-separated URLs of its coordinators (or CORPGRID_URL)')
     .option('--key <key>', 'API key (or CORPGRID_KEY)')
     .option('--pin <pin>', 'pin of the grid’s TLS certificate (or CORPGRID_PIN)')
-    .option('--json', 'print one JSON document');
+    .option('--json', 'print one JSON document')
+    .hook('preAction', ignoreHangupUnderNohup);
 }
 
 function printWhy({ pending, text, reasons, eligible, devices }: WhyPending, shard: number | undefined): void {
@@ -36,6 +36,7 @@ export async function printOutcome(client: GridClient, job: JobSummary): Promise
   printJob(job);
   for (const line of await failureLines(job, shardReportsOf(client, job))) print(line);
   const hasSome = job.state === 'failed' && job.counts.provisional > 0;
+  if (!isOver(job)) print(`  results: corpgrid results ${job.id} --wait`);
   if (job.state === 'done' || hasSome) print(`  results: corpgrid results ${job.id} --out ./results${hasSome ? ' --partial' : ''}`);
 }
 
@@ -83,22 +84,13 @@ export function jobCommands(program: Command): void {
   withGrid(
     program
       .command('results')
-      .argument('<id>', 'id or name of a job; a name selects the newest completed job with that name')
-      .description('download the outputs and receipts of a job'),
+      .argument('<id>', 'id or name of a job. A name selects the newest job; with --out and without --wait, the newest completed one')
+      .description('download the outputs and receipts of a job, or print them as `run` does'),
   )
-    .requiredOption('--out <dir>', 'folder to write to; another job’s results there are replaced')
+    .option('--wait', 'follow the job until it has ended, and deliver as `run` does; Ctrl-C leaves it running')
+    .option('--out <dir>', 'folder to write to (default for output files: ./results); another job’s results there are replaced')
     .option('--partial', 'for a failed or cancelled job, download the outputs that were already accepted')
-    .action(async (id: string, options: GridOptions & { out: string; partial?: boolean }) => {
-      const client = clientOf(options);
-      const job = await findJob(client, id, options.partial === true ? newestCutShort : newestDone);
-      const { download } = await import('./finish-run.ts');
-      await interruptible(async (signal) => {
-        const written = await download(client, { id: job }, path.resolve(options.out), signal, options.partial === true);
-        if (options.json) printJson(written);
-        else for (const line of resultsLines(written)) print(line);
-        if (written.missing !== undefined && options.partial !== true) process.exitCode = EXIT.failed;
-      });
-    });
+    .action(async (id: string, options: ResultsOptions) => (await import('./results-command.ts')).fetchJobResults(id, options));
 
   withGrid(program.command('retry').argument('<id>').description('run a job that failed or was cancelled again, as a new job'))
     .option('--failed', 'run only the shards that have no result; the new job inherits the others')
@@ -106,7 +98,7 @@ export function jobCommands(program: Command): void {
     .option('--no-wait', 'return as soon as the job is submitted')
     .action(async (id: string, options: GridOptions & { wait: boolean; failed?: boolean; out?: string }) => {
       const client = clientOf(options);
-      const submitted = await client.retry(await findJob(client, id, newestCutShort), crypto.randomUUID(), options.failed);
+      const submitted = await client.retry(await findJob(client, id, newestCutShort, note), crypto.randomUUID(), options.failed);
       if (options.out !== undefined) return (await import('./finish-run.ts')).finishRun(client, submitted, options);
       const job = options.wait ? await showJobProgress(client, submitted.id) : submitted;
       if (options.json) printJson(job);
@@ -117,7 +109,7 @@ export function jobCommands(program: Command): void {
   for (const action of ['cancel', 'pause', 'resume'] as const) {
     withGrid(program.command(action).argument('<id>').description(`${action} a job`)).action(async (id: string, options: GridOptions) => {
       const client = clientOf(options);
-      const job = await client.control(await findJob(client, id, CONTROLLED[action]), action);
+      const job = await client.control(await findJob(client, id, CONTROLLED[action], note), action);
       if (options.json) printJson(job);
       else printJob(job);
     });

@@ -23,6 +23,7 @@ import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { realHost } from '#runtime/host.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
+import { protectInputs } from '#sdk/client/results/used-results.ts';
 
 import { DEFAULT_OUT, type RunDelivery } from './finish-run.ts';
 import { installBubblewrap } from './install-bubblewrap.ts';
@@ -48,6 +49,7 @@ export async function runLocally(job: PackedJob, { out, json }: RunDelivery, gri
       if (prints) await new OutputPrinter(open, signal).print([report]);
       if (result.ok && (!prints || out !== undefined)) {
         const target = path.resolve(out ?? DEFAULT_OUT);
+        await protectInputs(job.locations, [job.id]);
         const { files } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
         note(`${job.spec.outputs === undefined ? 'the output is' : `${files} output files are`} in ${target}; a local run has no receipts`);
       }

@@ -7,6 +7,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { listed, sizeText } from '#sdk/client/pack/amounts.ts';
 import type { LeftOut } from '#sdk/client/pack/packing.ts';
+import { protectInputs } from '#sdk/client/results/used-results.ts';
 import { submitPacked, type Uploaded } from '#sdk/client/submit-job.ts';
 
 /** Packing and uploading as `run` and `submit` show them on stderr. */
@@ -46,16 +47,19 @@ export async function showPacking<Jobs extends readonly PackedJob[]>(
 }
 
 /** Uploads and submits with a progress line, and reports what had to be sent. */
-export function showSubmission(client: GridClient, jobs: readonly PackedJob[]): Promise<JobSummary[]> {
-  return step((update, end) =>
+export async function showSubmission(client: GridClient, jobs: readonly PackedJob[]): Promise<JobSummary[]> {
+  const submitted = await step((update, end) =>
     submitPacked(client, jobs, {
       onBytes: (done, total) => update(`uploading ${sizeText(done)} of ${sizeText(total)}`),
+      onUnreachable: () => update('the grid does not answer, trying again ...'),
       onUploaded({ parts }) {
         end();
         for (const line of new Set(parts.map(partLine))) note(onOneLine(line));
       },
     }),
   );
+  for (const [n, { id, module }] of submitted.entries()) await protectInputs(jobs[n]?.locations ?? [], [id, module]);
+  return submitted;
 }
 
 /** One line for each reason. */

@@ -3,6 +3,8 @@ import type { EventEmitter } from 'node:events';
 /** One Ctrl-C arrives several times: from the terminal, npm and with-node.js. Signals within this time count as one. */
 const REPEAT_SIGNAL_MS = 1_000;
 
+export const STOP_SIGNALS: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'];
+
 export interface Stopping {
   readonly stopped: Promise<NodeJS.Signals | 'done' | 'failed'>;
   readonly stop: () => void;
@@ -16,10 +18,11 @@ export interface Stopping {
 export function untilStopped(
   from: Pick<EventEmitter, 'on'> & { exit(code: number): void } = process,
   now: () => number = () => performance.now(),
+  signals = STOP_SIGNALS,
 ): Stopping {
   const { promise, resolve } = Promise.withResolvers<NodeJS.Signals | 'done' | 'failed'>();
   let askedAt: number | null = null;
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const) {
+  for (const signal of signals) {
     from.on(signal, () => {
       if (askedAt !== null && now() - askedAt >= REPEAT_SIGNAL_MS) from.exit(130);
       askedAt ??= now();

@@ -141,6 +141,8 @@ function runInChild() {
       clearInterval(watch);
       child.kill('SIGTERM');
     }, 250).unref();
+    // A hangup ends that shell too. The child has received the hangup, and would take SIGTERM for a request to cancel its job.
+    process.on('SIGHUP', () => clearInterval(watch));
   }
   child.on('exit', (code, signal) => {
     unmark();

@@ -73,7 +73,7 @@ export function showJobProgress(
     } catch (cause) {
       await buildLog.end('stop');
       if (!(cause instanceof GridError) || cause.status < 500) throw cause;
-      const fix = `the job was submitted and continues when the grid is back: \`corpgrid jobs ${id}\` shows it`;
+      const fix = `the job stays on the grid; return with: corpgrid results ${id} --wait`;
       throw new GridError(cause.code, cause.message, { fix, cause });
     }
   });

@@ -68,8 +68,11 @@ export async function failureLines(job: JobSummary, pages: AsyncIterable<readonl
   ];
 }
 
+const KEPT_BECAUSE = { inputs: 'took its inputs from there', 'no-files': 'has no files' } as const;
+
 /** The lines that describe a download. */
-export function resultsLines({ folder, outputs, receipts, missing, files, relocated = 0, empty = 0, replaced }: FetchedResults): string[] {
+export function resultsLines(results: FetchedResults): string[] {
+  const { folder, outputs, receipts, missing, files, relocated = 0, empty = 0, replaced, kept, edited } = results;
   const what = files === undefined ? counted(outputs, 'output') : `${counted(files, 'output file')} of ${counted(outputs, 'shard')}`;
   const lines =
     missing === undefined || receipts > 0
@@ -88,5 +91,9 @@ export function resultsLines({ folder, outputs, receipts, missing, files, reloca
       : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,
     empty === 0 ? [] : `  warning: in ${counted(empty, 'shard')} no new or changed file matched the declared outputs`,
     replaced === undefined ? [] : `  they replace the results of job ${replaced}, which \`corpgrid results\` can download again`,
+    kept === undefined
+      ? []
+      : `  kept ${counted(kept.files, 'earlier file')} (job ${kept.job}), because this job ${KEPT_BECAUSE[kept.reason]}`,
+    edited === undefined ? [] : `  kept ${counted(edited, 'earlier file')} that you edited`,
   ].flat();
 }

@@ -6,10 +6,10 @@ import { EXIT, exitCodeOf, printError } from './print.ts';
 
 /** Runs a command line, prints its failure and sets the exit code. */
 export async function runCli(run: () => Promise<unknown>): Promise<void> {
-  // A reader such as `head` may close the pipe early. The command continues, and its exit code still counts.
+  // A reader such as `head` may close the pipe early, and a terminal may hang up. The command continues, and its exit code still counts.
   for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {
-      if (error.code !== 'EPIPE') throw error;
+      if (error.code !== 'EPIPE' && !(error.code === 'EIO' && stream.isTTY)) throw error;
     });
   }
   useProxy(process.env, (warning) => void process.stderr.write(`corpgrid: ${warning}\n`));

@@ -11,10 +11,19 @@ import type { ShardReport } from '../api/shard-reports.ts';
  *   shards.json      each shard's input, outcome, usage and files
  *   receipts.json    the receipts of the shards that have a result, if the job was sealed
  *   partial.json     in place of the receipts, for a job that was stopped: which outputs are there and which are missing
+ *   .corpgrid-*      the client's own: outputs of earlier jobs that were kept, the jobs that read them, and downloads in progress
  */
 
 export const RECORDS = { shards: 'shards.json', receipts: 'receipts.json', partial: 'partial.json' } as const;
-export const STAGING_PREFIX = '.corpgrid-download-';
+const HIDDEN_PREFIX = '.corpgrid-';
+export const STAGING_PREFIX = `${HIDDEN_PREFIX}download-`;
+export const KEPT_RECORD = `${HIDDEN_PREFIX}kept.json`;
+export const INPUTS_RECORD = `${HIDDEN_PREFIX}inputs`;
+
+/** Whether a file or folder with this name is one that the client keeps in a results folder for itself. */
+export function isClientRecord(name: string): boolean {
+  return name === KEPT_RECORD || name === INPUTS_RECORD || name.startsWith(STAGING_PREFIX);
+}
 
 export function shardName(shard: number): string {
   return `shard-${String(shard).padStart(6, '0')}`;
@@ -81,7 +90,7 @@ export function foldedName(name: string): string {
 
 function isReserved(name: string): boolean {
   const [top = ''] = name.toLowerCase().split('/');
-  return Object.values<string>(RECORDS).includes(top) || /^shard-\d{6,}$/.test(top) || top.startsWith(STAGING_PREFIX);
+  return Object.values<string>(RECORDS).includes(top) || /^shard-\d{6,}$/.test(top) || isClientRecord(top);
 }
 
 /**

@@ -49,12 +49,18 @@ export const CONTROLLED = {
  * Resolves an id, id prefix or name to a job's id.
  *
  * @param meaning chooses among one tenant's jobs with the given name; without it, several matches are an error
+ * @param onOlder receives a line for the user if the choice is not the newest job of that name
  * @throws GridError NOT_FOUND, or BAD_REQUEST if the text is ambiguous
  */
-export async function findJob(client: GridClient, given: string, meaning?: Meaning): Promise<string> {
+export async function findJob(client: GridClient, given: string, meaning?: Meaning, onOlder?: (line: string) => void): Promise<string> {
   if ((await idSchemas()).JobId.safeParse(given).success) return given;
   const jobs = await client.jobs(RECENT);
-  return chooseJob(given, jobs, meaning) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
+  const id = chooseJob(given, jobs, meaning) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
+  const [latest, ...older] = jobs.filter(matching(given));
+  const chosen = older.find((job) => job.id === id);
+  if (latest !== undefined && chosen !== undefined)
+    onOlder?.(`note: this is the older job ${id} (${aboutJob(chosen)}); a newer job of that name is ${latest.id} (${aboutJob(latest)})`);
+  return id;
 }
 
 /** Applies `meaning` if several jobs match and all have the given name and the same tenant. Otherwise returns null. */

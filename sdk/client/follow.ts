@@ -54,3 +54,34 @@ export async function follow<T>(
 export function retrying<T>(request: () => Promise<T>, signal?: AbortSignal, onUnreachable?: () => void): Promise<T> {
   return follow(request, () => true, { ...(onUnreachable && { onUnreachable }) }, { signal });
 }
+
+const MAX_RESTARTS = 5;
+
+export interface RestartOptions {
+  /** A cheap request that succeeds once the grid is back. */
+  readonly probe: () => Promise<unknown>;
+  readonly hasAnswered: () => boolean;
+  readonly signal: AbortSignal | undefined;
+  readonly onUnreachable: (() => void) | undefined;
+}
+
+/**
+ * Repeats an idempotent request that is too expensive or too long for `retrying`: only if the grid was unavailable, once the grid answers
+ * again, and a few times at most.
+ */
+export async function throughRestarts<T>(
+  request: () => Promise<T>,
+  { probe, hasAnswered, signal, onUnreachable }: RestartOptions,
+): Promise<T> {
+  for (let restarts = 0; ; restarts += 1) {
+    try {
+      return await request();
+    } catch (error) {
+      const isOutage = error instanceof GridError && error.status === 503 && hasAnswered();
+      if (!isOutage || signal?.aborted === true || restarts === MAX_RESTARTS) throw error;
+      // A coordinator answers the probe a moment before it owns any work.
+      await sleep(FIRST_POLL_MS * 2 ** restarts);
+      await retrying(probe, signal, onUnreachable).catch(() => Promise.reject(error));
+    }
+  }
+}

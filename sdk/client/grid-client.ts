@@ -7,6 +7,7 @@ import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
+import { throughRestarts } from './follow.ts';
 import { createGridApi, type GridApi } from './grid-api.ts';
 import { nodeRequest, type Reply } from './node-request.ts';
 import { problemOf, textAt } from './problem.ts';
@@ -31,8 +32,8 @@ export type ObjectSource = { readonly bytes: Uint8Array } | { readonly file: str
 export interface GridClient extends GridApi {
   /** The URL of the coordinator that is currently used. */
   readonly url: string;
-  /** Uploads the object unless the grid has it, and returns whether it was sent. `signal` aborts the upload. */
-  upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal): Promise<boolean>;
+  /** Uploads the object unless the grid has it, and returns whether it was sent. `signal` aborts the upload. Like `submit`, it is repeated after a restart of the coordinator. */
+  upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, onUnreachable?: () => void): Promise<boolean>;
   get(path: string): Promise<unknown>;
   post(path: string, body?: unknown): Promise<unknown>;
   /** Like `post`, for work that may take the grid up to an hour before it responds. */
@@ -134,6 +135,8 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
   const urls = checkGridUrls(given);
   pinOrigins(urls, pin);
   let [url] = urls;
+  /** Before the first answer, a failure more likely means a wrong address than an outage. */
+  let hasAnswered = false;
 
   function withKey(init: RequestInit): RequestInit {
     if (key === undefined) {
@@ -186,6 +189,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
       );
     });
     if (!(response instanceof GridError) && !response.ok) throw await problemOf(response, url);
+    hasAnswered ||= !(response instanceof GridError);
     return response;
   }
 
@@ -198,26 +202,34 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
     json(jsonWith, path, { method: 'POST', signal, ...(body !== undefined && { body: JSON.stringify(body) }) });
   const open = async (path: string, signal: AbortSignal | null = null): Promise<Response> => send(pinnedFetch, path, withKey({ signal }));
 
+  const api = createGridApi({ get, post, open });
+  const repeated = <T>(request: () => Promise<T>, signal?: AbortSignal, onUnreachable?: () => void): Promise<T> =>
+    throughRestarts(request, { probe: () => api.whoami(), hasAnswered: () => hasAnswered, signal, onUnreachable });
+
+  async function upload(ref: ObjectRef, source: ObjectSource, signal: AbortSignal | undefined): Promise<boolean> {
+    const offer = await post<{ state: unknown; put: unknown }>('/api/objects', ref, signal);
+    if (offer.state === 'present') return false;
+    const put = (await import('#contract/primitives.ts')).SignedRequest.parse(offer.put);
+    const init = {
+      method: put.method,
+      headers: { ...put.headers, ...('open' in source ? { 'content-length': String(ref.size) } : {}) },
+      body: await bodyOf(source),
+      signal: signal ?? null,
+      ...('bytes' in source ? {} : STREAMED_BODY),
+    };
+    const response = await send(pinnedFetch, put.url, init, LONG_TIMEOUT_MS);
+    await response.body?.cancel();
+    return true;
+  }
+
   return {
-    ...createGridApi({ get, post, open }),
+    ...api,
     get url() {
       return url;
     },
-    async upload(ref, source, signal) {
-      const offer = await post<{ state: unknown; put: unknown }>('/api/objects', ref, signal);
-      if (offer.state === 'present') return false;
-      const put = (await import('#contract/primitives.ts')).SignedRequest.parse(offer.put);
-      const init = {
-        method: put.method,
-        headers: { ...put.headers, ...('open' in source ? { 'content-length': String(ref.size) } : {}) },
-        body: await bodyOf(source),
-        signal: signal ?? null,
-        ...('bytes' in source ? {} : STREAMED_BODY),
-      };
-      const response = await send(pinnedFetch, put.url, init, LONG_TIMEOUT_MS);
-      await response.body?.cancel();
-      return true;
-    },
+    upload: (ref, source, signal, onUnreachable) => repeated(() => upload(ref, source, signal), signal, onUnreachable),
+    // The client chooses the job's id, so a repeated submission creates no second job.
+    submit: (submission) => repeated(() => api.submit(submission)),
     get,
     post: (path, body) => post(path, body),
     postLong: (path, body) => json(nodeRequest, path, { method: 'POST', body: JSON.stringify(body) }, LONG_TIMEOUT_MS),

@@ -35,6 +35,8 @@ export interface PackedJob {
   /** The number of the shards' input files, and their total size in bytes. */
   readonly files: number;
   readonly bytes: number;
+  /** The absolute paths of the local files that the job reads. */
+  readonly locations: readonly string[];
   /** Files that the user may have expected in the job, each with the reason why it is not. */
   readonly leftOut: readonly LeftOut[];
   /** Guesses that were made and likely mistakes, as sentences for the user. */
@@ -190,6 +192,7 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
       parts: packing.parts,
       files: source.files.length,
       bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),
+      locations: [...packing.locations, ...source.files.map(({ location }) => location)],
       leftOut: [...new Map(packing.leftOut.map((entry) => [entry.path, entry])).values()].sort(byPath),
       warnings: [...warnings, ...packing.warnings, ...placeholderWarnings(spec, fields)],
       close: () => packing.close(),

@@ -12,7 +12,7 @@ const CONCURRENT_UPLOADS = 4;
 
 export interface SubmitClient extends Pick<GridApi, 'submit'> {
   /** Resolves to false if the grid already had the object. */
-  upload(ref: ObjectRef, source: Pick<PackedObject, 'open'>, signal: AbortSignal): Promise<boolean>;
+  upload(ref: ObjectRef, source: Pick<PackedObject, 'open'>, signal: AbortSignal, onUnreachable?: () => void): Promise<boolean>;
 }
 
 /** What the jobs were packed into, and how much of it had to be sent. */
@@ -31,6 +31,8 @@ export interface SubmitListener {
   readonly onUpload?: (done: number, total: number) => void;
   /** Called as bytes are sent. Objects that the grid already had count as done. */
   readonly onBytes?: (done: number, total: number) => void;
+  /** Called while an upload waits for the grid to come back. */
+  readonly onUnreachable?: () => void;
   /** Called once, after the last upload and before the first submission. */
   readonly onUploaded?: (uploaded: Uploaded) => void;
 }
@@ -75,7 +77,7 @@ function sizeOf(objects: readonly PackedObject[]): number {
 async function uploadAll(
   client: SubmitClient,
   objects: readonly PackedObject[],
-  { onUpload, onBytes }: SubmitListener,
+  { onUpload, onBytes, onUnreachable }: SubmitListener,
 ): Promise<Set<string>> {
   const failure = new AbortController();
   const sent = new Set<string>();
@@ -84,15 +86,22 @@ async function uploadAll(
   let done = 0;
 
   async function upload(object: PackedObject): Promise<void> {
+    let counted = 0;
+    /** An object starts again after an outage. */
+    const count = (bytes: number): void => {
+      doneBytes += bytes - counted;
+      counted = bytes;
+    };
     async function* open(): AsyncGenerator<Uint8Array> {
+      let bytes = 0;
       for await (const chunk of object.open()) {
         yield chunk;
-        doneBytes += chunk.length;
+        count((bytes += chunk.length));
         onBytes?.(doneBytes, totalBytes);
       }
     }
-    if (await client.upload(object.ref, { open }, failure.signal)) sent.add(object.ref.sha256);
-    else doneBytes += object.ref.size;
+    if ((await client.upload(object.ref, { open }, failure.signal, onUnreachable)) || counted > 0) sent.add(object.ref.sha256);
+    count(object.ref.size);
     done += 1;
     onUpload?.(done, objects.length);
   }

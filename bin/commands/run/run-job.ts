@@ -1,8 +1,7 @@
 import { randomUUID } from 'node:crypto';
-import { accessSync, constants, existsSync, lstatSync, statSync } from 'node:fs';
-import path from 'node:path';
+import { existsSync } from 'node:fs';
 
-import { DEFAULT_OUT, finishRun } from '#bin/commands/finish-run.ts';
+import { finishRun } from '#bin/commands/finish-run.ts';
 import { clientOf } from '#bin/commands/settings.ts';
 import { showPacking, showSubmission } from '#bin/commands/submit-packed.ts';
 import { note, printJson } from '#bin/terminal/print.ts';
@@ -13,6 +12,7 @@ import { listed } from '#sdk/client/pack/amounts.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
+import { checkWritable, writtenPaths } from './destinations.ts';
 import type { RunOptions } from './run-options.ts';
 
 const USAGE = "put the options first, then --, then the command: corpgrid run --each 'in/*.txt' -- wc -l {file}";
@@ -27,11 +27,13 @@ export async function runJob(operands: readonly string[], typed: readonly string
   }
   const wait = options.wait !== false;
   if (options.local === true && !wait) throw badFlag('--no-wait', 'cannot be combined with --local', 'leave one of the two out');
-  const out = path.resolve(options.out ?? DEFAULT_OUT);
-  if (wait && (options.out !== undefined || options.output !== undefined)) checkWritable(out);
+  if (wait) checkWritable(options, options.output !== undefined);
   noteExpansion(options.each ?? [], typed);
   const pack = (): Promise<readonly [PackedJob]> =>
-    showPacking(async (onProgress) => [await packJob(job, '.', randomUUID(), { outFolders: [out], fromFlags: true, onProgress })] as const);
+    showPacking(
+      async (onProgress) =>
+        [await packJob(job, '.', randomUUID(), { outFolders: writtenPaths(options), fromFlags: true, onProgress })] as const,
+    );
   try {
     if (options.local === true) {
       const { runLocally } = await import('#bin/commands/run-locally.ts');
@@ -64,17 +66,4 @@ function noteExpansion(each: readonly string[], typed: readonly string[]): void 
   note(
     `note: --each got ${each.length} names, probably from your shell. That works; a quoted pattern, as in --each 'in/*', has no length limit`,
   );
-}
-
-/** Checks that the folder exists or can be created, without creating it. */
-function checkWritable(out: string): void {
-  let nearest = out;
-  try {
-    while (lstatSync(nearest, { throwIfNoEntry: false }) === undefined && nearest !== path.dirname(nearest))
-      nearest = path.dirname(nearest);
-    if (statSync(nearest).isDirectory()) return accessSync(nearest, constants.W_OK | constants.X_OK);
-  } catch (error) {
-    throw badFlag('--out', `${out} cannot be written (${(error as NodeJS.ErrnoException).code})`, 'name a folder that you may write to');
-  }
-  throw badFlag('--out', `${nearest} is not a folder`, 'name a folder, or a path that does not exist yet');
 }

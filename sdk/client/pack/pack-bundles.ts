@@ -9,6 +9,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { counted, sizeText } from './amounts.ts';
+import { warnOfEarlierResults } from './earlier-results-warning.ts';
 import { placeOf, withRealParent } from './find-inputs.ts';
 import type { PackedObject } from './packed-object.ts';
 import { atField, type Packing } from './packing.ts';
@@ -156,10 +157,12 @@ async function packWorkdir(
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;
   }
+  await warnOfEarlierResults(packing, tree.files, given !== undefined);
   return isEmpty(tree) ? null : packTree(packing, WORKDIR, tree);
 }
 
 async function packWorkdirArchive(packing: Packing, location: string, name: string): Promise<PackedObject | null> {
+  packing.locations.push(location);
   const { packArchive } = await import('./tar-bundle.ts');
   const { object, files } = await packArchive(packing, location, name);
   return object && addBundle(packing, WORKDIR, files, object);
@@ -167,6 +170,7 @@ async function packWorkdirArchive(packing: Packing, location: string, name: stri
 
 async function packTree(packing: Packing, label: string, { files, others }: Tree): Promise<PackedObject> {
   packing.step = `reading ${label}`;
+  for (const { location } of files) packing.locations.push(location);
   const changed = (cause: unknown): GridError => {
     const message = `${label} changed while it was packed: ${messageOf(cause)}`;
     return new GridError('CONFLICT', message, { fix: 'submit again when nothing writes to it, or move that file out of it', cause });

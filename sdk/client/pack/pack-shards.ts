@@ -6,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 import { path, readChunks } from '#runtime/files/file-platform.ts';
 
 import { packFileGroups, packFileTable } from './file-shards.ts';
-import { findEach, findFiles } from './find-inputs.ts';
+import { findEach, findFiles, withRealParent } from './find-inputs.ts';
 import { packJsonl } from './jsonl-table.ts';
 import { atField, type Packing } from './packing.ts';
 import type { TextSource } from './read-lines.ts';
@@ -63,6 +63,7 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
 }
 
 function textAt(packing: Packing, name: string, field: string): TextSource {
+  packing.locations.push(withRealParent(path.resolve(packing.folder, name)));
   async function* bytes(): AsyncGenerator<Uint8Array> {
     try {
       yield* readChunks(path.resolve(packing.folder, name));

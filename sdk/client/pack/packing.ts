@@ -5,7 +5,7 @@ import { Spool } from '#runtime/files/spool.ts';
 import { type PackedObject, streamedObject } from './packed-object.ts';
 
 export interface PackOptions {
-  /** Absolute paths of the folders that results are downloaded to. They are not uploaded again as part of a job. */
+  /** Absolute paths of the folders and files that results are written to. They are not uploaded again as part of a job. */
   readonly outFolders?: readonly string[];
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
   readonly fromFlags?: boolean;
@@ -37,6 +37,8 @@ export class Packing {
   readonly parts: PackedPart[] = [];
   readonly leftOut: LeftOut[] = [];
   readonly warnings: string[] = [];
+  /** The absolute paths of the files that were read. */
+  readonly locations: string[] = [];
   /** The current step, for progress reports. */
   step = '';
   readonly #spools: Spool[] = [];

@@ -37,6 +37,7 @@ export const REASONS = {
   link: 'is a symbolic link',
   special: 'is not a regular file',
   results: 'is the folder for results',
+  written: 'is written by this command',
 } as const;
 
 export function byPath(a: { readonly path: string }, b: { readonly path: string }): number {
@@ -80,6 +81,7 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
     if (verdict === false) {
       if (isLink && judgeFolder(file) === true && isFolder(location)) leaveOut(file, REASONS.link);
     } else if (verdict !== true) leaveOut(file, verdict);
+    else if (search.outFolders.includes(location)) leaveOut(file, REASONS.written);
     else {
       const found = isLink && !search.followsLinks ? null : fileAt(location, prefix + file);
       if (found === null) leaveOut(file, isLink ? REASONS.link : REASONS.special);

@@ -1,3 +1,4 @@
+import { isClientRecord } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
 import { type FolderEntry, listFolder, path, readlinkSync, realpathSync } from '#runtime/files/file-platform.ts';
 import type { Entry, FileEntry } from '#runtime/files/file-set.ts';
@@ -40,7 +41,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
 
   function filterReason(location: string, entry: FolderEntry, ignored: GitIgnore): string | null {
     if (entry.name.startsWith('.')) return REASONS.hidden;
-    if (packing.options.outFolders?.includes(location) === true) return REASONS.results;
+    if (packing.options.outFolders?.includes(location) === true) return entry.isDirectory() ? REASONS.results : REASONS.written;
     return ignored.ignores(location, entry.isDirectory()) ? 'is ignored by git' : null;
   }
 
@@ -69,6 +70,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
     const entries = listFolder(place);
     const ignored = inherited?.within(place) ?? null;
     for (const entry of entries) {
+      if (isClientRecord(entry.name)) continue;
       const name = folder + entry.name;
       const location = path.join(place, entry.name);
       if (rules.isSentOtherwise(location, name, entry)) {

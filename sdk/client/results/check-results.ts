@@ -2,13 +2,14 @@ import { createHash } from 'node:crypto';
 import { readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import { RECORDS, type SavedFile, shardName } from '#contract/jobs/results-layout.ts';
+import { isClientRecord, RECORDS, type SavedFile, shardName } from '#contract/jobs/results-layout.ts';
 import { Receipt, type ReceiptCheck } from '#contract/receipts/receipt.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 
 import { cutFile } from '../upload-parts.ts';
+import { keptFilesIn } from './folder-history.ts';
 import { savedShardsIn, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
 
 const outputCheck = (ok: boolean, detail: string): ReceiptCheck => ({ name: 'output-file', ok, detail });
@@ -48,7 +49,9 @@ export class ResultsCheck {
     const entries = await readdir(this.#folder, { withFileTypes: true });
     const stdouts = entries.flatMap((entry) => (!entry.isDirectory() && STDOUT_NAME.test(entry.name) ? entry.name : []));
     const declared = [...this.#declared.values()].flat().map(({ savedAs }) => savedAs);
-    return [...new Set([...stdouts, ...declared])].filter((name) => !this.#claimed.has(name)).sort();
+    const outputs = new Set(stdouts);
+    for await (const { savedAs } of keptFilesIn(this.#folder)) outputs.delete(savedAs);
+    return [...new Set([...outputs, ...declared])].filter((name) => !this.#claimed.has(name)).sort();
   }
 
   /** The other files of a folder with declared outputs. They may be the user's own, so they are not an error. */
@@ -59,7 +62,7 @@ export class ResultsCheck {
     return entries
       .filter((entry) => !entry.isDirectory())
       .map(({ parentPath, name }) => path.relative(this.#folder, path.join(parentPath, name)).replaceAll(path.sep, '/'))
-      .filter((name) => !known.has(name) && !this.#claimed.has(name))
+      .filter((name) => !known.has(name) && !isClientRecord(name) && !this.#claimed.has(name))
       .sort();
   }
 

@@ -1,83 +1,62 @@
 import { lstat, rm, rmdir } from 'node:fs/promises';
 import path from 'node:path';
 
-import { z } from 'zod';
-
-import { RECORDS, type SavedFile } from '#contract/jobs/results-layout.ts';
-import { Receipt } from '#contract/receipts/receipt.ts';
-import { GridError } from '#runtime/errors.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
 
-import { readJsonArray } from './json-array-file.ts';
-import { savedShardsIn, STDOUT_NAME, stdoutNameOf } from './results-folder.ts';
+import { downloadsIn, type KeptFile } from './folder-history.ts';
+import { sourcesOf } from './used-results.ts';
 
-const Partial = z.object({ job: z.string(), outputs: z.array(z.string().regex(STDOUT_NAME)) });
+const CONCURRENT_READS = 8;
 
-/** What an earlier download wrote into a folder. Only these files may be replaced or deleted. */
+/** What a download does with the outputs that earlier ones wrote into its folder. */
 export interface EarlierResults {
-  /** Relative paths of outputs. A declared output that was edited since is not among them: it is the user's now. */
+  /** Relative paths of the outputs that it deletes. It may replace or delete no other file. */
   readonly files: ReadonlySet<string>;
+  /** The latest other job among them. */
   readonly job: string | null;
+  /** Outputs that were edited since their download. They are the user's now. */
+  readonly edited: ReadonlySet<string>;
+  /** Outputs that stay, and that a later download may replace. */
+  readonly kept: readonly KeptFile[];
+  /** The jobs whose outputs are inputs of the new one. */
+  readonly sources: readonly string[];
 }
 
-export function fileExistsError(folder: string, name: string): GridError {
-  return new GridError('BAD_REQUEST', `${path.join(folder, name)} exists and was not written by CorpGrid`, {
-    path: '--out',
-    fix: 'move it away, or name another folder',
-  });
+export interface NewResults {
+  readonly job: string;
+  /** The names under which `protectInputs` may have recorded the job. */
+  readonly users: readonly string[];
+  readonly hasFiles: boolean;
 }
 
-/** @throws GridError BAD_REQUEST if a file with the name of a record is not one */
-export async function readEarlierResults(folder: string): Promise<EarlierResults> {
-  const stdouts = new Set<string>();
-  const declared: SavedFile[] = [];
-  let job: string | null = null;
-
-  async function read(name: string, consume: (file: string) => Promise<void>): Promise<void> {
-    const file = path.join(folder, name);
-    const stats = await lstat(file).catch(() => null);
-    if (stats === null) return;
-    if (!stats.isFile()) throw fileExistsError(folder, name);
-    await consume(file).catch(() => {
-      throw fileExistsError(folder, name);
+/**
+ * A job that read outputs from the folder is a later step: it keeps those outputs and the steps before them. A job without files keeps
+ * everything. Any other job replaces all that is unedited.
+ *
+ * @throws GridError BAD_REQUEST if a file with the name of a record is not one
+ */
+export async function readEarlierResults(folder: string, { job, users, hasFiles }: NewResults): Promise<EarlierResults> {
+  const downloads = await downloadsIn(folder);
+  const used = await sourcesOf(folder, users);
+  const keptUpTo = hasFiles ? downloads.findLastIndex((download) => used.has(download.job)) : downloads.length;
+  const isFolder = realFolders(folder);
+  const [files, edited, kept] = [new Set<string>(), new Set<string>(), [] as KeptFile[]];
+  let replaced: string | null = null;
+  for (const [n, download] of downloads.entries()) {
+    await mapBounded([...download.files], CONCURRENT_READS, async ([savedAs, sha256]) => {
+      const file = path.join(folder, savedAs);
+      if (!(await isFolder(parentsOf(savedAs))) || (await lstat(file).catch(() => null))?.isFile() !== true) return;
+      if (n <= keptUpTo && download.job !== job) kept.push({ job: download.job, savedAs, sha256 });
+      else if (sha256 !== null && (await describeFile(file, savedAs).catch(() => null))?.sha256 !== sha256) edited.add(savedAs);
+      else {
+        files.add(savedAs);
+        if (download.job !== job) replaced = download.job;
+      }
     });
   }
-
-  await read(RECORDS.shards, async () => {
-    for await (const shard of savedShardsIn(folder)) {
-      job = shard.job;
-      if (shard.stdout !== undefined) stdouts.add(shard.stdout);
-      for (const file of shard.files ?? []) declared.push(file);
-    }
-  });
-  // Released clients wrote no shards.json, so the other two records name their outputs.
-  const hasShards = job !== null;
-  await read(RECORDS.receipts, async (file) => {
-    for await (const element of readJsonArray(file)) {
-      const receipt = Receipt.parse(element);
-      if (hasShards) return;
-      job = receipt.manifest.job;
-      stdouts.add(stdoutNameOf(receipt));
-    }
-  });
-  await read(RECORDS.partial, async (file) => {
-    for await (const element of readJsonArray(file)) {
-      const partial = Partial.parse(element);
-      job ??= partial.job;
-      for (const name of partial.outputs) stdouts.add(name);
-    }
-  });
-
-  const files = new Set<string>();
-  for (const name of stdouts) if ((await lstat(path.join(folder, name)).catch(() => null))?.isFile() === true) files.add(name);
-  const isFolder = realFolders(folder);
-  for (const { savedAs, sha256 } of declared) {
-    if (!(await isFolder(parentsOf(savedAs)))) continue;
-    const found = await describeFile(path.join(folder, savedAs), savedAs).catch(() => null);
-    if (found?.sha256 === sha256) files.add(savedAs);
-  }
-  return { files, job };
+  return { files, job: replaced, edited, kept, sources: downloads.flatMap((download) => (used.has(download.job) ? download.job : [])) };
 }
 
 /** Returns a test of whether these paths, outermost first, are all folders and none is a link. */

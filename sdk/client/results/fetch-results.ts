@@ -1,15 +1,20 @@
+import { writeFile } from 'node:fs/promises';
+
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
 import { partialRecord } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { followJob } from '../follow-job.ts';
+import { retrying } from '../follow.ts';
 import { bytesOf, type GridClient } from '../grid-client.ts';
-import { currentUpdate } from '../job-updates.ts';
+import { currentUpdate, isOver } from '../job-updates.ts';
+import { resumingOpener } from './resume-output.ts';
 import { type ResultSource, type SavedResults, saveResults } from './save-results.ts';
 import type { OpenOutput } from './shard-output.ts';
 import type { Staging } from './staging.ts';
 
-export interface FetchedResults extends Partial<Pick<SavedResults, 'files' | 'relocated' | 'empty'>> {
+export interface FetchedResults extends Partial<Pick<SavedResults, 'files' | 'relocated' | 'empty' | 'kept' | 'edited'>> {
   readonly folder: string;
   /** Shards with a result. */
   readonly outputs: number;
@@ -31,45 +36,53 @@ export interface FetchOptions {
 }
 
 /** The reports of all shards of a job, a page at a time. */
-export async function* shardReportsOf(client: GridClient, job: Pick<JobSummary, 'id' | 'shards'>): AsyncGenerator<readonly ShardReport[]> {
-  for (let from = 0; from < job.shards; from += MAX_SHARD_REPORTS) yield await client.shardReports(job.id, from);
+export async function* shardReportsOf(
+  client: GridClient,
+  job: Pick<JobSummary, 'id' | 'shards'>,
+  signal?: AbortSignal,
+): AsyncGenerator<readonly ShardReport[]> {
+  for (let from = 0; from < job.shards; from += MAX_SHARD_REPORTS) yield await retrying(() => client.shardReports(job.id, from), signal);
 }
 
 export function outputOpener(client: GridClient, job: string, signal?: AbortSignal): OpenOutput {
   return async (shard) => bytesOf(await client.output(job, shard), signal);
 }
 
+export function notFinalError(job: JobSummary): GridError {
+  return new GridError('CONFLICT', `job ${job.id} is ${job.state}: results are final once it is done`, {
+    fix: isOver(job)
+      ? `\`corpgrid retry ${job.id} --failed\` runs what is missing; \`--partial\` fetches the outputs that it has`
+      : 'add --wait to follow it until then',
+  });
+}
+
 /**
- * Downloads the results of a job into a folder; `saveResults` says what happens to the files that are there.
+ * Downloads the results of a job into a folder; `saveResults` says what happens to the files that are there. The download
+ * continues through an outage of the grid of up to a minute.
  *
  * @throws GridError CONFLICT while the job has no final results, UNREACHABLE, and BAD_REQUEST if the folder cannot be written
  */
 export async function fetchResults(client: GridClient, id: string, folder: string, options: FetchOptions = {}): Promise<FetchedResults> {
   const { job, sealed: hasReceipts } = await currentUpdate(client, id);
   const hasEnded = job.state === 'failed' || job.state === 'cancelled';
-  if (!hasReceipts && !(options.partial === true && hasEnded)) {
-    throw new GridError('CONFLICT', `job ${id} is ${job.state}: results are final once it is done`, {
-      fix: hasEnded
-        ? '`corpgrid retry ID --failed` runs what is missing; `--partial` fetches the outputs that it has'
-        : '`corpgrid jobs ID` shows its progress',
-    });
-  }
+  if (!hasReceipts && !(options.partial === true && hasEnded)) throw notFinalError(job);
   const { signal, staging } = options;
-  async function* receipts(): AsyncGenerator<Uint8Array> {
-    yield* bytesOf(await client.openReceipts(job.id), signal);
-  }
+  // Receipts start again after an outage: their proofs change as the log grows.
+  const writeReceipts = (file: string): Promise<void> =>
+    retrying(async () => writeFile(file, bytesOf(await client.openReceipts(job.id), signal)), signal);
   const source: ResultSource = {
     job: job.id,
+    aliases: [job.module, job.inherited?.job ?? []].flat(),
     mergeShard: job.hasMerge ? job.shards - 1 : null,
-    pages: shardReportsOf(client, job),
-    open: outputOpener(client, job.id, signal),
+    pages: shardReportsOf(client, job, signal),
+    open: resumingOpener(outputOpener(client, job.id, signal), { untilOver: () => followJob(client, job.id, {}, signal), signal }),
     record(outputs, missing) {
-      if (hasReceipts) return { name: 'receipts', contents: receipts() };
-      return { name: 'partial', contents: partialRecord(job, outputs, missing) };
+      if (hasReceipts) return { name: 'receipts', write: writeReceipts };
+      return { name: 'partial', write: (file) => writeFile(file, partialRecord(job, outputs, missing)) };
     },
   };
   const total = job.counts.provisional + job.counts.sealed;
-  const { outputs, missing, replaced, ...files } = await saveResults(folder, source, {
+  const { outputs, missing, replaced, kept, edited, ...files } = await saveResults(folder, source, {
     signal,
     staging,
     onOutput: (number) => options.onOutput?.(number, total),
@@ -81,5 +94,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     ...(hasEnded && { missing }),
     ...(job.hasOutputs && files),
     ...(replaced !== null && { replaced }),
+    ...(kept && { kept }),
+    ...(edited !== undefined && { edited }),
   };
 }

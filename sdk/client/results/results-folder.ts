@@ -24,10 +24,12 @@ export function stdoutNameOf({ leaf, manifest }: Receipt): string {
 
 const SafePath = z.string().refine((name) => outputPathProblem(name) === null);
 
+/** The folder of a shard does not count toward the limits of a path. */
+export const SavedPath = z.string().refine((name) => outputPathProblem(name.replace(/^shard-\d{6,}\//, '')) === null);
+
 const SavedFile = z.object({
   path: SafePath,
-  // The folder of a shard does not count toward the limits of a path.
-  savedAs: z.string().refine((name) => outputPathProblem(name.replace(/^shard-\d{6,}\//, '')) === null),
+  savedAs: SavedPath,
   size: z.number().int().nonnegative(),
   sha256: Sha256,
   executable: z.boolean(),
@@ -37,6 +39,7 @@ const SavedFile = z.object({
 const SavedShard = z.object({
   job: z.string(),
   shard: z.number().int().nonnegative(),
+  output: z.object({ sha256: Sha256 }).nullish(),
   stdout: z.string().regex(STDOUT_NAME).optional(),
   files: z.array(SavedFile).optional(),
 });

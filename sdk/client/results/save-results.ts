@@ -3,29 +3,41 @@ import { mkdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
-import { RECORDS, type SavedFile, shardElement, type ShardEntry, shardEntryOf, stdoutName } from '#contract/jobs/results-layout.ts';
+import {
+  KEPT_RECORD,
+  RECORDS,
+  type SavedFile,
+  shardElement,
+  type ShardEntry,
+  shardEntryOf,
+  stdoutName,
+} from '#contract/jobs/results-layout.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import { type EarlierResults, fileExistsError, readEarlierResults, removeEarlierResults } from './earlier-results.ts';
+import { type EarlierResults, readEarlierResults, removeEarlierResults } from './earlier-results.ts';
+import { downloadsIn, fileExistsError } from './folder-history.ts';
 import { jsonArrayLines } from './json-array-file.ts';
 import { FreePlaces, outputPlacer } from './place-outputs.ts';
 import type { OpenOutput } from './shard-output.ts';
 import { Staging } from './staging.ts';
+import { forgetUses, recordUse } from './used-results.ts';
 
 export interface ResultSource {
   readonly job: string;
+  /** Other names under which `protectInputs` may have recorded the job: its program hash, and the job that it retries. */
+  readonly aliases?: readonly string[];
   /** The index of the merge shard, or null. */
   readonly mergeShard: number | null;
   /** All shards in their order, a page at a time. */
   readonly pages: AsyncIterable<readonly ShardReport[]> | Iterable<readonly ShardReport[]>;
   readonly open: OpenOutput;
-  /** The contents of receipts.json or partial.json, once the names of the standard outputs and the shards without a result are known. */
+  /** Writes receipts.json or partial.json, once the names of the standard outputs and the shards without a result are known. */
   readonly record?: (
     stdouts: readonly string[],
     missing: readonly number[],
-  ) => { name: 'receipts' | 'partial'; contents: AsyncIterable<Uint8Array> | string };
+  ) => { name: 'receipts' | 'partial'; write(file: string): Promise<void> };
 }
 
 export interface SaveOptions {
@@ -46,6 +58,10 @@ export interface SavedResults {
   readonly empty: number;
   /** Another job whose results the folder held before. */
   readonly replaced: string | null;
+  /** Outputs of earlier jobs that stay: because this job read them, or because it has no files. `job` is the latest of those jobs. */
+  readonly kept?: { readonly job: string; readonly files: number; readonly reason: 'inputs' | 'no-files' };
+  /** Outputs of earlier downloads that stay because they were edited. */
+  readonly edited?: number;
 }
 
 interface Staged {
@@ -56,17 +72,22 @@ interface Staged {
 
 /**
  * Writes a job's results into a folder, in place of those that an earlier call wrote there. Everything is downloaded and verified before
- * the folder changes. No file of the user's is replaced or deleted, and no link in the folder is followed.
+ * the folder changes. No input of the job and no file of the user's is replaced or deleted, and no link in the folder is followed.
  *
  * @throws GridError BAD_REQUEST if the folder cannot be written; what the source throws
  */
 export async function saveResults(folder: string, source: ResultSource, options: SaveOptions = {}): Promise<SavedResults> {
   try {
     await mkdir(folder, { recursive: true });
-    const earlier = await readEarlierResults(folder);
+    // Refuses an unsuitable folder before the download.
+    await downloadsIn(folder);
     const staging = options.staging ?? new Staging(folder);
     try {
-      return await install({ folder, staging: await staging.folder(), earlier }, source, await download(staging, source, options));
+      const shards = await download(staging, source, options);
+      const hasFiles = shards.some(({ stdout, files = [] }) => stdout !== undefined || files.length > 0);
+      // After the download, during which the user may edit a file.
+      const earlier = await readEarlierResults(folder, { job: source.job, users: usersOf(source), hasFiles });
+      return await install({ folder, staging: await staging.folder(), earlier }, source, shards);
     } finally {
       await staging.remove();
     }
@@ -78,6 +99,10 @@ export async function saveResults(folder: string, source: ResultSource, options:
       cause,
     });
   }
+}
+
+function usersOf({ job, aliases = [] }: ResultSource): string[] {
+  return [job, ...aliases];
 }
 
 async function download(staging: Staging, { pages, open, mergeShard }: ResultSource, { onOutput, signal }: SaveOptions): Promise<Staged[]> {
@@ -104,16 +129,17 @@ interface Places {
 }
 
 async function install({ folder, staging, earlier }: Places, source: ResultSource, shards: readonly Staged[]): Promise<SavedResults> {
-  const moves = await planMoves(folder, earlier, shards);
+  const moves = await planMoves(folder, earlier, shards, source.job);
   const missing = shards.flatMap(({ entry }) => (entry.output === null ? entry.shard : []));
   const record = source.record?.(
     shards.flatMap(({ stdout }) => stdout?.name ?? []),
     missing,
   );
-  if (record !== undefined) await writeFile(path.join(staging, RECORDS[record.name]), record.contents);
+  await record?.write(path.join(staging, RECORDS[record.name]));
   await writeFile(path.join(staging, RECORDS.shards), inBlocks(jsonArrayLines(elementsOf(source.job, shards))));
 
   await removeEarlierResults(folder, earlier);
+  await recordKept({ folder, staging, earlier }, source);
   for (const name of [RECORDS.receipts, RECORDS.partial]) await rm(path.join(folder, name), { force: true });
   // The list goes first: after an interruption, the next download knows which files are its own.
   await rename(path.join(staging, RECORDS.shards), path.join(folder, RECORDS.shards));
@@ -129,18 +155,41 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
   if (record !== undefined) await rename(path.join(staging, RECORDS[record.name]), path.join(folder, RECORDS[record.name]));
 
   const files = shards.flatMap((shard) => shard.files ?? []);
+  const lastKept = earlier.kept.at(-1);
+  const reason = moves.length === 0 ? 'no-files' : 'inputs';
   return {
     outputs: shards.length - missing.length,
     missing: missing.length,
     files: files.length,
     relocated: files.filter((file) => file.savedAs !== file.path).length,
     empty: shards.filter((shard) => shard.files?.length === 0).length,
-    replaced: earlier.job !== source.job && earlier.files.size > 0 ? earlier.job : null,
+    replaced: earlier.job,
+    ...(lastKept && { kept: { job: lastKept.job, files: earlier.kept.length, reason } }),
+    ...(earlier.edited.size > 0 && { edited: earlier.edited.size }),
   };
 }
 
+async function recordKept({ folder, staging, earlier: { kept, sources } }: Places, source: ResultSource): Promise<void> {
+  if (kept.length === 0) return void (await Promise.all([rm(path.join(folder, KEPT_RECORD), { force: true }), forgetUses(folder)]));
+  await writeFile(path.join(staging, KEPT_RECORD), inBlocks(jsonArrayLines(kept)));
+  await rename(path.join(staging, KEPT_RECORD), path.join(folder, KEPT_RECORD));
+  // The program hash of a job with an environment was not final at its submission.
+  await recordUse(folder, sources, usersOf(source));
+}
+
+function whyTaken({ edited, kept }: EarlierResults, name: string): string | undefined {
+  if (edited.has(name)) return 'was edited after its download, and the new output has the same name';
+  return kept.some(({ savedAs }) => savedAs === name) ? 'belongs to the inputs of this job, and its output has the same name' : undefined;
+}
+
 /** Chooses the place of every staged file, and sets `savedAs`. */
-async function planMoves(folder: string, earlier: EarlierResults, shards: readonly Staged[]): Promise<{ staged: string; name: string }[]> {
+async function planMoves(
+  folder: string,
+  earlier: EarlierResults,
+  shards: readonly Staged[],
+  job: string,
+): Promise<{ staged: string; name: string }[]> {
+  const taken = (name: string): GridError => fileExistsError(folder, name, whyTaken(earlier, name), job);
   const free = new FreePlaces(folder, earlier.files);
   const place = outputPlacer(
     shards.flatMap(({ files = [] }) => files.map((file) => file.path)),
@@ -148,11 +197,11 @@ async function planMoves(folder: string, earlier: EarlierResults, shards: readon
   );
   const moves: { staged: string; name: string }[] = [];
   for (const { entry, stdout, files = [] } of shards) {
-    if (stdout !== undefined && !(await free.has(stdout.name))) throw fileExistsError(folder, stdout.name);
+    if (stdout !== undefined && !(await free.has(stdout.name))) throw taken(stdout.name);
     if (stdout !== undefined) moves.push(stdout);
     for (const file of files) {
       file.savedAs = await place(entry.shard, file.path);
-      if (file.savedAs !== file.path && !(await free.has(file.savedAs))) throw fileExistsError(folder, file.savedAs);
+      if (file.savedAs !== file.path && !(await free.has(file.savedAs))) throw taken(file.savedAs);
       moves.push({ staged: file.staged, name: file.savedAs });
     }
   }

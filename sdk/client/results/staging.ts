@@ -1,16 +1,20 @@
-import { randomUUID } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { createHash, randomUUID } from 'node:crypto';
+import { existsSync, readlinkSync, rmSync } from 'node:fs';
+import { lstat, mkdir, readdir, rm, writeFile } from 'node:fs/promises';
+import { hostname } from 'node:os';
 import path from 'node:path';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
 import type { FileEntry } from '#runtime/files/file-set.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
+import { isAlive } from '#runtime/os/processes.ts';
 
 import { type AcceptedShard, isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
 
 const PARALLEL_DOWNLOADS = 8;
+/** Whether a process of another machine still runs is unknown, so its folder counts as abandoned after this long without a new file. */
+const ABANDONED_AFTER_MS = 24 * 3_600_000;
 
 /** The verified output of a shard: the file with its standard output, or its declared files. */
 export interface StagedOutput {
@@ -29,9 +33,34 @@ function isOnDisk({ stdout, files = [] }: StagedOutput): boolean {
   return (stdout === undefined || existsSync(stdout)) && files.every(({ staged }) => existsSync(staged));
 }
 
+/** Names the set of processes in which this one's id is valid. A results folder may be shared between machines and containers. */
+function machineTag(): string {
+  const namespace = existsSync('/proc/self/ns/pid') ? readlinkSync('/proc/self/ns/pid') : '';
+  return createHash('sha256').update(`${hostname()} ${namespace}`).digest('hex').slice(0, 8);
+}
+
+/** Deletes the staging folders of downloads that were killed. */
+async function removeAbandoned(parent: string): Promise<void> {
+  for (const name of (await readdir(parent)).filter((each) => each.startsWith(STAGING_PREFIX))) {
+    const folder = path.join(parent, name);
+    const [machine, pid] = name.slice(STAGING_PREFIX.length).split('-');
+    const stats = await lstat(folder).catch(() => null);
+    if (stats?.isDirectory() !== true) continue;
+    const isAbandoned = machine === machineTag() ? !isAlive(Number(pid)) : Date.now() - stats.mtimeMs > ABANDONED_AFTER_MS;
+    // It may belong to another user.
+    if (isAbandoned) await rm(folder, { recursive: true, force: true }).catch(() => {});
+  }
+}
+
+/** The folders to delete if the process exits in the middle of a download, as it does at a second Ctrl-C. */
+const inUse = new Set<string>();
+process.once('exit', () => {
+  for (const folder of inUse) rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+});
+
 /**
  * A hidden folder inside a results folder, where outputs wait until they are moved into place. It is created at its first use. The user may
- * delete it while a job runs; its outputs are then downloaded again.
+ * delete it while a job runs; its outputs are then downloaded again. The next download deletes a folder that a killed process left.
  */
 export class Staging {
   readonly #folder: string;
@@ -39,13 +68,15 @@ export class Staging {
   #names = 0;
 
   constructor(parent: string) {
-    this.#folder = path.join(parent, `${STAGING_PREFIX}${randomUUID().slice(0, 8)}`);
+    this.#folder = path.join(parent, `${STAGING_PREFIX}${machineTag()}-${process.pid}-${randomUUID().slice(0, 8)}`);
   }
 
   async folder(): Promise<string> {
     if (existsSync(this.#folder)) return this.#folder;
     await mkdir(path.dirname(this.#folder), { recursive: true });
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    inUse.add(this.#folder);
+    await removeAbandoned(path.dirname(this.#folder));
     return this.#folder;
   }
 
@@ -69,6 +100,7 @@ export class Staging {
 
   async remove(): Promise<void> {
     if (existsSync(this.#folder)) await rm(this.#folder, { recursive: true, force: true });
+    inUse.delete(this.#folder);
   }
 
   async #stage(report: AcceptedShard, open: OpenOutput, { onOutput, signal }: StageOptions): Promise<StagedOutput> {

@@ -47,6 +47,13 @@ describe('a name that several jobs share', () => {
     expect(choose(newest, [...runs, { ...run('render-2', 'done'), name: 'other' }]), 'a name and the beginning of an id').toBeNull();
   });
 
+  it('never means an older job without saying so', async () => {
+    const client = { jobs: async () => runs } as unknown as GridClient;
+    const lines: string[] = [];
+    for (const meaning of [newest, newestDone]) await findJob(client, 'render', meaning, (line) => lines.push(line));
+    expect(lines).toEqual([expect.stringMatching(/older job c \(done.*newer job of that name is e \(running/)]);
+  });
+
   it('is refused with the states of the candidates if it is ambiguous', async () => {
     const client = { jobs: async () => runs.slice(0, 2) } as unknown as GridClient;
     await expect(findJob(client, 'render')).rejects.toMatchObject({

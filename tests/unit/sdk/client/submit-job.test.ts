@@ -4,6 +4,7 @@ import path from 'node:path';
 import { expect, it, vi } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import { createGridClient } from '#sdk/client/grid-client.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { type SubmitClient, submitPacked } from '#sdk/client/submit-job.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
@@ -31,6 +32,29 @@ it('`submit` stops the other uploads when one fails', async () => {
     code: 1,
     stderr: expect.stringContaining('the disk is full') as string,
   });
+});
+
+it('repeats an upload and a submission that a restart of the coordinator broke off', async () => {
+  const afterRestart = (then: Reply): Reply => {
+    const replies: Reply[] = [(response) => void response.destroy()];
+    return (response, call) => (replies.shift() ?? then)(response, call);
+  };
+  const { url, calls } = await scriptedHttp({
+    '/api/objects': json({ state: 'missing', put: { method: 'PUT', url: '/object', headers: {} } }),
+    '/object': afterRestart(json({})),
+    '/api/whoami': json({}),
+    '/api/jobs': afterRestart(json({ id: 'job' })),
+  });
+  async function* open() {
+    yield Buffer.from('123');
+  }
+  const job = { id: 'job', objects: [{ ref: { sha256: 'a', size: 3 }, open }], parts: [], leftOut: [], close() {} } as unknown as PackedJob;
+  const shown: number[] = [];
+  expect(await submitPacked(createGridClient({ url, key: 'cg_test' }), [job], { onBytes: (done) => shown.push(done) })).toEqual([
+    { id: 'job' },
+  ]);
+  expect(calls.filter((call) => call.path === '/object').map(({ body }) => body)).toEqual([123, 123]);
+  expect(Math.max(...shown)).toBe(3);
 });
 
 /** Submits two jobs that share an object, to a grid whose uploads the test ends. */

@@ -113,6 +113,23 @@ it('a broken connection leaves no partial output under its final name', async ()
   expect(await readdir(folder)).toEqual([]);
 });
 
+it('continues a download whose reports, outputs and receipts each break off once', async () => {
+  const once = (then: Reply): Reply => {
+    const replies = [cut];
+    return (response, call) => (replies.shift() ?? then)(response, call);
+  };
+  const reports = Array.from(picture.states, (_, shard) => ({ shard, input: {}, output: refOf(outputOf(picture, shard)) }));
+  const outputs = [(response: Parameters<Reply>[0]) => void response.destroy()];
+  const client = await gridWith({
+    [`/api/jobs/${id}/shards?from=0`]: once(json(reports)),
+    [`/api/jobs/${id}/shards/1/output`]: (response) => (outputs.shift() ?? (() => response.end(outputOf(picture, 1))))(response),
+    [`/api/jobs/${id}/receipts`]: once(json(receipts)),
+  });
+  const folder = await temporaryFolder('results');
+  expect(await fetchResults(client, id, folder)).toEqual({ folder, outputs: 3, receipts: 3 });
+  expect(JSON.parse(await readFile(receiptsIn(folder), 'utf8'))).toEqual(receipts);
+});
+
 it('a truncated or non-JSON response is not reported as an internal error', async () => {
   const page: Reply = (response) => void response.end('<!doctype html>');
   await expect((await gridWith({ '/api/jobs?limit=100': cut })).jobs()).rejects.toMatchObject({ code: 'UNREACHABLE' });

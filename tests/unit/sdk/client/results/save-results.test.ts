@@ -1,12 +1,15 @@
-import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { spawnSync } from 'node:child_process';
+import { mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { jsonArrayLines, readJsonArray } from '#sdk/client/results/json-array-file.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
+import { Staging } from '#sdk/client/results/staging.ts';
+import { protectInputs } from '#sdk/client/results/used-results.ts';
 import { entriesOf, type Files, fileSetOf, readFiles, uncheckedFileSet, writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -55,6 +58,107 @@ it('replaces its own files, and neither a file of the user nor one that the user
   expect(await save(folder, [{ again: '2', edited: '2' }], 'second')).toMatchObject({ replaced: 'first', relocated: 1 });
   expect(await readFiles(folder)).toEqual({ mine: 'mine', edited: '!', again: '2', 'shard-000000/edited': '2' });
   expect(await readdir(folder)).not.toContain('old');
+});
+
+const stdoutOf = (text: string) => [reportOf(Buffer.from(text), 0, undefined)];
+const outputsIn = async (folder: string) =>
+  Object.keys(await readFiles(folder))
+    .filter((name) => !name.startsWith('.'))
+    .sort();
+
+it('does not overwrite a standard output that the user has edited', async () => {
+  const folder = await temporaryFolder('results');
+  await saveReports(folder, stdoutOf('first'));
+  await writeFile(path.join(folder, 'shard-000000'), 'annotated');
+  await expect(saveReports(folder, stdoutOf('second'), 'second')).rejects.toMatchObject({
+    message: expect.stringContaining('shard-000000 was edited'),
+    fix: expect.stringContaining('corpgrid results second'),
+  });
+  expect(await save(folder, [{ other: '' }], 'third')).toMatchObject({ edited: 1 });
+  expect(await readFiles(folder)).toEqual({ 'shard-000000': 'annotated', other: '' });
+});
+
+it('does not overwrite a file that is edited during the download', async () => {
+  const folder = await temporaryFolder('results');
+  await save(folder, [{ notes: '1' }]);
+  async function* pages() {
+    await writeFile(path.join(folder, 'notes'), 'edited');
+    yield [reportOf(fileSetOf({ notes: '2' }), 0, ['**'])];
+  }
+  await saveResults(folder, { job: 'second', mergeShard: null, pages: pages(), open: () => Promise.reject(new Error('small')) });
+  expect(await readFiles(folder)).toEqual({ notes: 'edited', 'shard-000000/notes': '2' });
+});
+
+describe('steps that share a results folder', () => {
+  async function afterTwoSteps() {
+    const folder = await temporaryFolder('results');
+    await save(folder, [{ 'parts/a': '1', 'parts/b': '2' }], 'split');
+    await protectInputs([path.join(folder, 'parts/a')], ['sum', 'program']);
+    expect(await save(folder, [{ 'a.sum': '1' }], 'sum')).toMatchObject({
+      replaced: null,
+      kept: { job: 'split', files: 2, reason: 'inputs' },
+    });
+    return folder;
+  }
+
+  it('keep the files of all steps before them', async () => {
+    const folder = await afterTwoSteps();
+    await protectInputs([path.join(folder, 'a.sum')], ['merge']);
+    await save(folder, [{ total: '1' }], 'merge');
+    await save(folder, [{ total: '1' }], 'merge');
+    expect(await outputsIn(folder)).toEqual(['a.sum', 'parts/a', 'parts/b', 'total']);
+  });
+
+  it('replace their own earlier run, also as a retry, and never an input', async () => {
+    const folder = await afterTwoSteps();
+    const pages = [[reportOf(fileSetOf({ 'b.sum': '2', 'parts/a': 'changed' }), 0, ['**'])]];
+    await saveResults(folder, {
+      job: 'retry',
+      aliases: ['program'],
+      mergeShard: null,
+      pages,
+      open: () => Promise.reject(new Error('small')),
+    });
+    expect(await outputsIn(folder)).toEqual(['b.sum', 'parts/a', 'parts/b', 'shard-000000/parts/a']);
+    expect(await readFile(path.join(folder, 'parts/a'), 'utf8')).toBe('1');
+  });
+
+  it('leave nothing stale when the first step runs again', async () => {
+    const folder = await afterTwoSteps();
+    await save(folder, [{ 'parts/a': 'new' }], 'split again');
+    expect(await readFiles(folder)).toEqual({ 'parts/a': 'new' });
+  });
+
+  it('refuse to write a standard output over an input', async () => {
+    const folder = await temporaryFolder('results');
+    await saveReports(folder, stdoutOf('input'));
+    await protectInputs([path.join(folder, 'shard-000000')], ['second']);
+    await expect(saveReports(folder, stdoutOf('output'), 'second')).rejects.toThrow('belongs to the inputs of this job');
+    expect(await readFile(path.join(folder, 'shard-000000'), 'utf8')).toBe('input');
+  });
+
+  it('are not emptied by a job without files', async () => {
+    const folder = await afterTwoSteps();
+    expect(await save(folder, [{}], 'empty')).toMatchObject({ kept: { job: 'sum', files: 3, reason: 'no-files' } });
+    expect(await outputsIn(folder)).toEqual(['a.sum', 'parts/a', 'parts/b']);
+    await save(folder, [{ other: '' }], 'unrelated');
+    expect(await readFiles(folder)).toEqual({ other: '' });
+  });
+});
+
+it('deletes the staging folder of a killed download, and not that of a running one', async () => {
+  const folder = await temporaryFolder('results');
+  const running = path.basename(await new Staging(folder).folder());
+  const { pid } = spawnSync('true');
+  const [killed, elsewhere, old] = [
+    running.replace(`-${process.pid}-`, `-${pid}-`),
+    '.corpgrid-download-other-1-a',
+    '.corpgrid-download-b',
+  ];
+  await writeFiles(folder, { [`${killed}/1`]: '', [`${elsewhere}/1`]: '', [`${old}/1`]: '' });
+  await utimes(path.join(folder, old), 0, 0);
+  await save(folder, [{}]);
+  expect((await readdir(folder)).sort()).toEqual([running, elsewhere, 'shards.json'].sort());
 });
 
 it('replaces its own results after a path of the greatest depth went below the folder of its shard', async () => {
