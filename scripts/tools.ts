@@ -41,6 +41,13 @@ const TOOLS: readonly Tool[] = [
   },
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
   {
+    name: 'runtimes',
+    command: '/bin/sh',
+    args: ['-c', 'test -x /usr/bin/javac && test -x /usr/bin/Rscript && command -v go && test -x "$CORPGRID_RUNTIMES/bin/mpirun"'],
+    without: 'Java, R, Go, Node, Open MPI and Python’s parallel libraries as jobs, with the prefix that CORPGRID_RUNTIMES names',
+    files: ['tests/unit/agent/drivers/process/runtimes.slow.test.ts'],
+  },
+  {
     name: 'workloads',
     command: '/bin/sh',
     args: ['-c', 'for name in make gcc python3 ffmpeg convert; do test -x /usr/bin/$name || exit; done'],

@@ -67,6 +67,8 @@ export interface TreeOptions {
   readonly parentFolder: string;
   /** Of all processes and /dev/shm together. */
   readonly memoryBytes: number;
+  /** The number of CPUs that commands are told of on Linux. It is not enforced. Default: all. */
+  readonly cores?: number | undefined;
   /** Processes and threads together. The kernel refuses to start more than one beyond this number. */
   readonly tasks: number;
   /** What the working directory of every command starts with. */

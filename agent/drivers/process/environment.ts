@@ -2,9 +2,7 @@ import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 
 import type { DriverRequest, Environment } from '../driver.ts';
-
-/** A program sees all cores of the machine. These variables tell common libraries how many it has reserved. */
-const CORE_VARIABLES = ['OMP_NUM_THREADS', 'OPENBLAS_NUM_THREADS', 'MKL_NUM_THREADS', 'PYTHON_CPU_COUNT'];
+import { runtimeSettings, withSettings } from './runtime-settings.ts';
 
 /** Docker's default. */
 const IMAGE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
@@ -19,17 +17,18 @@ function variablesOf({ layout, variables }: Environment, tree: ProcessTree, gpus
 
 export function environmentOf(
   tree: ProcessTree,
-  { process, checkpoints }: DriverRequest,
+  { process, checkpoints, limits }: DriverRequest,
   gpus: GpuAccess | undefined,
 ): Record<string, string> {
-  const cores = process === undefined ? [] : CORE_VARIABLES.map((name) => [name, String(Math.ceil(process.cores))] as const);
-  return {
+  const settings = {
     ...tree.environment,
     // Python would otherwise hold back its output until it exits, and the live log would stay empty.
     PYTHONUNBUFFERED: '1',
-    ...Object.fromEntries(cores),
+    ...(process !== undefined && runtimeSettings(process.cores, limits.memoryMiB)),
+  };
+  return withSettings(settings, {
     ...(process?.environment === undefined ? gpus?.environment : variablesOf(process.environment, tree, gpus)),
     ...(checkpoints !== undefined && { CORPGRID_CHECKPOINT_DIR: tree.checkpointPath }),
     ...process?.env,
-  };
+  });
 }

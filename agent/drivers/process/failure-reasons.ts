@@ -28,6 +28,8 @@ export function reasonFor(cause: Cause, limits: ProgramLimits): string {
 
 const MAX_STDERR_LENGTH = 1000;
 const MAX_STDERR_LINES = 3;
+/** Java prints this at every start, because the sandbox sets the variable. */
+const JAVA_NOTICE = 'Picked up JAVA_TOOL_OPTIONS: ';
 const INSTALL =
   process.platform === 'win32'
     ? 'it must be an .exe file of Windows, of a folder below Program Files that is on the PATH, or of the working directory (.\\NAME)'
@@ -56,7 +58,7 @@ export function startReason(errno: string, command: string | undefined, layout?:
 
 /** For a program that ended by itself without success. */
 export function exitReason({ code, signal }: CommandExit, stderr: string, limits: ProgramLimits, layout?: EnvironmentLayout): string {
-  const lines = stderr.split(/[\r\n]+/).filter((line) => line.trim() !== '');
+  const lines = stderr.split(/[\r\n]+/).filter((line) => line.trim() !== '' && !line.startsWith(JAVA_NOTICE));
   const last = oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
   const ending = `the program ended with ${signal ?? `exit code ${code}`}${hintFor(code, last, limits, layout === undefined ? INSTALL : IN_ENVIRONMENT[layout])}`;
   return last === '' ? ending : `${ending}; its stderr ends: ${last}`;

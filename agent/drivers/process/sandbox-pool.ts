@@ -90,7 +90,7 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
     // The program was downloaded without the execute permission. Its folder is private.
     if (program !== undefined) await chmod(program, 0o555);
     await setFileTimes(shared);
-    const bounds = { memoryBytes: limits.memoryMiB * MIB, tasks: limits.processes };
+    const bounds = { memoryBytes: limits.memoryMiB * MIB, cores: request.process?.cores, tasks: limits.processes };
     const entries = [...shared.entries.values()];
     const access = { hasNetwork: request.process?.network !== undefined, sharedFolders: request.process?.sharedFolders };
     const tree = await sandbox.openTree({
@@ -136,5 +136,6 @@ async function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds):
   const shared = (process?.layers ?? []).filter(({ isOwn }) => !isOwn);
   // A cache may have removed a layer and extracted it again, while the sandbox still has the old folder mounted.
   const layers = await Promise.all(shared.map(async ({ folder, readOnly }) => [folder, readOnly, (await stat(folder)).ino]));
-  return JSON.stringify([job, modulePath, limits.memoryMiB, limits.processes, gpus?.devices, process?.environment?.folder, layers]);
+  const bounds = [limits.memoryMiB, limits.processes, process?.cores];
+  return JSON.stringify([job, modulePath, bounds, gpus?.devices, process?.environment?.folder, layers]);
 }

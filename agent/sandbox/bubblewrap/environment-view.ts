@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 
-import { LOADER_PRELOAD_FILE, SHARED_FOLDERS_PATH } from '../process-tree.ts';
+import { type EnvironmentTree, LOADER_PRELOAD_FILE, SHARED_FOLDERS_PATH } from '../process-tree.ts';
 
 /** How a sandbox sees an environment, as arguments for bubblewrap. All of it is read-only. */
 
@@ -12,6 +12,11 @@ const OWN_FOLDERS: ReadonlySet<string> = new Set(['proc', 'dev', 'sys', 'tmp', '
 
 function statsOf(...names: string[]): ReturnType<typeof lstatSync> {
   return lstatSync(path.join(...names), { throwIfNoEntry: false });
+}
+
+/** Whether the environment is an image that sets a time zone. */
+export function hasTimeZone(environment: EnvironmentTree | undefined): boolean {
+  return environment?.layout === 'root' && statsOf(environment.folder, 'etc', 'localtime') !== undefined;
 }
 
 export function prefixMounts(folder: string): string[] {

@@ -13,8 +13,9 @@ const LOCAL_SOFTWARE = /^(bin|sbin|lib|lib64|libexec|include|share|cuda(-[\d.]+)
 const LOADER_SETTINGS = ['/etc/ld.so.cache', '/etc/alternatives'];
 /** Entries of /etc that belong to programs in /usr and say nothing about the machine's users or network. */
 const PROGRAM_SETTINGS =
-  /^(fonts|ghostscript|ImageMagick-\d+|java(-.+)?|libreoffice|magic|matplotlibrc|mime\.types|OpenCL|os-release|papersize|perl|protocols|python3[\d.]*|R|services|texmf|vulkan)$/;
+  /^(fonts|ghostscript|ImageMagick-\d+|java(-.+)?|libreoffice|magic|matplotlibrc|mime\.types|OpenCL|openmpi|os-release|papersize|perl|protocols|python3[\d.]*|R|services|texmf|vulkan)$/;
 const PROGRAM_DATA = ['/etc/ssl/openssl.cnf', '/var/cache/fontconfig', '/var/lib/ghostscript', '/var/lib/texmf'];
+const UTC = '/usr/share/zoneinfo/Etc/UTC';
 
 /** The certificate authorities of Debian, Red Hat, SUSE and Arch. The private keys that lie beside these folders are left out. */
 const AUTHORITIES = [
@@ -51,7 +52,8 @@ export function systemLibraries(): SystemView {
 export function systemPrograms(): SystemView {
   const { first, last } = systemLibraries();
   const local = last.length === 0 ? [] : matching(LOCAL, LOCAL_SOFTWARE).flatMap(mirror);
-  return { first: [...first, ...local, ...optional([...matching('/etc', PROGRAM_SETTINGS), ...PROGRAM_DATA])], last };
+  const zone = existsSync(UTC) ? ['--symlink', UTC, '/etc/localtime'] : [];
+  return { first: [...first, ...local, ...zone, ...optional([...matching('/etc', PROGRAM_SETTINGS), ...PROGRAM_DATA])], last };
 }
 
 /** What programs need to verify a TLS server. */

@@ -6,6 +6,7 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { CHECKPOINT_PATH, type GENERATED_ETC, PROGRAM_PATH, type TreeCommand, type TreeOptions, type WorkFile } from '../process-tree.ts';
 import { JOB_USER } from './job-user.ts';
+import { writeMachineView } from './machine-view.ts';
 
 /**
  * The folder of one sandbox on the agent's disk:
@@ -14,6 +15,7 @@ import { JOB_USER } from './job-user.ts';
  *   in          /corpgrid/in, read-only: the supervisor, and hard links to the files of the running command
  *   out         /corpgrid/out: a hard link to the file that is the command's stdout
  *   etc         the generated files of /etc
+ *   machine     the generated files of /proc and /sys
  *
  * Mounts cannot be added to a running sandbox, which is why the files of a command reach it as hard links.
  */
@@ -62,7 +64,7 @@ export async function createTreeFolder(options: TreeOptions, switchesUser: boole
 
 async function populate(
   root: string,
-  { entries, program, binds = [], checkpointFolder }: TreeOptions,
+  { entries, program, binds = [], checkpointFolder, cores, memoryBytes, gpus }: TreeOptions,
   switchesUser: boolean,
 ): Promise<TreeFolder> {
   const at = (...names: string[]): string => path.join(root, ...names);
@@ -98,6 +100,7 @@ async function populate(
     ['--bind', at('work'), '/work', '--bind', at('tmp'), '/tmp'],
     ['--ro-bind', at('in'), '/corpgrid/in', '--bind', at('out'), '/corpgrid/out'],
     ...Object.keys(ETC).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`]),
+    writeMachineView(at('machine'), { cores, memoryBytes }, gpus !== undefined),
     ...layers.map((layer) => ['--ro-bind', layer, layerPath(layer)]),
     ...mounted.map((file) => ['--ro-bind', path.join(file.layer, file.path), `/work/${file.path}`]),
     ...binds.map(({ source, target, isWritable }) => [

@@ -21,7 +21,7 @@ import {
   type TreeCommand,
   type TreeOptions,
 } from '../process-tree.ts';
-import { imageMounts, prefixMounts } from './environment-view.ts';
+import { hasTimeZone, imageMounts, prefixMounts } from './environment-view.ts';
 import type { HostPerl } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf } from './launch.ts';
@@ -190,7 +190,10 @@ interface Started {
   readonly port: NetworkPort | undefined;
 }
 
-function control({ child, supervisor, ended, cgroup, folder, port }: Started, { scheduler, memoryBytes, tasks }: TreeOptions): ProcessTree {
+function control(
+  { child, supervisor, ended, cgroup, folder, port }: Started,
+  { scheduler, memoryBytes, tasks, environment }: TreeOptions,
+): ProcessTree {
   const root = `/proc/${supervisor}/root`;
   const lowering = lowerSessionPriority(scheduler, child.pid ?? supervisor);
   let state: 'idle' | 'preparing' | 'running' | 'ended' = 'idle';
@@ -256,7 +259,7 @@ function control({ child, supervisor, ended, cgroup, folder, port }: Started, { 
 
   return {
     scratchFolders: folder.scratchFolders,
-    environment: ENVIRONMENT,
+    environment: hasTimeZone(environment) ? ENVIRONMENT : { ...ENVIRONMENT, TZ: 'UTC' },
     checkpointPath: CHECKPOINT_PATH,
     get isReusable() {
       return state === 'idle' && isClean;

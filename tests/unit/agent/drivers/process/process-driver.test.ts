@@ -55,6 +55,20 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
     expect(result.peakMemoryBytes).toBeLessThan(100 * 2 ** 20);
   });
 
+  it('shows a machine with the reserved cores and memory, and nothing else in /sys', async () => {
+    const run = `getconf _NPROCESSORS_ONLN; grep -c ^processor /proc/cpuinfo; head -1 /proc/meminfo; cat /sys/fs/cgroup/memory.max
+      echo $TZ /sys/* /sys/class/*/* /sys/devices/*/*; (echo 1 >/sys/fs/cgroup/memory.max) 2>/dev/null || echo read-only`;
+    const sys = '/sys/class /sys/devices /sys/fs /sys/class/net/lo /sys/devices/system/cpu /sys/devices/system/node';
+    expect(await outputOf({ run })).toBe(`1\n1\nMemTotal:         262144 kB\n268435456\nUTC ${sys}\nread-only\n`);
+  });
+
+  it('appends the job’s options for Java and Node to its own, unless they are empty', async () => {
+    const env = { NODE_OPTIONS: '--no-warnings', JAVA_TOOL_OPTIONS: '' };
+    expect(await outputOf({ run: 'echo "$NODE_OPTIONS|$JAVA_TOOL_OPTIONS"', process: { env } })).toBe(
+      '--max-old-space-size=128 --no-warnings|\n',
+    );
+  });
+
   it('sets a default environment that the job can override', async () => {
     const process = { env: { HOME: '/work', EMPTY: '', ODD: 'a=b\nc' }, cores: 1.5 };
     expect(await outputOf({ run: 'echo "$PWD $HOME $OMP_NUM_THREADS [${EMPTY-unset}] $ODD $(id -un)"', process })).toBe(
@@ -172,8 +186,13 @@ describe.runIf(sandbox.takesPrograms)('the process driver on a machine with GPUs
   const { outputOf } = commandDriver({ gpus: { devices: ['/dev/null'], environment: { VK_DRIVER_FILES: '/x' } } });
 
   it('grants GPU access only to a job that reserved a GPU', async () => {
-    const run = 'echo "[$VK_DRIVER_FILES]" $(ls -d /sys/devices 2>/dev/null)';
-    expect([await outputOf({ run, process: { gpus: 1 } }), await outputOf({ run })]).toEqual(['[/x] /sys/devices\n', '[]\n']);
+    const run = 'echo "[$VK_DRIVER_FILES]" $(ls -d /sys/bus 2>/dev/null)';
+    expect([await outputOf({ run, process: { gpus: 1 } }), await outputOf({ run })]).toEqual(['[/x] /sys/bus\n', '[]\n']);
+  });
+
+  it('shows a GPU job its reserved cores and no MAC address', async () => {
+    const run = 'getconf _NPROCESSORS_ONLN; find /sys/devices /sys/class/net -path "*/net/*/address" -exec cat {} + 2>/dev/null | sort -u';
+    expect(await outputOf({ run, process: { gpus: 1 } })).toBe('1\n00:00:00:00:00:00\n');
   });
 });
 
