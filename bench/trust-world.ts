@@ -107,6 +107,7 @@ const unasked = (): never => {
 };
 /** Job messages that this stand-in ignores. */
 const JOB_ONLY = { leased: ignore, vote: ignore, votes: ignore, offer: ignore, attempt: ignore, checkpoint: ignore };
+const UNASKED = { control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked };
 const IGNORED = { jobEnded: ignore, reopened: ignore, shardFailed: ignore, warn: ignore, progress: ignore };
 
 function answerOf(text: string): Answer {
@@ -167,9 +168,7 @@ const ownerActor = defineActor({
       ...IGNORED,
       decided: ({ provisional }) => provisional.forEach(({ index, output }) => observations.accepted.set(index, output)),
       abort: ({ reason }) => void (observations.failure ??= reason),
-      control: unasked,
-      summary: unasked,
-      snapshot: unasked,
+      ...UNASKED,
     };
   },
 });

@@ -15,6 +15,7 @@ import { guardRoutes } from './access/guard-routes.ts';
 import type { GatewayArgs } from './context.ts';
 import { dialectRoutes, resumeStream, sendDialectError } from './dialects/routes.ts';
 import { archiveRoutes } from './downloads/archive-routes.ts';
+import { tableRoute } from './tables/table-route.ts';
 import { routedUrl } from './http/api-paths.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
 import { limitBodies, MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from './http/limits.ts';
@@ -111,6 +112,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   const jobUpdates = new JobUpdates(args);
   jobRoutes(app, args, jobUpdates);
   archiveRoutes(app, args);
+  tableRoute(app, args);
   deviceRoutes(app, args);
   environmentRoutes(app, args);
   historyRoutes(app, args);

@@ -1,13 +1,14 @@
 import path from 'node:path';
-import { buffer } from 'node:stream/consumers';
+import { buffer, json } from 'node:stream/consumers';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import type { ResultTable } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { followJob } from './client/follow-job.ts';
-import type { GridClient } from './client/grid-client.ts';
+import { bytesOf, type GridClient } from './client/grid-client.ts';
 import { isOver, jobUpdates } from './client/job-updates.ts';
 import { followLogs, readLogs } from './client/read-logs.ts';
 import { fetchResults, outputOpener, shardReportsOf } from './client/results/fetch-results.ts';
@@ -68,6 +69,13 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
         await staging.remove();
       }
     },
+    async table({ signal } = {}) {
+      await untilOver(signal);
+      const table = (await json(bytesOf(await client.openTable(id, 'json', signal), signal))) as ResultTable;
+      const columns = table.columns.map(({ name }) => name);
+      return { columns, rows: table.rows.map((row) => Object.fromEntries(columns.map((name, n) => [name, row[n] ?? null]))) };
+    },
+    whyNotReused: async () => (await client.reuse(id)).why,
     async receipts({ signal } = {}) {
       await untilOver(signal);
       return client.receipts(id);

@@ -60,6 +60,13 @@ export interface Job {
   stream(options?: Abortable): AsyncIterable<ShardResult>;
   /** Waits for the end, and writes the outputs and receipts to a folder as `corpgrid results --partial` does. It counts shards. */
   download(folder: string, options?: Abortable): Promise<{ readonly folder: string; readonly outputs: number; readonly missing: number }>;
+  /**
+   * Waits for the end, and returns each shard's parameters, outcome and result fields as `corpgrid results --table` does. A cell is the
+   * text that the program wrote, or null.
+   */
+  table(options?: Abortable): Promise<{ readonly columns: string[]; readonly rows: Record<string, string | null>[] }>;
+  /** Why a job with `cache` took no result from earlier jobs. Null if it took some, has no `cache`, or has not started. */
+  whyNotReused(): Promise<string | null>;
   /** Waits for the end. @throws GridError NOT_FOUND if the job was cancelled or stopped by a failure, and so has none */
   receipts(options?: Abortable): Promise<Receipt[]>;
   /**

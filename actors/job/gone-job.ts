@@ -36,5 +36,6 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     control: refuse,
     summary: refuse,
     snapshot: refuse,
+    storeReports: refuse,
   };
 }

@@ -232,6 +232,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     },
     shard: async (id, index, tenant) => readShard(services, await rowOf(id, tenant), index),
     shardReports: async (id, range, tenant) => shardReports.of(await rowOf(id, tenant), range),
+    storeReports: async (id) => void (await live(id, (job) => job.storeReports(undefined, ASK))),
     async logs(id, request, tenant) {
       await rowOf(id, tenant);
       return readLogs(store, id, request);

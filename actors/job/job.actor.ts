@@ -364,6 +364,7 @@ export const jobActor = defineActor({
       },
       summary: () => job.summary(),
       snapshot: () => job.snapshot(),
+      storeReports: () => context.answerLater((reply) => context.pipe(args.reports.flush(), () => reply.resolve(undefined))),
     };
   },
 });

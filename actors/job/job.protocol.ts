@@ -46,6 +46,8 @@ export const JobProtocol = protocol('job', {
   jobEnded: tell<string>(),
   control: ask<'pause' | 'resume' | 'cancel', JobSummary>(),
   summary: ask<void, JobSummary>(),
+  /** Replies when the attempt reports that have arrived are in the store. */
+  storeReports: ask<void, void>(),
   /** With the state of every shard: a byte each. */
   snapshot: ask<void, JobSnapshot>(),
 });

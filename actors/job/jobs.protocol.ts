@@ -128,6 +128,8 @@ export interface JobService {
   shard(job: string, index: number, tenant: string | null): Promise<ShardDetail>;
   /** The input, outcome and usage of the shards from `from` to before `to`. */
   shardReports(job: string, range: { readonly from: number; readonly to: number }, tenant: string | null): Promise<ShardReport[]>;
+  /** Resolves when the logs and usage that a running job has received are in the store. Never rejects for a job that has ended. */
+  storeReports(id: string): Promise<void>;
   logs(job: string, request: LogRequest, tenant: string | null): Promise<LogPage>;
   /** The latest events of the job's shards, newest first. */
   history(job: string, query: HistoryQuery, tenant: string | null): Promise<HistoryEntry[]>;

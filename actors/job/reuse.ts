@@ -19,7 +19,7 @@ import { TableRows } from './table-rows.ts';
 /** Finds the shards of a job with `cache` whose command, environment and inputs equal those of an accepted shard of an earlier job. */
 
 /** A job with `cache` holds the results that it reused, so a series of runs never needs more than its latest job. */
-const MAX_EARLIER_JOBS = 20;
+export const MAX_EARLIER_JOBS = 20;
 const CONCURRENT_LOOKUPS = 16;
 
 interface ReuseSource {
@@ -47,7 +47,7 @@ export async function findReusable(
   const reused: ReusedShard[] = [];
   for (const id of ids) {
     const earlier = open.size === 0 ? null : await store.findJob(id);
-    if (earlier === null || !(await isUsable(earlier.spec, job.spec, objects))) continue;
+    if (earlier === null || (await unusableBecause(earlier.spec, job.spec, objects)) !== null) continue;
     const keyOfEarlier = inputKeys(earlier.spec, objects);
     const needsPosition = seesPosition(earlier.spec) || seesPosition(job.spec);
     for await (const results of inheritableResults(source, earlier)) {
@@ -75,14 +75,17 @@ export async function findReusable(
   return reused;
 }
 
-/** Whether an earlier job with the same command ran on such machines, and was verified as well, as the new one demands. */
-async function isUsable(earlier: JobSpec, spec: JobSpec, objects: Services['objects']): Promise<boolean> {
+/** Null if an earlier job with the same command ran on such machines, and was verified as well, as the new one demands. */
+export async function unusableBecause(earlier: JobSpec, spec: JobSpec, objects: Services['objects']): Promise<string | null> {
   const isVerified =
     isPlainCount(earlier) && isPlainCount(spec) ? quorumOf(earlier) >= quorumOf(spec) : isDeepStrictEqual(earlier.trust, spec.trust);
-  if (!isVerified || (needsDistinctOwners(spec) && !needsDistinctOwners(earlier))) return false;
-  if (!isDeepStrictEqual(machinesOf(earlier), machinesOf(spec)) || mapShardCount(earlier) > MAX_CACHED_SHARDS) return false;
-  if ((seesPosition(earlier) || seesPosition(spec)) && mapShardCount(earlier) !== mapShardCount(spec)) return false;
-  return !('table' in earlier.shards) || (await objects.head(earlier.shards.table.object.sha256)) !== null;
+  if (!isVerified || (needsDistinctOwners(spec) && !needsDistinctOwners(earlier))) return 'it has a lower quorum or other trust settings';
+  if (!isDeepStrictEqual(machinesOf(earlier), machinesOf(spec))) return 'it asked for other cores, GPUs or machines';
+  if (mapShardCount(earlier) > MAX_CACHED_SHARDS) return `it has more than ${MAX_CACHED_SHARDS} shards`;
+  if ((seesPosition(earlier) || seesPosition(spec)) && mapShardCount(earlier) !== mapShardCount(spec))
+    return 'it has another number of shards, which a command can read if it uses {shard} or runs without `cache`';
+  const isLost = 'table' in earlier.shards && (await objects.head(earlier.shards.table.object.sha256)) === null;
+  return isLost ? 'the list of its inputs is missing from the store' : null;
 }
 
 /** The demands on machines that can change a result or the trust in it. A program gets its cores in variables such as OMP_NUM_THREADS. */

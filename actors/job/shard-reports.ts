@@ -77,6 +77,7 @@ function reportOf({ id, spec }: JobRow, { index, state, output }: ShardRow, row:
   const failed = attempts.findLast((attempt) => attempt.state === 'failed');
   const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? attempts.at(-1);
   const { exitCode, seconds, peakMemoryBytes, progress } = (attempt && known.usage.get(attempt.fence.seq)) ?? NO_USAGE;
+  const { okExitCodes = [0] } = spec;
   const outputPatterns = spec.outputs && shardCommandOf(spec, index, row).outputs;
   return {
     shard: index,
@@ -84,7 +85,8 @@ function reportOf({ id, spec }: JobRow, { index, state, output }: ShardRow, row:
     input: shardInputOf(spec, index, row),
     device: attempt?.device ?? null,
     deviceName: attempt === undefined ? null : (known.names.get(attempt.device) ?? attempt.device),
-    exitCode,
+    // A reused result has no report, and a restart can lose one.
+    exitCode: exitCode ?? (output !== null && spec.run !== undefined && okExitCodes.length === 1 ? (okExitCodes[0] ?? null) : null),
     seconds,
     peakMemoryBytes,
     progress: output === null ? progress : 1,

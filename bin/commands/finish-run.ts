@@ -17,6 +17,7 @@ import { resumingOpener } from '#sdk/client/results/resume-output.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
 import { type Destinations, type Following, returnCommand, whileFollowing } from './way-back.ts';
+import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
 
 export const DEFAULT_OUT = 'results';
 
@@ -42,8 +43,9 @@ export async function finishRun(
 /** Follows a job to its end. It prints standard output, downloads files, describes the outcome and sets the exit code. */
 export async function deliver(client: GridClient, submitted: JobSummary, options: RunDelivery & Following): Promise<void> {
   const folder = path.resolve(options.out ?? DEFAULT_OUT);
-  const prints = submitted.hasOutputs !== true && options.json !== true;
-  const staging = !prints || options.out !== undefined ? new Staging(folder) : undefined;
+  const isStdout = submitted.hasOutputs !== true && options.json !== true;
+  const prints = isStdout && options.table !== TO_STDOUT;
+  const staging = !isStdout || options.out !== undefined ? new Staging(folder) : undefined;
   await whileFollowing(client, submitted, options, async (signal) => {
     const open = outputOpener(client, submitted.id, signal);
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
@@ -59,7 +61,9 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
       const failures = await failureLines(job, shardReportsOf(client, job));
       for (const line of [...jobLines(job), ...failures, ...(results === undefined ? [] : resultsLines(results))]) note(line);
-      if (options.json === true) printJson({ ...job, results });
+      const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
+      for (const line of table === undefined ? [] : tableLines(table)) note(line);
+      if (options.json === true) printJson({ ...job, results, table });
       exitFor(job);
       // Saved files are always those of the seal, but printed output cannot be taken back.
       if (prints && followed instanceof ResultsChanged) {

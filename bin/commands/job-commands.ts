@@ -89,7 +89,11 @@ export function jobCommands(program: Command): void {
   )
     .option('--wait', 'follow the job until it has ended, and deliver as `run` does; Ctrl-C leaves it running')
     .option('--out <dir>', 'folder to write to (default for output files: ./results); another job’s results there are replaced')
-    .option('--partial', 'for a failed or cancelled job, download the outputs that were already accepted')
+    .option('--table <file.csv>', 'write each shard’s parameters, exit code, time and result fields as one table; - for stdout')
+    .option(
+      '--partial',
+      'for a failed or cancelled job, download the outputs that were already accepted; with only --table, also for a running job',
+    )
     .action(async (id: string, options: ResultsOptions) => (await import('./results-command.ts')).fetchJobResults(id, options));
 
   withGrid(program.command('retry').argument('<id>').description('run a job that failed or was cancelled again, as a new job'))

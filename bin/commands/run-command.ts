@@ -46,6 +46,7 @@ export function runCommand(program: Command): void {
     .option('--input <path...>', 'a read-only file or folder for every shard; repeatable')
     .option('--output <glob>', 'files to collect from each shard; repeatable', repeated)
     .option('--out <dir>', 'where the outputs are downloaded (default: ./results)')
+    .option('--table <file.csv>', 'write each shard’s parameters, exit code, time and result fields as one table; - for stdout')
     .optionsGroup('Environment (default: what the PEP 723 header of a Python script asks for, or else the machine’s programs):')
     .option('--conda <packages>', 'conda packages, as in python=3.12,numpy, or an environment.yml; repeatable', repeated)
     .option('--channel <name>', 'a conda channel to search before the builder’s own; repeatable', repeated)

@@ -30,9 +30,10 @@ import { installBubblewrap } from './install-bubblewrap.ts';
 import { interruptible } from './interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
 import type { GridOptions } from './settings.ts';
+import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
 
 /** Runs the first shard of a packed job on this machine, in the sandbox that agents use, and delivers its result. It needs no grid. */
-export async function runLocally(job: PackedJob, { out, json }: RunDelivery, grid: GridOptions): Promise<void> {
+export async function runLocally(job: PackedJob, { out, table, json }: RunDelivery, grid: GridOptions): Promise<void> {
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-local-'));
   try {
     refuseEnvironment(job);
@@ -46,13 +47,14 @@ export async function runLocally(job: PackedJob, { out, json }: RunDelivery, gri
       const report = reportOf(job, row, result, result.ok ? { sha256: await hashFile(outputPath), size: result.size } : null);
       const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(outputPath));
       const prints = job.spec.outputs === undefined && json !== true;
-      if (prints) await new OutputPrinter(open, signal).print([report]);
+      if (prints && table !== TO_STDOUT) await new OutputPrinter(open, signal).print([report]);
       if (result.ok && (!prints || out !== undefined)) {
         const target = path.resolve(out ?? DEFAULT_OUT);
         await protectInputs(job.locations, [job.id]);
         const { files } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
         note(`${job.spec.outputs === undefined ? 'the output is' : `${files} output files are`} in ${target}; a local run has no receipts`);
       }
+      if (table !== undefined) for (const line of tableLines(await writeLocalTable(report, outputPath, table, signal))) note(line);
       if (!result.ok) note(`shard 0 failed: ${result.reason}`);
       if (json === true) printJson(report);
       if (!result.ok) process.exitCode = EXIT.failed;

@@ -13,6 +13,8 @@ import { interruptible } from './interruptible.ts';
 export interface Destinations {
   /** The folder that the user named. Without one, declared outputs go to `./results`, and standard output is only printed. */
   readonly out?: string | undefined;
+  /** The CSV file for the job's table; `-` is stdout. */
+  readonly table?: string | undefined;
 }
 
 function shellWord(text: string): string {
@@ -20,8 +22,9 @@ function shellWord(text: string): string {
 }
 
 /** The command that follows a job again and delivers to the same places. */
-export function returnCommand(id: string, { out }: Destinations): string {
-  return `corpgrid results ${id} --wait${out === undefined ? '' : ` --out ${shellWord(out)}`}`;
+export function returnCommand(id: string, { out, table }: Destinations): string {
+  const flags = Object.entries({ out, table }).map(([name, value]) => (value === undefined ? '' : ` --${name} ${shellWord(value)}`));
+  return `corpgrid results ${id} --wait${flags.join('')}`;
 }
 
 export interface Following extends Destinations {

@@ -29,6 +29,14 @@ export function progressNote({ progress }: JobSummary): string | null {
   return `${Math.floor(progress.fraction * 100)}% done${progress.secondsLeft === null ? '' : `, about ${duration(progress.secondsLeft)} left`}`;
 }
 
+/** Says why a job with `cache` reused nothing. It never rejects: a released coordinator cannot tell. */
+async function explainReuse(client: GridClient, { id, name }: JobSummary, beforeLine: () => void): Promise<void> {
+  const { why } = await client.reuse(id).catch(() => ({ why: null }));
+  if (why === null) return;
+  beforeLine();
+  note(onOneLine(`${name}: nothing was reused: ${why}`));
+}
+
 export interface ProgressOptions {
   readonly signal?: AbortSignal;
   /** Shows only why the job waits, because something else writes to the terminal while it runs. */
@@ -47,6 +55,7 @@ export function showJobProgress(
 ): Promise<JobSummary> {
   return withProgress(async (progress) => {
     let warning: string | undefined;
+    let reuseNote: Promise<void> | undefined;
     const buildLog = createBuildLog(client, () => progress.end());
     const listener: JobListener = {
       onReports:
@@ -57,6 +66,7 @@ export function showJobProgress(
         }),
       onProgress({ job, why }) {
         buildLog.update(job);
+        if (job.reused === 0) reuseNote ??= explainReuse(client, job, () => progress.clear());
         if (job.warning !== warning && !isOver(job)) {
           progress.end();
           note(`warning: ${(warning = job.warning)}`);
@@ -68,7 +78,7 @@ export function showJobProgress(
     };
     try {
       const job = await followJob(client, id, listener, signal);
-      await buildLog.end('finish');
+      await Promise.all([buildLog.end('finish'), reuseNote]);
       return job;
     } catch (cause) {
       await buildLog.end('stop');

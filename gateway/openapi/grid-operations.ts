@@ -14,6 +14,8 @@ import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import { FitQuery, PreviewModel } from '#contract/inference/model-fit.ts';
 import { AddModel, ConfigureModel, JoinModel, LoadModel, PullModel, UnloadModel } from '#contract/inference/models.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
+import { ResultTable } from '#contract/api/result-table.ts';
+import { ReuseReport } from '#contract/api/reuse-report.ts';
 import { WhyPending } from '#contract/jobs/why-pending.ts';
 import { ObjectRef } from '#contract/primitives.ts';
 import { AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
@@ -38,6 +40,7 @@ import * as secrets from '../rest/secret-routes.ts';
 import * as signIn from '../rest/sign-in-routes.ts';
 import * as tenants from '../rest/tenant-routes.ts';
 import * as usage from '../rest/usage-routes.ts';
+import { TableQuery } from '../tables/table-route.ts';
 import { BINARY, type Operations } from './operation.ts';
 
 /** The schemas that get a name of their own in the document. Other bodies are named after their operation. */
@@ -75,6 +78,8 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/jobs/:id/result': { id: 'getResult', summary: 'Download the output of the merge step', ...job, response: [BINARY] },
     'GET /api/jobs/:id/archive': { id: 'createArchiveLink', summary: 'Get a link to all results of a finished job', description: 'Returns `{ url }`, which is valid for one minute and needs no key.', ...job },
     'GET /api/archives/:id': { id: 'getArchive', summary: 'Download all results as a .tar.gz from such a link', ...job, query: archives.SignedLink, response: ['application/gzip'] },
+    'GET /api/jobs/:id/table': { id: 'getTable', summary: 'Get the parameters, outcomes and results of all shards as one table', description: 'With `format=csv` the response is a CSV file. `limit` is the most rows.', ...job, query: TableQuery, response: ResultTable },
+    'GET /api/jobs/:id/reuse': { id: 'explainReuse', summary: 'Explain why a job with `cache` reused nothing', ...job, response: ReuseReport },
     'GET /api/jobs/:id/logs': { id: 'getLogs', summary: 'Read a page of the shards’ stdout and stderr', ...job, query: jobs.Logs },
     'GET /api/jobs/:id/log': { id: 'listJobEvents', summary: 'List the events of a job’s attempts', ...job, query: jobs.History },
     'GET /api/jobs/:id/why': { id: 'explainJob', summary: 'Explain why a job is waiting', ...job, response: WhyPending },

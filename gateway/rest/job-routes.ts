@@ -3,8 +3,10 @@ import { Readable } from 'node:stream';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { z } from 'zod';
 
+import { whyNotReused } from '#actors/job/explain-reuse.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
 import { MAX_UPDATE_WAIT_MS } from '#contract/api/job-update.ts';
+import type { ReuseReport } from '#contract/api/reuse-report.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS, type ObjectRef } from '#contract/primitives.ts';
@@ -51,7 +53,7 @@ export const Logs = z.object({
 });
 
 /** Jobs, their outputs and receipts. */
-export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, randomId }: GatewayArgs, updates: JobUpdates): void {
+export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, host, randomId }: GatewayArgs, updates: JobUpdates): void {
   const { objects } = services;
 
   app.post('/api/jobs', async (request, reply) => {
@@ -149,6 +151,13 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, rando
   app.get('/api/jobs/:id/why', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     return jobs.why(parse(ById, request.params).id, null, tenantScope(by));
+  });
+
+  app.get('/api/jobs/:id/reuse', async (request): Promise<ReuseReport> => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const { id } = await jobs.summary(parse(ById, request.params).id, tenantScope(by));
+    const job = await services.store.findJob(id);
+    return { why: job && (await whyNotReused(services, job, host.clock.wall())) };
   });
 
   app.get('/api/jobs/:id/shards/:index/why', async (request) => {

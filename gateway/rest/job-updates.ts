@@ -95,6 +95,8 @@ export class JobUpdates {
       if (maxError !== undefined || counts.provisional + counts.failed <= from) return [];
       const { states } = await jobs.snapshot(id, tenant);
       for (to = from; to < limit && FINISHED[states[to] ?? 0] === true;) to += 1;
+      // The exit code of a shard that has just ended may still wait for its batch.
+      if (to > from) await jobs.storeReports(id);
     }
     const reports = to > from ? await jobs.shardReports(id, { from, to }, tenant) : [];
     const open = isFinal(state) ? -1 : reports.findIndex((report) => report.output === null && report.state !== 'failed');

@@ -2,6 +2,7 @@ import type { ClusterReport } from '#contract/api/cluster-report.ts';
 import type { EnvironmentSummary } from '#contract/api/environments.ts';
 import type { JobUpdate, UpdateQuery } from '#contract/api/job-update.ts';
 import type { DeviceSummary, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { ReuseReport } from '#contract/api/reuse-report.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { TrustReport } from '#contract/api/trust-report.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
@@ -22,8 +23,8 @@ import type { Receipt } from '#contract/receipts/receipt.ts';
 export interface Transport {
   get(path: string, signal?: AbortSignal): Promise<unknown>;
   post(path: string, body?: unknown): Promise<unknown>;
-  /** A GET whose body the caller reads. */
-  open(path: string, signal?: AbortSignal): Promise<Response>;
+  /** A GET whose body the caller reads. `isSlow`: the grid may take minutes before it responds. */
+  open(path: string, signal?: AbortSignal, isSlow?: boolean): Promise<Response>;
 }
 
 export interface GridApi {
@@ -43,6 +44,9 @@ export interface GridApi {
   /** One page of reports, starting at the shard `from`. */
   shardReports(id: string, from: number): Promise<ShardReport[]>;
   output(id: string, index: number, signal?: AbortSignal): Promise<Response>;
+  /** The parameters, outcomes and results of all shards: a `ResultTable`, or a CSV file. */
+  openTable(id: string, format: 'json' | 'csv', signal?: AbortSignal): Promise<Response>;
+  reuse(id: string): Promise<ReuseReport>;
   /** The job's result as one file. */
   result(id: string): Promise<Response>;
   receipt(id: string, index: number): Promise<Receipt>;
@@ -100,6 +104,8 @@ export function createGridApi(transport: Transport): GridApi {
     outputs: (id) => get(`${job(id)}/outputs`),
     shardReports: (id, from) => get(`${job(id)}/shards?from=${from}`),
     output: (id, index, signal) => transport.open(`${job(id)}/shards/${index}/output`, signal),
+    openTable: (id, format, signal) => transport.open(`${job(id)}/table?format=${format}`, signal, true),
+    reuse: (id) => get(`${job(id)}/reuse`),
     result: (id) => transport.open(`${job(id)}/result`),
     receipt: (id, index) => get(`${job(id)}/shards/${index}/receipt`),
     receipts: (id) => get(`${job(id)}/receipts`),

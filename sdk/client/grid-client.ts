@@ -200,7 +200,8 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
   const get = (path: string, signal: AbortSignal | null = null): Promise<unknown> => json(jsonWith, path, { signal });
   const post = <T>(path: string, body?: unknown, signal: AbortSignal | null = null): Promise<T> =>
     json(jsonWith, path, { method: 'POST', signal, ...(body !== undefined && { body: JSON.stringify(body) }) });
-  const open = async (path: string, signal: AbortSignal | null = null): Promise<Response> => send(pinnedFetch, path, withKey({ signal }));
+  const open = async (path: string, signal: AbortSignal | null = null, isSlow = false): Promise<Response> =>
+    send(pinnedFetch, path, withKey({ signal }), isSlow ? LONG_TIMEOUT_MS : TIMEOUT_MS);
 
   const api = createGridApi({ get, post, open });
   const repeated = <T>(request: () => Promise<T>, signal?: AbortSignal, onUnreachable?: () => void): Promise<T> =>

@@ -118,6 +118,31 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await page.getByText(/40 % done/).waitFor();
   });
 
+  it('show a sweep as one sortable table, and export it', async () => {
+    const script = `test {rate} != 5 || exit 3; echo '{"loss": '$(({rate} * {rate} - 30))'.5, "model": {"note": "'{note}'"}}'`;
+    const id = await submit(
+      { name: 'rates', run: ['sh', '-c', script], shards: { csv: 'a.csv' }, cache: true },
+      { 'a.csv': 'rate,note\n10,<b>bold</b>\n2,=1+1\n5,diverges\n9,baseline\n' },
+    );
+    await followJob(grid.client, id);
+    const page = await go(`/jobs/${id}`);
+    await page.getByText('No result was reused: no earlier job has this command.').waitFor();
+    await page.getByRole('tab', { name: 'Table' }).click();
+    const table = page.getByRole('region', { name: 'Results by shard' });
+    const rates = () => table.locator('td:nth-child(2)').allInnerTexts();
+    await table.getByRole('button', { name: 'loss' }).click();
+    await expect.poll(rates).toEqual(['2', '9', '10', '5']);
+    await table.getByRole('button', { name: 'loss' }).click();
+    await page.reload();
+    await expect.poll(rates).toEqual(['10', '9', '2', '5']);
+    expect(await table.getByRole('cell', { name: '<b>bold</b>' }).count()).toBe(2);
+    await checkView(page, 'table');
+    await page.getByRole('searchbox', { name: 'Find a row' }).fill('failed');
+    await expect.poll(rates).toEqual(['5']);
+    const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Export CSV' }).click()]);
+    expect(await readFile(await download.path(), 'utf8')).toMatch(/\r\n1,2,'=1\+1,done,0,[\d.]+,-26.5,'=1\+1,\r\n/);
+  });
+
   it('show the log of a failed shard, and retry only that shard', async () => {
     const script = 'seq 3000 >&2; if [ {city} = Oslo ]; then echo "no data for Oslo" >&2; exit 3; fi; echo {city}';
     const id = await submit(

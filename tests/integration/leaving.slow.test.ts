@@ -7,6 +7,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import { connect } from '#sdk/index.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
@@ -119,4 +120,36 @@ it('the next step keeps its inputs although it is downloaded later, and a job wa
   expect(succeeded(await corpgrid('run', '--out', 'second', '--', 'true')).stderr).toContain(
     'warning: results/ holds the results of an earlier job and is uploaded with the code',
   );
+});
+
+it('writes one table for a sweep, with `run`, with `results` and from the SDK, and never over the file of parameters', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'rates.csv': 'rate,label\n0.10,=1+1\n-2,b\n' });
+  const script = `test {label} != b || exit 3; echo '{"loss": 1.50}'`;
+  const sweep = ['--name', 'sweep', '--cache', '--csv', 'rates.csv', '--', 'sh', '-c', script];
+  expect(await corpgrid('run', '--table', 'rates.csv', ...sweep)).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('not a table'),
+  });
+  const ran = await corpgrid('run', '--table', 'table.csv', ...sweep);
+  expect(ran).toMatchObject({ code: 1, stderr: expect.stringMatching(/nothing was reused: no earlier job.*a table of 2 rows/s) });
+  const table = await readFile(path.join(folder, 'table.csv'), 'utf8');
+  expect(table).toMatch(
+    /^shard,rate,label,state,exit_code,seconds,loss,error\r\n0,0.10,'=1\+1,done,0,[\d.]+,1.50,\r\n1,-2,b,failed,3,[\d.]+,,.+\r\n$/,
+  );
+  expect(await corpgrid('results', 'sweep', '--table', '-', '--partial')).toMatchObject({ code: 0, stdout: table });
+  expect((await corpgrid('run', '--table', 'table.csv', ...sweep)).stderr).toContain('1 result reused');
+  const job = await (await connect({ url: grid.url, key: grid.adminKey })).jobs.get('sweep');
+  expect((await job.table()).rows[0]).toMatchObject({ label: '=1+1', state: 'reused', exit_code: '0', loss: '1.50' });
+  expect(succeeded(await corpgrid('run', '--local', '--table', '-', ...sweep)).stdout).toMatch(/^shard,rate.*\r\n0,0.10,.*,1.50,\r\n$/);
+});
+
+it('streams the exit code of every shard while the job runs', async () => {
+  const client = await connect({ url: grid.url, key: grid.adminKey });
+  const job = await client.run({
+    run: 'sleep 0.05; exit $(({index} % 3))',
+    shards: { array: '0-29' },
+    okExitCodes: [0, 1],
+    workdir: false,
+  });
+  expect((await Array.fromAsync(job.stream())).map(({ exitCode }) => exitCode)).toEqual(Array.from({ length: 30 }, (_, n) => n % 3));
 });

@@ -1,13 +1,14 @@
-import { accessSync, constants, lstatSync, realpathSync, statSync } from 'node:fs';
+import { accessSync, constants, existsSync, lstatSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 
-import { DEFAULT_OUT } from '#bin/commands/finish-run.ts';
+import { DEFAULT_OUT, type RunDelivery } from '#bin/commands/finish-run.ts';
 import type { Destinations } from '#bin/commands/way-back.ts';
+import { checkTableFile, TO_STDOUT } from '#bin/commands/write-table.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
 /** The absolute paths that this command writes to. They are not uploaded with the job. */
-export function writtenPaths({ out = DEFAULT_OUT }: Destinations): string[] {
-  return [path.resolve(out), ...[1, 2].flatMap(redirectionOf)];
+export function writtenPaths({ out = DEFAULT_OUT, table }: Destinations): string[] {
+  return [path.resolve(out), ...(table === undefined ? [] : [path.resolve(table)]), ...[1, 2].flatMap(redirectionOf)];
 }
 
 /** The file behind `> log` or `nohup`, where the system tells. */
@@ -20,7 +21,10 @@ function redirectionOf(descriptor: number): string[] {
 }
 
 /** Checks before the wait that the results can be written, without creating anything. @throws GridError BAD_REQUEST */
-export function checkWritable({ out }: Destinations, hasOutputs: boolean): void {
+export function checkWritable({ out, table, json }: RunDelivery, hasOutputs: boolean): void {
+  if (table === TO_STDOUT && json === true) throw badFlag('--table', '- cannot be combined with --json', 'name a file');
+  if (table !== undefined && table !== TO_STDOUT && !existsSync(table)) checkFolder('--table', path.dirname(path.resolve(table)));
+  if (table !== undefined) checkTableFile(table);
   if (out !== undefined || hasOutputs) checkFolder('--out', path.resolve(out ?? DEFAULT_OUT));
 }
 

@@ -38,11 +38,11 @@ export async function runJob(operands: readonly string[], typed: readonly string
     if (options.local === true) {
       const { runLocally } = await import('#bin/commands/run-locally.ts');
       const [packed] = await pack();
-      return await runLocally(packed, { out: options.out, json }, options).finally(() => packed.close());
+      return await runLocally(packed, { out: options.out, table: options.table, json }, options).finally(() => packed.close());
     }
     const client = clientOf(options);
     for (const submitted of await showSubmission(client, await pack()))
-      await finishRun(client, submitted, { out: options.out, json, wait });
+      await finishRun(client, submitted, { out: options.out, table: options.table, json, wait });
   } catch (error) {
     throw namingFlags(error);
   }

@@ -1,16 +1,12 @@
+import { csvCell } from '#contract/csv.ts';
+
 /** Null and undefined are empty cells. */
 export type CsvValue = string | number | boolean | null | undefined;
 /** A cell's value by the heading of its column. */
 export type CsvColumns<T> = Readonly<Record<string, (row: T) => CsvValue>>;
 
-/** Spreadsheets evaluate a cell that begins with one of these, also after white space and in full width. */
-const FORMULA = /^(?:[\t\r\n]|\s*[=+\-@＝＋－＠])/;
-
 function cellOf(value: CsvValue): string {
-  if (typeof value !== 'string') return String(value ?? '');
-  const text = FORMULA.test(value) ? `'${value}` : value;
-  // Semicolons and tabs separate cells in some locales.
-  return /[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+  return typeof value === 'string' ? csvCell(value) : String(value ?? '');
 }
 
 /** RFC 4180 text. A string that a spreadsheet would evaluate as a formula gets a leading apostrophe. */

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 
+import { whyNotReused } from '#actors/job/explain-reuse.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -9,6 +10,7 @@ import { verifyReceipt } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
+import { fileSetOf } from '#tests/support/file-sets.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
 
 const CURRENT = { kinds: ['process' as const], features: ['batches', ATTEMPT_REPORTS, PROCESS_TREE] };
@@ -144,4 +146,19 @@ it('refuses `cache` for a module and for too many shards', () => {
   const module = { sha256: 'a'.repeat(64), size: 1 };
   expect(() => specOf({ run: undefined, kind: 'wasm', module, shards: { count: 1 } })).toThrow('only the results of a command');
   expect(() => specOf({ shards: { count: 100_001 } })).toThrow('at most 100000 shards');
+});
+
+scenario('a job that reused nothing says why', async (grid, stage) => {
+  const workdir = (files: Record<string, string>) => ({ bundles: [{ object: grid.objects.keep(fileSetOf(files)) }] });
+  async function why(array: string, fields: object) {
+    const job = await grid.store.findJob((await grid.run(array, fields)).id);
+    return job && whyNotReused(grid, job, stage.host.clock.wall());
+  }
+  const edited = workdir({ 'main.py': 'new', 'notes.txt': '' });
+  expect(await why('1', workdir({ 'main.py': 'old', gone: '' }))).toBe('no earlier job has this command');
+  expect(await why('1', edited)).toMatch(/^since job \S+, main.py changed, notes.txt was added, gone was removed$/);
+  expect(await why('1-2', edited)).toBeNull();
+  expect(await why('3', edited)).toMatch(/same command and files, but it has no usable result for the inputs/);
+  expect(await why('1', { ...edited, constraints: { excludeDevices: ['dev-0000000099'] } })).toMatch(/other cores, GPUs or machines$/);
+  expect(await why('1', { ...edited, env: { A: '1' } })).toMatch(/, the variables changed$/);
 });

@@ -24,13 +24,14 @@
   import ShardList from './ShardList.svelte';
   import ShardPanel from './ShardPanel.svelte';
   import ShardSection from './ShardSection.svelte';
+  import ResultTable from './table/ResultTable.svelte';
   import TilePicture from './TilePicture.svelte';
 
   /** One job, live: its progress, its shards, and the votes, log and output of the selected shard. */
   const { job }: { job: string } = $props();
   const { socket, http, timing } = useSession();
-  const query = useQuery({ shard: param.integer(), failed: param.flag(), tab: param.oneOf(['log', 'output', 'timeline'], 'log') });
-  const TABS = [{ value: 'log', text: 'Log' }, { value: 'output', text: 'Output' }, { value: 'timeline', text: 'Timeline' }] as const;
+  const query = useQuery({ shard: param.integer(), failed: param.flag(), tab: param.oneOf(['log', 'output', 'table', 'timeline'], 'log') });
+  const TABS = [{ value: 'log', text: 'Log' }, { value: 'output', text: 'Output' }, { value: 'table', text: 'Table' }, { value: 'timeline', text: 'Timeline' }] as const;
   const shard = $derived(query.current.shard);
 
   const verifier = createVerifier();
@@ -100,6 +101,8 @@
       <Tabs label="Details" tabs={TABS} selected={query.current.tab} onselect={(tab) => query.set({ tab })}>
         {#if query.current.tab === 'log'}
           <LogViewer job={id} shard={selected} shards={summary.shards} isOpen={summary.finishedAt === null} />
+        {:else if query.current.tab === 'table'}
+          <ResultTable {summary} {selected} onchoose={choose} />
         {:else if query.current.tab === 'timeline'}
           <JobTimeline {summary} {selected} onchoose={choose} />
         {:else if report?.output}

@@ -10,6 +10,7 @@
   import Notice from '../../parts/Notice.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import SegmentBar from '../../parts/SegmentBar.svelte';
+  import WhyNotReused from './WhyNotReused.svelte';
   import WhyWaiting from './WhyWaiting.svelte';
 
   /** A job's progress as a bar and a line of figures, and the reason if it waits. */
@@ -62,6 +63,7 @@
     </Notice>
   {/if}
   {#if summary.warning}<Notice tone="warn"><p><Sentence text={summary.warning} /></p></Notice>{/if}
+  {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}
   {#if waiting > 0 || summary.waiting}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
   <!-- For a queued job, WhyWaiting shows the same reasons. -->

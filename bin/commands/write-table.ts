@@ -1,0 +1,101 @@
+import { closeSync, createReadStream, openSync, readSync, statSync } from 'node:fs';
+import path from 'node:path';
+
+import { safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
+import { TABLE_HEADERS } from '#contract/api/result-table.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { GridError } from '#runtime/errors.ts';
+import { throughRestarts } from '#sdk/client/follow.ts';
+import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
+import { counted } from '#sdk/client/pack/amounts.ts';
+import { badFlag } from '#sdk/client/run-flags/units.ts';
+import { saveFile } from '#sdk/client/save-file.ts';
+
+/** `--table FILE`. */
+
+export const TO_STDOUT = '-';
+
+export interface WrittenTable {
+  readonly file: string;
+  readonly rows: number;
+  /** Shards whose result is not in the table. */
+  readonly unread: number;
+}
+
+function startOf(file: string): string {
+  const [descriptor, buffer] = [openSync(file, 'r'), Buffer.alloc(64 * 1024)];
+  try {
+    return buffer.toString('utf8', 0, readSync(descriptor, buffer));
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+/** A table replaces only an earlier table: a slip must not cost the user the file of `--csv`. @throws GridError BAD_REQUEST */
+export function checkTableFile(file: string): void {
+  if (file === TO_STDOUT) return;
+  if (file === '' || /(\.(xlsx?|ods|json|jsonl|tsv|parquet)|\/)$/i.test(file))
+    throw badFlag('--table', 'the table is a CSV file', 'give a name such as table.csv');
+  const found = statSync(file, { throwIfNoEntry: false });
+  if (found?.isDirectory() === true)
+    throw badFlag('--table', `${file} is a folder`, `name a file, such as ${path.join(file, 'table.csv')}`);
+  if (found?.isFile() !== true || found.size === 0 || /^\uFEFF?shard,(.*,)?state,exit_code,seconds,(.*,)?error\r\n/.test(startOf(file)))
+    return;
+  throw badFlag('--table', `${file} exists, and is not a table as CorpGrid writes it`, 'move it away, or name another file');
+}
+
+async function save(file: string, chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<string> {
+  if (file !== TO_STDOUT) {
+    checkTableFile(file);
+    await saveFile(file, chunks, '--table');
+    return path.resolve(file);
+  }
+  const decoder = new TextDecoder();
+  for await (const chunk of chunks)
+    await writeTo(process.stdout, process.stdout.isTTY ? safeForTerminal(decoder.decode(chunk, { stream: true })) : chunk, signal);
+  return file;
+}
+
+/** Downloads the table of a job. */
+export function writeTable(client: GridClient, job: string, file: string, signal: AbortSignal): Promise<WrittenTable> {
+  async function write(): Promise<WrittenTable> {
+    const response = await client.openTable(job, 'csv', signal).catch((cause: unknown) => {
+      if (!(cause instanceof GridError) || cause.code !== 'NOT_FOUND') throw cause;
+      const fix = 'upgrade the coordinator, or download the results with --out';
+      throw new GridError('NOT_FOUND', 'this coordinator makes no tables, or the job was deleted', { path: '--table', fix, cause });
+    });
+    const count = (header: string): number => Number(response.headers.get(header));
+    return {
+      file: await save(file, bytesOf(response, signal), signal),
+      rows: count(TABLE_HEADERS.rows),
+      unread: count(TABLE_HEADERS.unread),
+    };
+  }
+  // What was printed cannot be taken back.
+  return throughRestarts(write, { probe: () => client.whoami(), hasAnswered: () => file !== TO_STDOUT, signal, onUnreachable: undefined });
+}
+
+/** The same for the shard of a local run, whose output is in the file `output`. */
+export async function writeLocalTable(report: ShardReport, output: string, file: string, signal: AbortSignal): Promise<WrittenTable> {
+  const { TableBuilder } = await import('#gateway/tables/table-builder.ts');
+  const table = new TableBuilder({
+    hasEnded: true,
+    open: async (_ref, range) => createReadStream(output, { start: range?.first, end: range?.last }),
+  });
+  async function* bytes(): AsyncGenerator<Uint8Array> {
+    for await (const text of table.csv()) yield Buffer.from(text);
+  }
+  try {
+    await table.add([report]);
+    return { file: await save(file, bytes(), signal), rows: table.rows, unread: table.unread };
+  } finally {
+    table.close();
+  }
+}
+
+export function tableLines({ file, rows, unread }: WrittenTable): string[] {
+  return [
+    ...(file === TO_STDOUT ? [] : [`a table of ${counted(rows, 'row')} in ${file}`]),
+    ...(unread === 0 ? [] : [`  warning: the table lacks the result of ${counted(unread, 'shard')}; its column "error" says why`]),
+  ];
+}

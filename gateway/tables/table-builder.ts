@@ -1,0 +1,167 @@
+import type { ResultTable } from '#contract/api/result-table.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { csvCell, isNumber } from '#contract/csv.ts';
+import { MIB } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { Spool } from '#runtime/files/spool.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+
+import { type OpenStored, readResult } from './read-result.ts';
+import { MAX_FIELDS, type ResultRecord, UnreadResult } from './result-records.ts';
+
+const PARALLEL_READS = 8;
+/** Each row repeats the shard's parameters and the names of its fields, so a small result can make many large rows. */
+const MAX_SHARD_LENGTH = 32 * MIB;
+const MAX_TABLE_BYTES = 1024 * MIB;
+const BLOCK_LENGTH = 64 * 1024;
+
+type Pairs = (readonly [name: string, value: string])[];
+
+/** A row before the columns are known. `outcome` has the shard, its state, its exit code and its seconds. */
+type Row = readonly [outcome: (string | null)[], parameters: Pairs, fields: Pairs, error: string | null];
+
+type Column = ResultTable['columns'][number] & { readonly key: string };
+
+function parametersOf({ input: { file, line, values = {} } }: ShardReport): Map<string, string> {
+  const parameters = new Map(Object.entries(values));
+  if (file !== undefined && !parameters.has('file')) parameters.set('file', file);
+  return line !== undefined && parameters.size === 0 ? parameters.set('line', String(line)) : parameters;
+}
+
+function lengthOf(record: ResultRecord): number {
+  return [...record].reduce((sum, [name, value]) => sum + name.length + value.length, 0);
+}
+
+function stateOf({ state, output, reusedFrom }: ShardReport, hasEnded: boolean): string {
+  if (output !== null) return reusedFrom === undefined ? 'done' : 'reused';
+  if (state === 'failed') return state;
+  return hasEnded ? 'stopped' : state === 'leased' || state === 'voting' ? 'running' : 'waiting';
+}
+
+export interface TableOptions {
+  readonly open: OpenStored;
+  /** Whether the job has ended, so that no shard waits or runs. */
+  readonly hasEnded: boolean;
+  /** The most rows. */
+  readonly limit?: number | undefined;
+}
+
+/** The table of a job. Its columns depend on every shard, so the rows wait in a spool until `close`. */
+export class TableBuilder {
+  rows = 0;
+  unread = 0;
+  /** False once a row was left out for the limit. */
+  complete = true;
+  readonly #options: TableOptions;
+  readonly #spool = new Spool();
+  readonly #parameters = new Set<string>();
+  /** For each field of the results, whether it has only ever repeated the parameter of that name. */
+  readonly #fields = new Map<string, boolean>();
+  #isAscii = true;
+
+  constructor(options: TableOptions) {
+    this.#options = options;
+  }
+
+  /** Adds the next shards. @throws GridError TOO_LARGE */
+  async add(reports: readonly ShardReport[]): Promise<void> {
+    const read = (report: ShardReport): Promise<ResultRecord[] | UnreadResult> =>
+      readResult(report, this.#options.open).catch((error: unknown) => (error instanceof UnreadResult ? error : Promise.reject(error)));
+    for (let from = 0; from < reports.length && this.complete; from += PARALLEL_READS) {
+      const some = reports.slice(from, from + PARALLEL_READS);
+      const results = await mapBounded(some, PARALLEL_READS, read);
+      for (const [n, report] of some.entries()) this.#addShard(report, results[n] ?? []);
+    }
+  }
+
+  #addShard(report: ShardReport, read: ResultRecord[] | UnreadResult): void {
+    const parameters = parametersOf(report);
+    const result = read instanceof UnreadResult ? read : (this.#sizeProblem(read, parameters) ?? read);
+    const [records, error] = result instanceof UnreadResult ? [[], result.message] : [result, report.reason];
+    const { shard, exitCode, seconds } = report;
+    const time = seconds === null ? null : String(Number(seconds.toFixed(3)));
+    const outcome = [String(shard), stateOf(report, this.#options.hasEnded), exitCode === null ? null : String(exitCode), time];
+    for (const name of parameters.keys()) this.#parameters.add(name);
+    for (const record of records.length === 0 ? [new Map<string, string>()] : records) {
+      if (this.rows === this.#options.limit) return void (this.complete = false);
+      for (const [name, value] of record) this.#fields.set(name, this.#fields.get(name) !== false && parameters.get(name) === value);
+      const line = `${JSON.stringify([outcome, [...parameters], [...record], error] satisfies Row)}\n`;
+      const bytes = Buffer.from(line);
+      this.#isAscii &&= bytes.length === line.length;
+      this.#spool.write(bytes);
+      this.rows += 1;
+      if (this.#spool.size <= MAX_TABLE_BYTES) continue;
+      throw new GridError('TOO_LARGE', `the table has more than ${MAX_TABLE_BYTES / MIB} MiB`, { fix: 'download the results with --out' });
+    }
+    if (result instanceof UnreadResult) this.unread += 1;
+  }
+
+  #sizeProblem(records: readonly ResultRecord[], parameters: ResultRecord): UnreadResult | null {
+    const length = records.reduce((sum, record) => sum + lengthOf(record), records.length * lengthOf(parameters));
+    if (length > MAX_SHARD_LENGTH) return new UnreadResult(`the rows of this shard would have more than ${MAX_SHARD_LENGTH / MIB} MiB`);
+    const added = new Set(records.flatMap((record) => [...record.keys()].filter((name) => !this.#fields.has(name))));
+    return this.#fields.size + added.size > MAX_FIELDS ? new UnreadResult(`a table has at most ${MAX_FIELDS} fields of results`) : null;
+  }
+
+  /** A parameter or field whose name is taken gets its kind as a prefix. */
+  #columns(): Column[] {
+    const own = (name: string): Column => ({ name, key: name, kind: name === 'shard' ? 'shard' : 'outcome' });
+    const taken = new Set(['shard', 'state', 'exit_code', 'seconds', 'error']);
+    const named = (kind: 'parameter' | 'result', key: string): Column => {
+      let name = key;
+      while (taken.has(name)) name = `${kind}.${name}`;
+      taken.add(name);
+      return { name, key, kind };
+    };
+    return [
+      own('shard'),
+      ...Array.from(this.#parameters, (key) => named('parameter', key)),
+      ...['state', 'exit_code', 'seconds'].map(own),
+      ...[...this.#fields].flatMap(([key, isRepeat]) => (isRepeat ? [] : named('result', key))),
+      own('error'),
+    ];
+  }
+
+  /** Yields the rows as text, many at a time. */
+  async *#blocks(textOf: (cells: (string | null)[]) => string): AsyncGenerator<string> {
+    const columns = this.#columns();
+    const keysOf = (wanted: Column['kind']): string[] => columns.flatMap(({ kind, key }) => (kind === wanted ? key : []));
+    const [parameterKeys, fieldKeys] = [keysOf('parameter'), keysOf('result')];
+    const pick = (keys: readonly string[], values: ResultRecord): (string | null)[] => keys.map((key) => values.get(key) ?? null);
+    const decoder = new TextDecoder();
+    let [unfinished, block] = ['', ''];
+    for await (const chunk of this.#spool.read()) {
+      const lines = (unfinished + decoder.decode(chunk, { stream: true })).split('\n');
+      unfinished = lines.pop() ?? '';
+      for (const line of lines) {
+        const [[shard = null, ...outcome], parameters, fields, error] = JSON.parse(line) as Row;
+        block += textOf([shard, ...pick(parameterKeys, new Map(parameters)), ...outcome, ...pick(fieldKeys, new Map(fields)), error]);
+        if (block.length < BLOCK_LENGTH) continue;
+        yield block;
+        block = '';
+      }
+    }
+    yield block;
+  }
+
+  async *csv(): AsyncGenerator<string> {
+    const lineOf = (cells: (string | null)[]): string =>
+      `${cells.map((cell) => (cell === null || isNumber(cell) ? (cell ?? '') : csvCell(cell))).join(',')}\r\n`;
+    // Excel reads UTF-8 only after a byte order mark, which other programs take for a part of the first name.
+    yield (this.#isAscii ? '' : '\uFEFF') + lineOf(this.#columns().map(({ name }) => name));
+    yield* this.#blocks(lineOf);
+  }
+
+  /** The text of a `ResultTable`. */
+  async *json(): AsyncGenerator<string> {
+    const columns = this.#columns().map(({ name, kind }) => ({ name, kind }));
+    yield `${JSON.stringify({ columns, complete: this.complete, unread: this.unread }).slice(0, -1)},"rows":[`;
+    let rows = 0;
+    yield* this.#blocks((cells) => (rows++ === 0 ? '' : ',') + JSON.stringify(cells));
+    yield ']}';
+  }
+
+  close(): void {
+    this.#spool.close();
+  }
+}

@@ -1,0 +1,57 @@
+import { Readable } from 'node:stream';
+
+import type { FastifyInstance } from 'fastify';
+import { z } from 'zod';
+
+import { TABLE_HEADERS } from '#contract/api/result-table.ts';
+import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
+import { fileNameOf } from '#contract/jobs/results-layout.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import { authenticate, bearerOf, parse, tenantScope, whenClosed } from '../http/requests.ts';
+import { ById } from '../rest/job-routes.ts';
+import type { OpenStored } from './read-result.ts';
+
+/** Each table takes temporary disk space until it is sent. */
+const MAX_TABLES_PER_TENANT = 8;
+
+export const TableQuery = z.object({
+  format: z.enum(['json', 'csv']).default('json'),
+  limit: z.coerce.number().int().min(1).optional(),
+});
+
+/** The parameters, outcomes and results of a job's shards as one table. */
+export function tableRoute(app: FastifyInstance, { tenants, jobs, services }: GatewayArgs): void {
+  const open: OpenStored = async ({ sha256 }, range) => (await services.objects.open(sha256, range))?.stream ?? null;
+  /** The tables that are being built or sent, each with its job's tenant. */
+  const running = new Map<object, string>();
+
+  app.get('/api/jobs/:id/table', async (request, reply) => {
+    const scope = tenantScope(await authenticate(tenants, bearerOf(request)));
+    const { format, limit } = parse(TableQuery, request.query);
+    const { id, name, tenant, shards, finishedAt } = await jobs.summary(parse(ById, request.params).id, scope);
+    const { TableBuilder } = await import('./table-builder.ts');
+    if ([...running.values()].filter((each) => each === tenant).length >= MAX_TABLES_PER_TENANT)
+      throw new GridError('BUSY', `a coordinator builds at most ${MAX_TABLES_PER_TENANT} tables per tenant at a time`, {
+        fix: 'try again',
+      });
+    const table = new TableBuilder({ open, hasEnded: finishedAt !== null, limit });
+    running.set(table, tenant);
+    const closed = new Promise<void>((resolve) => whenClosed(reply.raw, resolve)).then(() => running.delete(table));
+    try {
+      for (let from = 0; from < shards && table.complete && running.has(table); from += MAX_SHARD_REPORTS)
+        await table.add(await jobs.shardReports(id, { from, to: from + MAX_SHARD_REPORTS }, scope));
+    } finally {
+      void closed.then(() => table.close());
+    }
+    void reply.header('cache-control', 'no-store');
+    if (format === 'json') return reply.type('application/json; charset=utf-8').send(Readable.from(table.json()));
+    return reply
+      .type('text/csv; charset=utf-8')
+      .header('content-disposition', `attachment; filename*=UTF-8''${encodeURIComponent(fileNameOf(name))}.csv`)
+      .header(TABLE_HEADERS.rows, table.rows)
+      .header(TABLE_HEADERS.unread, table.unread)
+      .send(Readable.from(table.csv()));
+  });
+}

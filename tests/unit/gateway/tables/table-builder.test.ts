@@ -1,0 +1,152 @@
+import { Readable } from 'node:stream';
+
+import { parse } from 'csv-parse/sync';
+import { describe, expect, it } from 'vitest';
+
+import { ResultTable } from '#contract/api/result-table.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { recordsOf } from '#gateway/tables/result-records.ts';
+import { TableBuilder } from '#gateway/tables/table-builder.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { type Files, fileSetOf } from '#tests/support/file-sets.ts';
+
+describe('the records of a result', () => {
+  it.each<[string, object[], string?]>([
+    ['', []],
+    ['0.50\n', [{ result: '0.50' }]],
+    ['Hello, world\n', [{ result: 'Hello, world' }]],
+    ['two\nlines\n', [{ result: 'two\nlines' }]],
+    ['[1, 2,\n 3, 4]', [{ result: '[1, 2,\n 3, 4]' }]],
+    [
+      '{"id": 12345678901234567890, "x": 1.10, "a": {"b": [1.0, "c"]}, "n": null}',
+      [{ id: '12345678901234567890', x: '1.10', 'a.b': '[1.0,"c"]', n: '' }],
+    ],
+    ['{"loss": NaN, "best": -Infinity, "text": "a \\"NaN\\""}', [{ loss: 'NaN', best: '-Infinity', text: 'a "NaN"' }]],
+    ['[{"a": 1}, {"b": true}]', [{ a: '1' }, { b: 'true' }]],
+    ['loading\n{"a": 1}\n{"a": 2}\n', [{ a: '1' }, { a: '2' }]],
+    ['epoch 1, loss 3\n{\n  "a": 1\n}\n', [{ a: '1' }]],
+    [
+      '\ufeffstep,note\r\n1,"a, b"\r\n2,\r\n',
+      [
+        { step: '1', note: 'a, b' },
+        { step: '2', note: '' },
+      ],
+    ],
+    ['a;b\n0,5;1,5\n', [{ a: '0,5', b: '1,5' }]],
+    ['\tx\tx\n0\t1\t\n', [{ result_1: '0', x: '1', x_3: '' }]],
+    [
+      '1,2\n3,4\n',
+      [
+        { result_1: '1', result_2: '2' },
+        { result_1: '3', result_2: '4' },
+      ],
+    ],
+    ['loss\n0.3\n', [{ loss: '0.3' }]],
+    ['1,2\n', [{ result_1: '1', result_2: '2' }], 'row.csv'],
+    ['a,b\n', [], 'empty.csv'],
+  ])('reads %j', (text, records, name) => {
+    expect(recordsOf(Buffer.from(text), name).map((record) => Object.fromEntries(record))).toEqual(records);
+  });
+
+  it.each([
+    ['not UTF-8 text', '\x89PNG\0', ''],
+    ['too long for one cell', `${'['.repeat(200_000)}${']'.repeat(200_000)}x`, ''],
+    ['too long for one cell', `${'{"a":'.repeat(50_000)}1${'}'.repeat(50_000)}`, ''],
+    ['more than 500 characters', `{"${'k'.repeat(501)}": {}}`, ''],
+    ['do not have the same columns', 'a,b\n1\n', 'ragged.csv'],
+  ])('refuses what is %s', (message, text, name) => {
+    expect(() => recordsOf(Buffer.from(text), name)).toThrow(message);
+  });
+});
+
+type Shard = [values: Record<string, string>, result: string | Files | null];
+
+async function tableOf(shards: Shard[], limit?: number) {
+  const stored = new Map<string, Buffer>();
+  const reports = shards.map(([values, result], shard) => {
+    const bytes = result === null ? null : typeof result === 'string' ? Buffer.from(result) : fileSetOf(result);
+    const output = bytes && { sha256: sha256Hex(bytes), size: bytes.length };
+    if (bytes && output) stored.set(output.sha256, bytes);
+    const outcome = output ? { state: 'sealed', exitCode: 0, reason: null } : { state: 'failed', exitCode: 3, reason: 'exit code 3' };
+    return {
+      shard,
+      input: { values },
+      output,
+      seconds: 1.23456,
+      ...outcome,
+      ...(typeof result === 'object' && { outputPatterns: ['**'] }),
+    };
+  });
+  const table = new TableBuilder({
+    hasEnded: true,
+    limit,
+    open: async ({ sha256, size }, { first, last = size } = { first: 0 }) => Readable.from([stored.get(sha256)?.subarray(first, last + 1)]),
+  });
+  await table.add(reports as ShardReport[]);
+  const [csv = '', json = ''] = await Promise.all(
+    [table.csv(), table.json()].map(async (texts) => (await Array.fromAsync(texts)).join('')),
+  );
+  table.close();
+  return { csv, json: ResultTable.parse(JSON.parse(json)), records: parse(csv, { columns: true, bom: true }) };
+}
+
+describe('the table of a job', () => {
+  it('joins parameters, outcomes and the fields of all shards', async () => {
+    const { csv } = await tableOf([
+      [{ rate: '0.1' }, '{"rate": 0.1, "loss": -0.5}'],
+      [{ rate: '0.2' }, null],
+      [{ rate: '0.3' }, 'step,loss\n1,2\n2,1e-3\n'],
+    ]);
+    expect(csv.split('\r\n')).toEqual([
+      'shard,rate,state,exit_code,seconds,loss,step,error',
+      '0,0.1,done,0,1.235,-0.5,,',
+      '1,0.2,failed,3,1.235,,,exit code 3',
+      '2,0.3,done,0,1.235,2,1,',
+      '2,0.3,done,0,1.235,1e-3,2,',
+      '',
+    ]);
+  });
+
+  it('loses no column to another of the same name', async () => {
+    const { records } = await tableOf([[{ state: 'CA', n: '1' }, '{"n": 2, "seconds": 9, "__proto__": 1}']]);
+    expect(records).toMatchObject([
+      { 'parameter.state': 'CA', state: 'done', n: '1', 'result.n': '2', seconds: '1.235', 'result.seconds': '9' },
+    ]);
+  });
+
+  it('keeps formulas as text in names and cells, and marks other text than ASCII for Excel', async () => {
+    const { csv, records, json } = await tableOf([[{ '@p': '=1+1' }, '{"=n": "-2+3", "city": "Zürich\\n\\"x\\""}']]);
+    expect(records).toMatchObject([{ "'@p": "'=1+1", "'=n": "'-2+3", city: 'Zürich\n"x"' }]);
+    expect(csv.startsWith('\ufeffshard,')).toBe(true);
+    expect(json.rows[0]).toContain('=1+1');
+  });
+
+  it('reads the data files among declared outputs, also behind a large one', async () => {
+    const { records, json } = await tableOf([
+      [{}, { 'a.bin': '\0'.repeat(3_000_000), 'curve.csv': 'step\n1\n2\n', 'test.json': '{"loss": 1}', 'train.json': '{"loss": 2}' }],
+      [{}, { 'answer.txt': '42\n' }],
+      [{}, { 'plot.png': '\0' }],
+      [{}, { 'all.csv': '1\n'.repeat(600_000) }],
+    ]);
+    expect(records).toMatchObject([
+      { shard: '0', step: '1', loss: '1', 'train.loss': '2' },
+      { shard: '0', step: '2', loss: '1', 'train.loss': '2' },
+      { result: '42' },
+      { result: '', error: '' },
+      { state: 'done', error: expect.stringContaining('at most 1 MiB') },
+    ]);
+    expect(json.unread).toBe(1);
+  });
+
+  it('leaves out a result whose rows would repeat too much', async () => {
+    const { records } = await tableOf([[{ long: 'x'.repeat(100_000) }, '1\n'.repeat(1_000)]]);
+    expect(records).toMatchObject([{ error: expect.stringContaining('more than 32 MiB') }]);
+  });
+
+  it('has all rows of a long table, or says that a limit cut it', async () => {
+    const shards = Array.from({ length: 10 }, (): Shard => [{}, `n,text\n${'1,é\n'.repeat(2_000)}`]);
+    const { json } = await tableOf(shards);
+    expect([json.complete, json.rows.length, json.rows.every((row) => row.includes('é'))]).toEqual([true, 20_000, true]);
+    expect((await tableOf(shards, 3)).json).toMatchObject({ complete: false, rows: { length: 3 } });
+  });
+});
