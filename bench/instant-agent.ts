@@ -48,13 +48,14 @@ export async function startInstantAgent({ url, token, name, slots }: InstantAgen
   const { device, gridKey } = await enrolDevice({ url, token, name, key });
   const address = new URL('/agent', url);
   address.protocol = 'ws:';
+  const host = realHost();
   const refused: string[] = [];
   const opened = Promise.withResolvers<void>();
   const made: VoteMessage[] = [];
-  const signer = createVoteSigner({ key, slots, after: (ms, run) => setTimeout(run, ms) });
+  const signer = createVoteSigner({ key, slots, hasQueue: () => false, after: (ms, run) => host.scheduler.after(ms, run) });
 
   const link = createLinkClient<ToAgent, FromAgent>({
-    host: realHost(),
+    host,
     connect: () => wsSocket(new WebSocket(address, { perMessageDeflate: false })),
     peer: device,
     key,
@@ -72,7 +73,7 @@ export async function startInstantAgent({ url, token, name, slots }: InstantAgen
   const heartbeats = setInterval(() => link.send({ type: 'beat', load: 0, memoryFreeBytes: MEMORY, running: slots }), HEARTBEAT_MS);
 
   async function vote({ fence, job, shard, module, inputDigest }: RunCommand): Promise<void> {
-    const signed = await signer.sign(voteBytes({ job, shard, fence, module: module.sha256, inputDigest, output: REF }));
+    const signed = await signer.sign(job, voteBytes({ job, shard, fence, module: module.sha256, inputDigest, output: REF }));
     if (made.push({ type: 'vote', fence, job, shard, output: REF, bytes: OUTPUT, seconds: 0, ...signed }) === 1)
       queueMicrotask(() => {
         for (const { message } of inBatches(made.splice(0))) link.send(message);

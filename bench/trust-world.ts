@@ -106,9 +106,8 @@ const unasked = (): never => {
   throw new Error('nobody asks');
 };
 /** Job messages that this stand-in ignores. */
-const JOB_ONLY = { leased: ignore, vote: ignore, votes: ignore, offer: ignore, attempt: ignore, checkpoint: ignore };
-const UNASKED = { control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked };
-const IGNORED = { jobEnded: ignore, reopened: ignore, shardFailed: ignore, warn: ignore, progress: ignore };
+const UNASKED = { quorum: unasked, control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked };
+const IGNORED = { leased: ignore, attempt: ignore, checkpoint: ignore, jobEnded: ignore, reopened: ignore, shardFailed: ignore };
 
 function answerOf(text: string): Answer {
   const bytes = new TextEncoder().encode(text);
@@ -162,10 +161,11 @@ const ownerActor = defineActor({
       }),
     );
     return {
-      ...JOB_ONLY,
       /** The benchmark sends `report` only to stop this actor. */
       report: () => context.stop(),
       ...IGNORED,
+      warn: ignore,
+      progress: ignore,
       decided: ({ provisional }) => provisional.forEach(({ index, output }) => observations.accepted.set(index, output)),
       abort: ({ reason }) => void (observations.failure ??= reason),
       ...UNASKED,

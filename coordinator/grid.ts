@@ -11,17 +11,17 @@ import { usageActor } from '#actors/generation/usage.actor.ts';
 import type { UsageRef } from '#actors/generation/usage.protocol.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import { jobActor } from '#actors/job/job.actor.ts';
-import { jobsRouterActor } from '#actors/job/jobs-router.actor.ts';
+import { jobRoutes } from '#actors/job/job-routes.ts';
 import { jobsActor } from '#actors/job/jobs.actor.ts';
-import type { JobsRef } from '#actors/job/jobs.protocol.ts';
+import type { JobRoutes, JobsRef } from '#actors/job/jobs.protocol.ts';
 import { FoundModels } from '#actors/model-pool/found-models.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import { ModelsProtocol, type ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { modelsRouterActor } from '#actors/model-pool/models-router.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
-import { placementRelayActor } from '#actors/placement/placement-relay.actor.ts';
+import { gridPlacement } from '#actors/placement/grid-placement.ts';
 import { placementActor } from '#actors/placement/placement.actor.ts';
-import { PlacementProtocol, type PlacementRef } from '#actors/placement/placement.protocol.ts';
+import { type GridPlacement, PlacementProtocol, type PlacementRef } from '#actors/placement/placement.protocol.ts';
 import { quorumActor } from '#actors/quorum/quorum.actor.ts';
 import { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { Services } from '#actors/services.ts';
@@ -49,10 +49,10 @@ export interface GridRefs {
   readonly jobs: JobsRef;
   readonly devices: DevicesRef;
   /** The same across all coordinators; with a single coordinator, these are the local refs. */
-  readonly allJobs: JobsRef;
+  readonly allJobs: JobRoutes;
   readonly allDevices: DevicesRef;
   readonly allModels: ModelsRef;
-  readonly allPlacement: PlacementRef;
+  readonly allPlacement: GridPlacement;
   readonly allFeed: FeedRef;
 }
 
@@ -81,7 +81,7 @@ export function spawnGrid(
   { services, audience, randomBytes, peers, usageJournal, revive = () => null }: GridArgs,
 ): GridRefs {
   // Placement, jobs and devices refer to each other, so each is reached through a thunk.
-  let allJobs: JobsRef;
+  let allJobs: JobRoutes;
   let allDevices: DevicesRef;
   let allModels: ModelsRef;
   const knownKeys = new KnownKeys();
@@ -146,7 +146,7 @@ export function spawnGrid(
       restart: 'permanent',
       args: { cluster: peers, local: models, foundModels },
     });
-    allJobs = system.spawn({ id: 'jobs-router', actor: jobsRouterActor, restart: 'permanent', args: { cluster: peers, local: jobs } });
+    allJobs = jobRoutes(peers);
     allDevices = system.spawn({
       id: 'devices-router',
       actor: devicesRouterActor,
@@ -179,16 +179,11 @@ function spawnRelays(
   system: System,
   cluster: GridPeers,
   { feed, placement }: Pick<GridRefs, 'feed' | 'placement'>,
-): Pick<GridRefs, 'feed' | 'placement'> {
+): { readonly feed: FeedRef; readonly placement: GridPlacement } {
   cluster.publish('feed', feed, FeedProtocol);
   cluster.publish('placement', placement, PlacementProtocol);
   return {
     feed: system.spawn({ id: 'feed-relay', actor: feedRelayActor, restart: 'permanent', args: { cluster, local: feed } }),
-    placement: system.spawn({
-      id: 'placement-relay',
-      actor: placementRelayActor,
-      restart: 'permanent',
-      args: { cluster, local: placement },
-    }),
+    placement: gridPlacement(cluster, placement),
   };
 }

@@ -10,7 +10,7 @@ import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { ModelDownloadRef } from '#actors/model-download/model-download.protocol.ts';
 import type { FoundModels } from '#actors/model-pool/found-models.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { KnownKeys } from '#actors/tenant/known-keys.ts';
@@ -42,7 +42,7 @@ export interface GatewayArgs {
   readonly deviceService: DeviceService;
   readonly tenants: TenantRef;
   readonly knownKeys: KnownKeys;
-  readonly placement: Pick<PlacementRef, 'policiesChanged'>;
+  readonly placement: Pick<GridPlacement, 'policiesChanged'>;
   readonly models: ModelsRef;
   readonly foundModels: FoundModels;
   readonly usageLog: UsageRef;

@@ -9,7 +9,7 @@ interface OfAttempt {
   readonly device: string;
 }
 
-/** One report as the agent sent it. */
+/** One report as the agent sent it. A chunk of stdout without bytes stands for the output of the attempt's vote. */
 export interface NewAttemptReport extends OfAttempt {
   readonly job: string;
   readonly logs: readonly LogChunk[];

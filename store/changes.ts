@@ -1,6 +1,7 @@
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 
+import type { NewAttemptReport } from './attempt-reports.ts';
 import type { ReputationRow, VoteRow } from './rows.ts';
 
 /** The changes to attempts and shards that a job's owner commits. shard-rules.ts defines their effects. */
@@ -36,6 +37,8 @@ export type Change =
       readonly reputationUpdates?: ReputationUpdates;
       /** The number of earlier votes that the decision depends on. If fewer are stored, the database lost some and nothing is written. */
       readonly restsOn?: number;
+      /** The logs and usage of the vote's attempt. */
+      readonly report?: NewAttemptReport | undefined;
     }
   /** Reopens a provisional shard for one more attempt, on a trusted device if `core` is set. */
   | {
@@ -83,6 +86,10 @@ export type Change =
       /** The shard fails, while its job continues, when this many of its attempts have failed. */
       readonly failShardAt?: number;
     };
+
+export function reportsOf(changes: readonly Change[]): NewAttemptReport[] {
+  return changes.flatMap((change) => (change.type === 'vote' && change.report) || []);
+}
 
 /** `applied: false` means that the change was obsolete (a late vote, an attempt that had ended) and nothing was written. */
 export interface Outcome {

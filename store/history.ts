@@ -27,5 +27,7 @@ export interface HistoryMethods {
 
 /** The events that are not failures. */
 export const NORMAL_EVENTS: readonly HistoryRow['event'][] = ['leased', 'voted'];
-/** The reason with which a spare attempt is released. It is not a failure either. */
+/** The reasons with which a spare attempt and a queued one are released. They are not failures either. */
 export const NOT_NEEDED = 'its shard was settled without it';
+export const RECLAIMED = 'it was taken back before it started';
+export const NORMAL_REASONS: readonly (string | null)[] = [NOT_NEEDED, RECLAIMED];

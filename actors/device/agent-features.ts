@@ -1,5 +1,5 @@
 import { type FromAgent, GPU_GRANTS, type RunCommand } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, FAILURE_CODES } from '#contract/agent/attempt-report.ts';
+import { ATTEMPT_REPORTS, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
@@ -151,6 +151,7 @@ export function commandFor(command: RunCommand, features: ReadonlySet<string>): 
     ...(gpus !== undefined && features.has(GPU_GRANTS) ? { gpus } : {}),
     ...(features.has(ATTEMPT_REPORTS) ? { reports: true } : {}),
     ...(features.has(FAILURE_CODES) ? { codes: true } : {}),
+    ...(features.has(VOTE_REPORTS) ? { voteReports: true } : {}),
     ...(checkpoint !== undefined && features.has(CHECKPOINTS) ? { checkpoint } : {}),
     ...(through !== undefined && features.has(PREEMPTION) ? { through } : {}),
   };

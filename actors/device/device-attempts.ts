@@ -1,15 +1,16 @@
-import type { AttemptEvent, IncomingVote, JobsRef } from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent, IncomingVote, JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
+import { RECLAIMED } from '#store/history.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 import type { AttemptRow } from '#store/rows.ts';
 
 import { commandFor, RECALL, refusalOf, STOP_EPOCHS } from './agent-features.ts';
 import { attemptEndOf } from './attempt-ends.ts';
-import { AwaitedCommands, type GrantedGpus } from './awaited-commands.ts';
+import { AwaitedCommands, type Grant } from './awaited-commands.ts';
 import { type CommandBatcher, createCommandBatcher } from './command-batcher.ts';
 import type { DeviceRef, StopOrder, VoteOutcome } from './device.protocol.ts';
 import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
@@ -30,7 +31,7 @@ export interface DeviceAttemptsOptions {
   readonly features: ReadonlySet<string>;
   /** The device's identity, which accompanies its votes. */
   readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from'>;
-  readonly jobs: () => JobsRef;
+  readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
   readonly send: (message: ToAgent) => void;
   readonly after: (ms: number, run: () => void) => unknown;
@@ -42,7 +43,8 @@ export interface DeviceAttemptsOptions {
  * The shard attempts of one session, between the agent, the jobs and placement.
  *
  *   awaited (placement leased a slot) ──the job's command──▶ held ──vote answered, failed, stopped──▶ released
- *   awaited ──timeout, or the job ended──▶ released
+ *   awaited ──timeout, reclaimed, or the job ended──▶ released
+ *   held ──reclaimed, and the agent confirms that it has not started──▶ released
  */
 export class DeviceAttempts {
   readonly #options: DeviceAttemptsOptions;
@@ -65,6 +67,7 @@ export class DeviceAttempts {
       attempts: this.#held,
       jobs,
       sender: { ...voter, from: self },
+      slots: hello.capabilities.slots,
       vacated: (fences) => void placement().vacated({ device, sessionEpoch, fences }),
     });
   }
@@ -103,9 +106,24 @@ export class DeviceAttempts {
     return strays;
   }
 
-  leased(job: string, fences: readonly Fence[], grants?: readonly GrantedGpus[]): void {
-    this.#awaited.add(job, fences, grants);
-    this.#options.after(COMMAND_TIMEOUT_MS, () => this.#abandon(fences));
+  leased(grants: readonly Grant[]): void {
+    this.#awaited.add(grants);
+    this.#options.after(COMMAND_TIMEOUT_MS, () => this.#abandon(grants.map(({ fence }) => fence)));
+  }
+
+  reclaim(fences: readonly Fence[]): void {
+    this.#abandon(fences);
+    const held = fences.flatMap((fence) => this.#held.get(fence) ?? []);
+    for (const attempt of held) attempt.isReclaimed = true;
+    this.flush();
+    if (held.length > 0) this.#options.send({ type: 'reclaim', fences: held.map(({ fence }) => fence) });
+  }
+
+  /** A device that could hand back attempts unasked could choose its shards. */
+  reclaimed(fences: readonly Fence[]): void {
+    const asked = fences.filter((fence) => this.#held.get(fence)?.isReclaimed === true);
+    for (const { job, index, fence } of this.#release(asked, 'none'))
+      this.#options.jobs().attempt({ job, index, fence, event: 'released', reason: RECLAIMED });
   }
 
   jobEnded(job: string): void {
@@ -116,10 +134,11 @@ export class DeviceAttempts {
   run(commands: readonly RunCommand[]): void {
     const { features, jobs, onChange } = this.#options;
     const heldBefore = this.#held.size;
-    for (const command of this.#awaited.withGpus(commands)) {
+    for (const command of commands) {
       const { fence, job, shard: index } = command;
-      if (!this.#awaited.take(fence)) {
-        jobs().attempt({ job, index, fence, event: 'released', reason: 'its slot was given to others' });
+      const grant = this.#awaited.take(fence);
+      if (grant === undefined) {
+        jobs().attempt({ job, index, fence, event: 'released', reason: RECLAIMED });
         continue;
       }
       // A command that the agent cannot parse would end the session, and with it every attempt on the device.
@@ -131,7 +150,7 @@ export class DeviceAttempts {
       }
       this.#hold({ job, index, fence });
       this.#epochs.admit(command.partition, fence.epoch);
-      this.#batcher.run(commandFor(command, features));
+      this.#batcher.run(commandFor({ ...command, ...grant }, features));
     }
     if (this.#held.size !== heldBefore) onChange(heldBefore);
   }
@@ -206,7 +225,7 @@ export class DeviceAttempts {
   #release(fences: readonly Fence[], outcome: AttemptOutcome): readonly HeldAttempt[] {
     const released = this.#held.remove(fences);
     if (released.length === 0) return released;
-    for (const attempt of released) this.#reports?.released(attempt);
+    for (const attempt of released) this.#reports?.released(attempt, outcome !== 'accepted');
     this.#free(
       released.map(({ fence }) => fence),
       outcome,
@@ -217,7 +236,8 @@ export class DeviceAttempts {
 
   /** Frees the slots of those leases whose commands have not arrived. */
   #abandon(fences: readonly Fence[]): void {
-    this.#free(this.#awaited.giveUp(fences), 'none');
+    const awaited = fences.filter((fence) => this.#awaited.take(fence) !== undefined);
+    this.#free(awaited, 'none');
   }
 
   #free(fences: readonly Fence[], outcome: AttemptOutcome): void {

@@ -1,4 +1,4 @@
-import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -17,7 +17,7 @@ const ASK = { timeoutMs: 5_000 };
 export interface DeviceServiceArgs {
   readonly store: Store;
   readonly devices: DevicesRef;
-  readonly placement: PlacementRef;
+  readonly placement: GridPlacement;
   readonly clock: Clock;
 }
 

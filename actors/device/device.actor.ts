@@ -1,6 +1,6 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Revive } from '#actors/generation/revive.ts';
-import type { JobsRef } from '#actors/job/jobs.protocol.ts';
+import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { ModelsRef, ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
@@ -40,7 +40,7 @@ export interface DeviceArgs {
   /** The rest of the grace period, if the device is draining. */
   readonly graceSeconds: number;
   readonly devices: DevicesRef;
-  readonly jobs: () => JobsRef;
+  readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
   readonly models: () => ModelsRef;
   readonly feed: FeedRef;
@@ -211,7 +211,7 @@ export const deviceActor = defineActor({
       const drained = draining.isDrained(held.size + generations.size + stages.owned);
       const modelsOnGpu = (gpu: number): number => models.onGpu(gpu);
       return deviceSummary(row, {
-        running: held.working,
+        running: Math.min(held.working, slots),
         completions: generations.size,
         tooHot: condition.tooHot,
         load,
@@ -266,6 +266,8 @@ export const deviceActor = defineActor({
         case 'attemptFailed':
         case 'attemptReleased':
           return attempts.ended(message, condition.mayRelease);
+        case 'reclaimed':
+          return attempts.reclaimed(message.fences);
         case 'drained':
           draining.answered();
           return changed();
@@ -313,7 +315,8 @@ export const deviceActor = defineActor({
     return {
       ...generationHandlers(generations, downlink, features),
       ...stages.handlers(),
-      leased: ({ job, fences, grants }) => attempts.leased(job, fences, grants),
+      leased: (grants) => attempts.leased(grants),
+      reclaim: (fences) => attempts.reclaim(fences),
       promised: (share) => models.jobs(share),
       jobEnded: (job) => attempts.jobEnded(job),
       onRecord(leased) {

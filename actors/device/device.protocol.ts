@@ -12,7 +12,7 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 
-import type { GrantedGpus } from './awaited-commands.ts';
+import type { Grant } from './awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
 import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './stage-claim.ts';
 
@@ -50,8 +50,10 @@ export interface VoteOutcome {
  * watchers learn that the device is gone. It sends commands to the agent and receives votes.
  */
 export const DeviceProtocol = protocol('device', {
-  /** From placement: these leases occupy slots of the device. The job sends their commands later. */
-  leased: tell<{ job: string; fences: Fence[]; grants?: readonly GrantedGpus[] }>(),
+  /** From placement: these leases occupy slots or queues of the device. The job sends their commands later. */
+  leased: tell<readonly Grant[]>(),
+  /** From placement: takes back those of these queued attempts that have not started. */
+  reclaim: tell<readonly Fence[]>(),
   /** From placement: the memory granted to jobs on this device, including leases that are not committed yet. */
   promised: tell<MemoryShare>(),
   /** The job has ended, so no commands will arrive for its pending leases. */

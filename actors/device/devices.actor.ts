@@ -1,6 +1,6 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Revive } from '#actors/generation/revive.ts';
-import type { JobsRef } from '#actors/job/jobs.protocol.ts';
+import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
@@ -26,7 +26,7 @@ const TAKEN_BACK_AT_ONCE = 500;
 export interface DevicesArgs {
   readonly services: Services<'openSession' | 'renewSessions' | 'findDevice' | 'setDeviceState' | 'leasedAttempts'>;
   readonly device: ActorDefinition<typeof DeviceProtocol, DeviceArgs>;
-  readonly jobs: () => JobsRef;
+  readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
   readonly models: () => ModelsRef;
   readonly feed: FeedRef;

@@ -12,12 +12,18 @@ export interface HeldAttempt {
   readonly fence: Fence;
   /** The GPUs that an attempt from an earlier session runs on. */
   readonly gpus?: readonly number[] | undefined;
-  /** The attempt has voted. It uses no resources any more, and is kept until the vote is answered. */
+  /** The attempt has its result. It uses no resources any more, and is kept until its vote is answered. */
   voted?: true;
+  /** The agent was asked to hand it back. */
+  isReclaimed?: true;
+  /** The size of the output that it uploads outside its slot. */
+  uploadBytes?: number;
 }
 
 /** An agent keeps this many acknowledged votes. */
 const MAX_RECALLED = 10_000;
+/** A quarter of what an agent's journal keeps. */
+const MAX_UPLOAD_BYTES = 2 * 1024 ** 3;
 
 /** The attempts of one session, each with the latest message that its job must answer. A job that restarts receives it again. */
 export class HeldAttempts {
@@ -28,6 +34,8 @@ export class HeldAttempts {
   /** The most recently recalled votes. Each may arrive several times, because the agent answers every recall. */
   readonly #recalled = new Set<string>();
   #voted = 0;
+  /** The attempts that upload outside their slots. */
+  readonly #uploading = new Set<HeldAttempt>();
 
   /** @param before the fences that the agent held when it connected */
   constructor(before: readonly Fence[]) {
@@ -71,6 +79,7 @@ export class HeldAttempts {
       this.#held.delete(key);
       this.#unanswered.delete(key);
       if (attempt?.voted === true) this.#voted -= 1;
+      if (attempt !== undefined) this.#uploading.delete(attempt);
       return attempt ?? [];
     });
   }
@@ -109,6 +118,15 @@ export class HeldAttempts {
   /** The messages that wait for this job's answer. A batch of several attempts appears once. */
   unansweredOf(job: string): ReadonlySet<PendingMessage> {
     return new Set(this.all().flatMap((attempt) => (attempt.job === job ? (this.#unanswered.get(fenceText(attempt.fence)) ?? []) : [])));
+  }
+
+  /** Whether the attempt may give up its slot before it uploads this many bytes. That is limited, because the outputs fill the agent's disk. */
+  admitUpload(attempt: HeldAttempt, bytes: number, maxUploads: number): boolean {
+    const total = [...this.#uploading].reduce((sum, { uploadBytes = 0 }) => sum + uploadBytes, bytes);
+    if (this.#uploading.size >= maxUploads || total > MAX_UPLOAD_BYTES) return false;
+    attempt.uploadBytes = bytes;
+    this.#uploading.add(attempt);
+    return true;
   }
 
   /** Marks attempts as voted, which frees their resources whether or not the votes are accepted. Returns the newly marked fences. */

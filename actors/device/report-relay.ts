@@ -1,6 +1,7 @@
-import type { JobsRef } from '#actors/job/jobs.protocol.ts';
+import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { AttemptReportMessage, LogStream } from '#contract/agent/attempt-report.ts';
 import { fenceText } from '#contract/primitives.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { HeldAttempt } from './held-attempts.ts';
 
@@ -15,11 +16,11 @@ interface Reporting extends HeldAttempt {
 /** Passes a device's attempt reports to their jobs. A device can report only on its own attempts, and only append to their logs. */
 export class ReportRelay {
   readonly #device: string;
-  readonly #jobs: () => JobsRef;
+  readonly #jobs: () => JobRoutes;
   readonly #reporting = new Map<string, Reporting>();
   readonly #released = new Set<string>();
 
-  constructor(device: string, jobs: () => JobsRef) {
+  constructor(device: string, jobs: () => JobRoutes) {
     this.#device = device;
     this.#jobs = jobs;
   }
@@ -29,11 +30,12 @@ export class ReportRelay {
     this.#reporting.set(fenceText(attempt.fence), { ...attempt, ends: { stdout: 0, stderr: 0 } });
   }
 
-  released({ fence }: HeldAttempt): void {
+  /** @param mayReport false if its last report has arrived, as it does before a vote */
+  released({ fence }: HeldAttempt, mayReport: boolean): void {
     const key = fenceText(fence);
+    if (!mayReport) return this.#forget(key);
     if (this.#reporting.has(key)) this.#released.add(key);
-    const [oldest] = this.#released;
-    if (this.#released.size > MAX_RELEASED && oldest !== undefined) this.#forget(oldest);
+    evictOldest(this.#released, MAX_RELEASED, (oldest) => this.#forget(oldest));
   }
 
   received({ fence, logs: chunks, progress, usage }: AttemptReportMessage): void {

@@ -1,4 +1,4 @@
-import type { IncomingVote, JobsRef } from '#actors/job/jobs.protocol.ts';
+import type { IncomingVote, JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
 import type { Fence } from '#contract/primitives.ts';
 
@@ -6,9 +6,10 @@ import type { HeldAttempts, PendingMessage } from './held-attempts.ts';
 
 export interface VoteRelayOptions {
   readonly attempts: HeldAttempts;
-  readonly jobs: () => JobsRef;
+  readonly jobs: () => JobRoutes;
   readonly sender: Omit<IncomingVote, 'message' | 'again'>;
-  /** These attempts have voted, and use no resources of the machine any more. */
+  readonly slots: number;
+  /** These attempts have their results, and use no resources of the machine any more. */
   readonly vacated: (fences: Fence[]) => void;
 }
 
@@ -19,7 +20,7 @@ export interface VoteRelay {
   repeat(job: string): void;
 }
 
-export function createVoteRelay({ attempts, jobs, sender, vacated }: VoteRelayOptions): VoteRelay {
+export function createVoteRelay({ attempts, jobs, sender, slots, vacated }: VoteRelayOptions): VoteRelay {
   function tell(message: PendingMessage, again: boolean): void {
     if (message.type === 'vote') jobs().vote({ message, ...sender, again });
     else if (message.type === 'votes') jobs().votes({ message, ...sender, again });
@@ -40,7 +41,9 @@ export function createVoteRelay({ attempts, jobs, sender, vacated }: VoteRelayOp
   return {
     received(message) {
       if (message.type !== 'offer') return voted(message);
-      attempts.received([message.fence], message);
+      const uploading = attempts.received([message.fence], message).filter((one) => attempts.admitUpload(one, message.output.size, slots));
+      const fresh = attempts.vacate(uploading);
+      if (fresh.length > 0) vacated(fresh);
       tell(message, false);
     },
     repeat(job) {

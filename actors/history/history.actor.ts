@@ -1,6 +1,6 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
-import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
 import { DEVICE_STATUSES, statusOf } from '#contract/api/device-status.ts';
 import { HISTORY_SPANS, SAMPLE_MS } from '#contract/api/history.ts';
@@ -16,7 +16,7 @@ export interface HistoryArgs {
   readonly store: GridHistoryMethods;
   readonly log: Pick<Log, 'warn'>;
   /** Of all coordinators. */
-  readonly placement: Pick<PlacementRef, 'completeLedgers'>;
+  readonly placement: Pick<GridPlacement, 'completeLedgers'>;
   /** Of this coordinator. */
   readonly devices: Pick<DevicesRef, 'live'>;
   /** From 0 to below 1. It spreads the coordinators' timers, so that usually only the first takes a sample. */

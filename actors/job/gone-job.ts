@@ -20,9 +20,6 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
   };
   return {
     leased: ignore,
-    vote: ignore,
-    votes: ignore,
-    offer: ignore,
     attempt: ignore,
     checkpoint: ignore,
     report: ignore,
@@ -33,6 +30,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     shardFailed: ignore,
     reopened: ignore,
     jobEnded: ignore,
+    quorum: refuse,
     control: refuse,
     summary: refuse,
     snapshot: refuse,

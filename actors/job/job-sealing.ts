@@ -1,4 +1,4 @@
-import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 
@@ -20,7 +20,7 @@ export interface JobSealingOptions {
   readonly job: JobRecord;
   readonly epoch: number;
   readonly quorum: QuorumRef;
-  readonly placement: PlacementRef;
+  readonly placement: GridPlacement;
   readonly commands: ShardCommands;
   readonly reports: Pick<ReportWriter, 'flush'>;
   /** A review withdrew the results of these shards. */

@@ -1,6 +1,6 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import { requireObjects } from '#actors/ownership/claim-objects.ts';
-import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import { mapShardCount, needsOf, type JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
@@ -22,7 +22,7 @@ import { outputCount, specAgain } from './job-needs.ts';
 import { jobSummary, listedSummary } from './job-view.ts';
 import type { JobRef } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
-import type { JobService, JobsRef, Submitter } from './jobs.protocol.ts';
+import type { JobService, JobRoutes, Submitter } from './jobs.protocol.ts';
 import { provingVotes } from './proving-votes.ts';
 import { readLogs } from './read-logs.ts';
 import { outlineOf } from './job-outline.ts';
@@ -39,8 +39,8 @@ const ASK = { timeoutMs: 10_000 };
 
 export interface JobServiceArgs {
   readonly services: Services;
-  readonly jobs: JobsRef;
-  readonly placement: PlacementRef;
+  readonly jobs: JobRoutes;
+  readonly placement: GridPlacement;
   readonly feed: FeedRef;
   readonly clock: Clock;
 }
@@ -233,10 +233,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     shard: async (id, index, tenant) => readShard(services, await rowOf(id, tenant), index),
     shardReports: async (id, range, tenant) => shardReports.of(await rowOf(id, tenant), range),
     storeReports: async (id) => void (await live(id, (job) => job.storeReports(undefined, ASK))),
-    async logs(id, request, tenant) {
-      await rowOf(id, tenant);
-      return readLogs(store, id, request);
-    },
+    logs: async (id, request, tenant) => readLogs(services, await rowOf(id, tenant), request),
     async history(id, query, tenant) {
       await rowOf(id, tenant);
       const [rows, devices] = await Promise.all([store.historyOf(id, query), store.listDevices()]);

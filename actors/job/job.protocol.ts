@@ -1,12 +1,5 @@
-import type {
-  AttemptEvent,
-  AttemptReport,
-  CheckpointEvent,
-  IncomingVote,
-  IncomingVotes,
-  OutputOffer,
-  PlacedLease,
-} from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent, AttemptReport, CheckpointEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
@@ -22,9 +15,8 @@ export interface ShardFailure {
 /** One job: its state, progress, sealing and manifest. The job's QuorumActor and ShardActor are its children. */
 export const JobProtocol = protocol('job', {
   leased: tell<PlacedLease[]>(),
-  vote: tell<IncomingVote>(),
-  votes: tell<IncomingVotes>(),
-  offer: tell<OutputOffer>(),
+  /** The receiver of the job's votes. A restarted job has a new one. */
+  quorum: ask<void, QuorumRef>(),
   attempt: tell<AttemptEvent>(),
   checkpoint: tell<CheckpointEvent>(),
   report: tell<AttemptReport[]>(),

@@ -1,7 +1,9 @@
+import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import { RefusalQuota } from '#actors/quorum/refusal-quota.ts';
 import type { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { Services } from '#actors/services.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
 import { isRetryable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { OpenJob } from '#store/open-work.ts';
@@ -9,7 +11,7 @@ import { partitionOf } from '#store/partition.ts';
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import { isHandedOver } from '#store/stale-epoch.ts';
 
-import type { JobArgs } from './job.actor.ts';
+import type { JobArgs } from './job-parts.ts';
 import type { JobProtocol, JobRef } from './job.protocol.ts';
 import { isFinal } from './job.state.ts';
 import type { JobStoreMethods } from './job.store.ts';
@@ -26,6 +28,8 @@ export interface JobsArgs extends Omit<JobArgs, 'services' | 'job' | 'epoch' | '
 
 /** The interval for polling the store for open jobs: a notification may be lost, and a failover may reopen a job. */
 const POLL_MS = 5_000;
+/** How long a vote waits for its job to start. Its agent sends it again after this time. */
+const JOB_START = { timeoutMs: 60_000 };
 
 /**
  * Supervises one JobActor per open job in this coordinator's partitions. The store decides which jobs are open (store/open-work.ts). It is
@@ -39,6 +43,7 @@ export const jobsActor = defineActor({
   async start(context, args: JobsArgs) {
     const { services } = args;
     const live = new Map<string, JobRef>();
+    const quorums = new WeakMap<JobRef, QuorumRef>();
     const refusals = new RefusalQuota();
     let registry = args.createRegistry(services.store, context.clock);
     const auditSecret = await services.retrying(() => services.store.clusterSecret());
@@ -125,6 +130,17 @@ export const jobsActor = defineActor({
       });
     }
 
+    function toQuorum(id: string, tell: (quorum: QuorumRef) => Admission, refuse: (job: JobRow | null) => Promise<void>): void {
+      const job = live.get(id);
+      if (job === undefined) return late(id, refuse);
+      const known = quorums.get(job);
+      if (known !== undefined && tell(known) === 'accepted') return;
+      context.pipe(job.quorum(undefined, JOB_START), (result) => {
+        if (result.ok) quorums.set(job, result.value);
+        if (!result.ok || tell(result.value) !== 'accepted') late(id, refuse);
+      });
+    }
+
     /** Whether this vote has counted already, and only its acknowledgement was lost. */
     async function isOnRecord({ message, device }: IncomingVote): Promise<boolean> {
       const votes = await services.retrying(() => services.store.votesOf(message.job, message.shard));
@@ -165,27 +181,24 @@ export const jobsActor = defineActor({
         wake(id);
       },
       leased(placed) {
-        const byJob = new Map<string, typeof placed>();
-        for (const one of placed) {
-          const list = byJob.get(one.lease.job) ?? [];
-          list.push(one);
-          byJob.set(one.lease.job, list);
-        }
-        for (const [job, leases] of byJob) wake(job).leased(leases);
+        for (const [job, leases] of Map.groupBy(placed, ({ lease }) => lease.job)) wake(job).leased(leases);
       },
-      vote(vote) {
-        const id = vote.message.job;
-        if (live.get(id)?.vote(vote) !== 'accepted') late(id, (job) => refuseVote(vote, job));
-      },
+      vote: (vote) =>
+        toQuorum(
+          vote.message.job,
+          (quorum) => quorum.vote(vote),
+          (job) => refuseVote(vote, job),
+        ),
       votes(votes) {
-        const id = votes.message.job;
-        if (live.get(id)?.votes(votes) === 'accepted') return;
-        late(id, async (job) => void (await Promise.all(singly(votes).map((vote) => refuseVote(vote, job)))));
+        const refuse = async (job: JobRow | null): Promise<void> =>
+          void (await Promise.all(singly(votes).map((one) => refuseVote(one, job))));
+        toQuorum(votes.message.job, (quorum) => quorum.votes(votes), refuse);
       },
       offer(offer) {
-        const { job: id, fence, from } = offer;
-        if (live.get(id)?.offer(offer) === 'accepted') return;
-        late(id, async () => void from.voteSettled({ fence, outcome: 'refused', reason: 'the job accepts no more results' }));
+        const { job, fence, from } = offer;
+        const refuse = async (): Promise<void> =>
+          void from.voteSettled({ fence, outcome: 'refused', reason: 'the job accepts no more results' });
+        toQuorum(job, (quorum) => quorum.offer(offer), refuse);
       },
       attempt(event) {
         live.get(event.job)?.attempt(event);
@@ -198,13 +211,7 @@ export const jobsActor = defineActor({
         if (report.progress !== undefined) live.get(report.job)?.progress({ index: report.index, fraction: report.progress });
       },
       report(held) {
-        const byJob = new Map<string, typeof held>();
-        for (const one of held) {
-          const list = byJob.get(one.attempt.job) ?? [];
-          list.push(one);
-          byJob.set(one.attempt.job, list);
-        }
-        for (const [job, list] of byJob) live.get(job)?.report(list);
+        for (const [job, list] of Map.groupBy(held, ({ attempt }) => attempt.job)) live.get(job)?.report(list);
       },
       async reload() {
         // The failover may have rolled back reputation too, including a quarantine.

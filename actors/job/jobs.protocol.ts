@@ -10,7 +10,7 @@ import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
-import type { Ref } from '#runtime/actor/ref.ts';
+import type { ActorRef, Ref } from '#runtime/actor/ref.ts';
 import type { NewAttemptReport } from '#store/attempt-reports.ts';
 import type { Lease } from '#store/claims.ts';
 import type { HistoryQuery } from '#store/history.ts';
@@ -103,6 +103,8 @@ export const JobsProtocol = protocol('jobs', {
   find: ask<string, JobRef | null>(),
 });
 export type JobsRef = Ref<typeof JobsProtocol>;
+/** The messages for a job, on whichever coordinator owns it. */
+export type JobRoutes = Omit<JobsRef, keyof ActorRef | 'reload' | 'gained' | 'released'>;
 
 /** The identity behind a submission. */
 export interface Submitter {

@@ -1,7 +1,16 @@
-import { LogStream } from '#contract/agent/attempt-report.ts';
+import { buffer } from 'node:stream/consumers';
+
+import type { Services } from '#actors/services.ts';
+import { LogStream, RESULT_LOG_BYTES } from '#contract/agent/attempt-report.ts';
 import type { LogPage } from '#contract/api/shard-reports.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { AttemptReportMethods, LogPosition } from '#store/attempt-reports.ts';
+import { LOG_PAGE, type LogPosition, type LogRow } from '#store/attempt-reports.ts';
+import type { JobRow, VoteRow } from '#store/rows.ts';
+
+/** Votes are read for this many neighbouring shards at once. */
+const WINDOW = 1_000;
+
+type LogServices = Pick<Services<'readLogs' | 'votesOf'>, 'store' | 'objects'>;
 
 export interface LogRequest {
   /** Null: all shards. */
@@ -26,9 +35,37 @@ function cursorOf({ order, after }: LogRequest): number | LogPosition | null {
   });
 }
 
+/** Replaces the chunks that stand for an output with the end of that output. The page ends where it becomes too large. */
+async function withOutputs({ store, objects }: LogServices, { id, spec }: JobRow, rows: readonly LogRow[]): Promise<LogRow[]> {
+  const votes = new Map<number, VoteRow>();
+  const marked = rows.filter(({ bytes }) => bytes.length === 0).map(({ index }) => index);
+  for (const indexes of Map.groupBy(marked, (index) => Math.floor(index / WINDOW)).values()) {
+    for (const vote of await store.votesOf(id, { from: Math.min(...indexes), to: Math.max(...indexes) + 1 }))
+      if (vote.refusal === null) votes.set(vote.fence.seq, vote);
+  }
+
+  async function endOf({ bytes, output }: VoteRow): Promise<Pick<LogRow, 'offset' | 'bytes'>> {
+    const offset = Math.max(0, output.size - RESULT_LOG_BYTES[spec.kind]);
+    if (bytes !== null || offset === output.size) return { offset, bytes: new Uint8Array(bytes?.subarray(offset) ?? []) };
+    const object = await objects.open(output.sha256, { first: offset });
+    return { offset, bytes: object === null ? new Uint8Array() : await buffer(object.stream) };
+  }
+
+  const page: LogRow[] = [];
+  let size = 0;
+  for (const row of rows) {
+    const vote = row.bytes.length === 0 ? votes.get(row.attempt) : undefined;
+    const shown = vote === undefined ? row : { ...row, ...(await endOf(vote)) };
+    page.push(shown);
+    if ((size += shown.bytes.length) >= LOG_PAGE.bytes) break;
+  }
+  return page;
+}
+
 /** One page of what a job's attempts wrote. */
-export async function readLogs(store: Pick<AttemptReportMethods, 'readLogs'>, job: string, request: LogRequest): Promise<LogPage> {
-  const rows = await store.readLogs(job, { index: request.index, streams: request.streams, after: cursorOf(request) });
+export async function readLogs(services: LogServices, job: JobRow, request: LogRequest): Promise<LogPage> {
+  const stored = await services.store.readLogs(job.id, { index: request.index, streams: request.streams, after: cursorOf(request) });
+  const rows = await withOutputs(services, job, stored);
   const entries = rows.map(({ index, attempt, device, stream, offset, bytes }) => {
     return { shard: index, attempt, device, stream, offset, base64: Buffer.from(bytes).toString('base64') };
   });

@@ -1,4 +1,4 @@
-import type { Blocks, PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { Blocks, GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { ShardCounts } from '#contract/api/live.ts';
 import type { DeviceReason, WhyPending } from '#contract/jobs/why-pending.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -30,7 +30,7 @@ export interface ExplainedWait {
 
 /** Asks the store and placement why a shard waits. It checks every device once. */
 export async function readWhy(
-  { store, placement, clock }: { readonly store: Store; readonly placement: PlacementRef; readonly clock: Clock },
+  { store, placement, clock }: { readonly store: Store; readonly placement: GridPlacement; readonly clock: Clock },
   { job, index, counts: { pending, blocked, leased }, devices }: WhyQuery,
 ): Promise<ExplainedWait> {
   const { id } = job;

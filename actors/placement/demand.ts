@@ -1,5 +1,6 @@
 import { type AccessNeeds, accessNeedsOf } from '#contract/agent/access-order.ts';
 import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
+import { hasEffects } from '#contract/jobs/job-access.ts';
 import { classByOf, continuesOnFailure, needsDistinctOwners, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
 import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
@@ -41,6 +42,8 @@ export interface Demand {
   readonly continuesOnFailure: boolean;
   /** The end of an attempt may let another one start. */
   readonly hasParallelLimit: boolean;
+  /** Attempts may wait on a device. Those with credentials or GPUs do not, because both are granted with the lease. */
+  readonly mayQueue: boolean;
 }
 
 const ANYWHERE: Constraints = Constraints.parse({});
@@ -76,6 +79,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     kernel: kernelNeedsOf(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,
+    mayQueue: !hasEffects(spec) && resources.gpu === undefined,
   };
 }
 

@@ -1,5 +1,5 @@
 import type { AccessOffer } from '#contract/agent/access-order.ts';
-import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { type Capabilities, QUEUES } from '#contract/agent/agent-link.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import { type EnvironmentLayout, layoutsOf } from '#contract/environments/built-environment.ts';
 import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
@@ -65,6 +65,7 @@ export interface FleetNode {
   readonly arch: Capabilities['arch'];
   readonly kinds: readonly JobKind[];
   readonly hasProcessTree: boolean;
+  readonly hasQueues: boolean;
   /** The layouts of environments that it can mount. */
   readonly layouts: readonly EnvironmentLayout[];
   /** The machine's agent can build environments. It gets builds only if an admin has also made it a builder. */
@@ -126,6 +127,7 @@ export function fleetNode({
     arch: c.arch,
     kinds: c.kinds,
     hasProcessTree: c.features?.includes(PROCESS_TREE) === true,
+    hasQueues: c.features?.includes(QUEUES) === true,
     layouts: layoutsOf(c.features),
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,
     isBuilder,

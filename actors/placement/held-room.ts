@@ -1,6 +1,9 @@
+import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
+import { DeviceQueue, type QueueEntry } from './device-queue.ts';
 import { charge, refund, type Claim, type FleetNode } from './fleet-node.ts';
+import type { ShardBars } from './hard-filters.ts';
 import type { OpenJob } from './job-order.ts';
 import type { TenantShares } from './tenant-shares.ts';
 
@@ -14,14 +17,14 @@ export interface Attempt {
 }
 
 /** The resources that one lease holds on its machine. */
-export interface Held {
+export interface Held extends QueueEntry {
   readonly job: string;
   readonly index: number;
   readonly gpus: Attempt['gpus'];
   /** Null until the job is opened, which is when its demand becomes known. */
   open: OpenJob | null;
   readonly node: FleetNode;
-  claim: Claim | null;
+  queue?: DeviceQueue | undefined;
   /** The attempt has voted and holds no more resources. */
   vacated: boolean;
 }
@@ -31,11 +34,17 @@ export interface Provisional {
   readonly shardId: number;
   readonly node: FleetNode;
   readonly job: OpenJob;
-  readonly claim: Claim;
+  /** Null for an attempt that is queued. */
+  readonly claim: Claim | null;
+  /** For a queued attempt: the slots that its job had on the machine, and the bars of its shard. */
+  readonly behind?: { readonly slots: number; readonly bars: ShardBars };
 }
 
-/** The leases of the machines that are connected here, and what each is charged to its machine and its tenant: held -> vacated -> ended. */
+/** The leases of the machines that are connected here, and what each is charged to its machine and its tenant: (queued) -> held -> vacated -> ended. */
 export class HeldRoom {
+  /** By job and device. An empty queue stays until `dropEmptyQueues`, because it has measured the job's run time. */
+  readonly queues = new Map<string, Map<string, DeviceQueue>>();
+  readonly #now: () => number;
   readonly #tenants: TenantShares;
   readonly #leases = new Map<string, Held>();
   readonly #fencesOf = new Map<string, Set<string>>();
@@ -43,7 +52,8 @@ export class HeldRoom {
   readonly #uncharged = new Map<string, Set<string>>();
   #vacated = 0;
 
-  constructor(tenants: TenantShares) {
+  constructor(tenants: TenantShares, now: () => number) {
+    this.#now = now;
     this.#tenants = tenants;
   }
 
@@ -52,28 +62,48 @@ export class HeldRoom {
     return this.#vacated;
   }
 
-  /** The number of attempts per job, on these devices or on all. */
+  /** The number of attempts per job that are not queued, on these devices or on all. */
   countByJob(devices?: ReadonlySet<string>): Map<string, number> {
     const counts = new Map<string, number>();
-    for (const { job, node } of this.#leases.values()) {
+    for (const held of this.#leases.values()) {
+      const { job, node, queue } = held;
+      if (queue?.waiting.has(held) === true) continue;
       if (devices === undefined || devices.has(node.device)) counts.set(job, (counts.get(job) ?? 0) + 1);
     }
     return counts;
   }
 
   /** Adds an attempt whose slot is already counted. Without a `claim`, its other resources are charged now or when its job opens. */
-  add({ fence, job, index, gpus }: Attempt, node: FleetNode, open: OpenJob | undefined, claim: Claim | null = null): void {
-    const key = fenceText(fence);
-    const held: Held = { job, index, gpus, open: open ?? null, node, claim, vacated: false };
-    this.#leases.set(key, held);
-    this.#fencesOf.set(node.device, (this.#fencesOf.get(node.device) ?? new Set<string>()).add(key));
-    if (claim !== null) return;
-    if (open === undefined) this.#uncharged.set(job, (this.#uncharged.get(job) ?? new Set<string>()).add(key));
-    else this.#charge(held, open);
+  add(attempt: Attempt, node: FleetNode, open: OpenJob | undefined, claim: Claim | null = null): void {
+    const held = this.#hold(attempt, { node, open: open ?? null, claim });
+    const { job } = attempt;
+    if (open === undefined) this.#uncharged.set(job, (this.#uncharged.get(job) ?? new Set<string>()).add(fenceText(held.fence)));
+    else if (claim === null) this.#charge(held, open);
+    else this.#join(held, open);
   }
 
-  gpusOf(fence: Fence): Claim['gpus'] {
-    return this.#leases.get(fenceText(fence))?.claim?.gpus ?? [];
+  /** Adds an attempt that was assigned to a queue. It takes a slot that its job has freed on the machine since then. */
+  enqueue(attempt: Attempt, { node, job, behind }: Provisional): void {
+    const slots = this.queues.get(job.job)?.get(node.device)?.slots ?? 0;
+    if (slots >= (behind?.slots ?? 1)) return this.#join(this.#hold(attempt, { node, open: job, claim: null, bars: behind?.bars }), job);
+    node.freeSlots -= 1;
+    this.add(attempt, node, job);
+  }
+
+  /** What a new lease's command must say. An attempt that may have to wait for its slot can be reclaimed from now on. */
+  grant({ fence, job }: Pick<Attempt, 'fence' | 'job'>): Pick<RunCommand, 'fence' | 'job' | 'gpus' | 'slots'> {
+    const held = this.#leases.get(fenceText(fence));
+    const gpus = held?.claim?.gpus ?? [];
+    if (held?.queue === undefined || held.queue.waiting.size === 0) return { fence, job, ...(gpus.length > 0 && { gpus: [...gpus] }) };
+    held.queue.reclaimable.add(held);
+    return { fence, job, slots: held.queue.slots };
+  }
+
+  dropEmptyQueues(): void {
+    for (const [job, ofJob] of this.queues) {
+      for (const [device, { slots }] of ofJob) if (slots === 0) ofJob.delete(device);
+      if (ofJob.size === 0) this.queues.delete(job);
+    }
   }
 
   /** Charges the attempts that were waiting for this job to open, and returns their devices. */
@@ -89,9 +119,8 @@ export class HeldRoom {
     const key = fenceText(fence);
     const held = this.#leases.get(key);
     if (held === undefined || held.vacated) return undefined;
-    this.#refund(key, held);
+    this.#refund(key, held, true);
     held.vacated = true;
-    held.node.freeSlots += 1;
     this.#vacated += 1;
     return held;
   }
@@ -103,7 +132,6 @@ export class HeldRoom {
     if (held === undefined) return undefined;
     this.#fencesOf.get(held.node.device)?.delete(key);
     this.#forget(key);
-    if (!held.vacated) held.node.freeSlots += 1;
     return held;
   }
 
@@ -111,12 +139,31 @@ export class HeldRoom {
   forgetDevice(device: string): void {
     for (const key of this.#fencesOf.get(device) ?? []) this.#forget(key);
     this.#fencesOf.delete(device);
+    for (const ofJob of this.queues.values()) ofJob.delete(device);
+  }
+
+  #hold({ fence, job, index, gpus }: Attempt, place: Pick<Held, 'node' | 'open' | 'claim' | 'bars'>): Held {
+    const key = fenceText(fence);
+    const held: Held = { fence, job, index, gpus, ...place, vacated: false };
+    this.#leases.set(key, held);
+    this.#fencesOf.set(held.node.device, (this.#fencesOf.get(held.node.device) ?? new Set<string>()).add(key));
+    return held;
+  }
+
+  #join(held: Held, job: OpenJob): void {
+    const { node } = held;
+    if (!node.hasQueues || !job.demand.mayQueue) return;
+    const ofJob = this.queues.get(job.job) ?? new Map<string, DeviceQueue>();
+    held.queue = ofJob.get(node.device) ?? new DeviceQueue(node, job, this.#now);
+    this.queues.set(job.job, ofJob.set(node.device, held.queue));
+    held.queue.add(held);
   }
 
   #charge(held: Held, job: OpenJob): void {
     held.open = job;
     held.claim = charge(held.node, job.demand, held.gpus);
     this.#tenants.add(job, 1);
+    this.#join(held, job);
   }
 
   #forget(key: string): void {
@@ -125,11 +172,13 @@ export class HeldRoom {
     this.#leases.delete(key);
     if (held.open !== null) this.#tenants.ended(held.open);
     if (held.vacated) this.#vacated -= 1;
-    else this.#refund(key, held);
+    else this.#refund(key, held, false);
   }
 
-  #refund(key: string, held: Held): void {
+  #refund(key: string, held: Held, hasResult: boolean): void {
     this.#uncharged.get(held.job)?.delete(key);
+    if (held.queue?.remove(held, hasResult) === false) return;
+    held.node.freeSlots += 1;
     if (held.claim === null) return;
     refund(held.node, held.claim);
     if (held.open !== null) this.#tenants.add(held.open, -1);

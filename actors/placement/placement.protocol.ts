@@ -4,6 +4,7 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
+import type { Context } from '#runtime/actor/actor.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -23,6 +24,16 @@ export interface SessionOf {
  * agent reports that the program itself failed.
  */
 export type AttemptOutcome = 'accepted' | 'failed' | 'programFailed' | 'unserved' | 'none';
+
+export interface BlocksQuestion {
+  readonly job: string;
+  /** The index of the shard to explain, or null for any unassigned shard. */
+  readonly shard: number | null;
+  /** The devices that may not run it, with reasons. */
+  readonly barred: ReadonlyMap<string, DeviceReason>;
+  /** The only class that may run it, or null for any. */
+  readonly machineClass: string | null;
+}
 
 /** What keeps the pending shards of a job from being placed. */
 export interface Blocks {
@@ -54,7 +65,7 @@ export const PlacementProtocol = protocol('placement', {
     }
   >(),
   withdraw: tell<SessionOf>(),
-  /** These attempts have voted, so their slots are free. `freed` reports the outcome once it is recorded. */
+  /** These attempts have their results, so their slots are free. `freed` reports the outcome once it is recorded. */
   vacated: tell<SessionOf & { fences: readonly Fence[] }>(),
   /** These attempts have ended. The outcome updates the device's backoff for their job and app. */
   freed: tell<SessionOf & { fences: readonly Fence[]; outcome: AttemptOutcome }>(),
@@ -85,13 +96,23 @@ export const PlacementProtocol = protocol('placement', {
   completeLedgers: ask<void, readonly DeviceLedger[]>(),
   /** The number of attempts that the connected devices hold, for each running job. */
   attemptCounts: ask<void, ReadonlyMap<string, number>>(),
-  /**
-   * Null if the job is not open here. `shard`: the index of the shard to explain, or null for any unassigned shard. `barred` are the
-   * devices that may not run it, with reasons; `machineClass` is the only class that may, or null for any.
-   */
-  blocks: ask<
-    { job: string; shard: number | null; barred: ReadonlyMap<string, DeviceReason>; machineClass: string | null },
-    Blocks | null
-  >(),
+  /** Null if the job is not open here. */
+  blocks: ask<BlocksQuestion, Blocks | null>(),
 });
+export type PlacementContext = Context<typeof PlacementProtocol>;
 export type PlacementRef = Ref<typeof PlacementProtocol>;
+/** The messages for the placement of all coordinators. */
+export type GridPlacement = Pick<
+  PlacementRef,
+  | 'open'
+  | 'closed'
+  | 'wake'
+  | 'lost'
+  | 'policiesChanged'
+  | 'pardoned'
+  | 'pauses'
+  | 'ledgers'
+  | 'completeLedgers'
+  | 'attemptCounts'
+  | 'blocks'
+>;

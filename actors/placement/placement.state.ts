@@ -4,47 +4,32 @@ import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 import type { Assignment, Candidate, Draw, Lease } from '#store/claims.ts';
 import type { RemainingQuota } from '#store/quota.ts';
 
-import { AppReputations } from './app-reputations.ts';
 import { anyMachine, bestMachine } from './choose-machine.ts';
-import { DeviceRecord } from './device-record.ts';
-import { FailedShards } from './failed-shards.ts';
-import { addCapacity, divide, least, noUsage, type Usage } from './fair-share.ts';
-import { charge, refund, type Claim, type FleetNode } from './fleet-node.ts';
+import { drawsOf } from './draws.ts';
+import { addCapacity, least } from './fair-share.ts';
+import { charge, refund, type FleetNode } from './fleet-node.ts';
+import { Fleet } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
-import { HeldRoom, type Attempt, type Provisional } from './held-room.ts';
+import type { Attempt, Provisional } from './held-room.ts';
 import { byUrgency, type OpenJob } from './job-order.ts';
+import { LeaseAhead } from './lease-ahead.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
-import { couldServe, Reservation } from './reservation.ts';
 import type { Preferences } from './score.ts';
-import { SetAside } from './set-aside.ts';
-import { barsOf, fillingOf, type ShardRequest } from './shard-request.ts';
-import { TenantShares } from './tenant-shares.ts';
+import { addAttempt, barsOf, fillingOf, type ShardRequest } from './shard-request.ts';
 
 /**
- * The state of placement: the nodes with their ledgers, the open jobs, the leases, and each tenant's usage. It is not persisted; sessions
- * and jobs report again after a restart.
+ * The transitions of placement.
  *
  * A round has three steps. `draws` decides, by fair share, how many shards of which jobs to examine. The store locks those and calls
  * `place`, which assigns one attempt at a time: to the tenant with the smallest dominant share, to its most urgent job, on the unblocked
- * machine with the best score. The assignments are provisional until `settle` reports which became leases. If the transaction is rolled
- * back, `place` may be called again and starts over.
+ * machine with the best score. Shards that find no slot may be queued (lease-ahead.ts). The assignments are provisional until `settle`
+ * reports which became leases. If the transaction is rolled back, `place` may be called again and starts over.
  *
  * A job with nothing to place is left out of the rounds for a while (set-aside.ts).
  */
-export class PlacementState {
-  readonly nodes = new Map<string, FleetNode>();
-  readonly jobs = new Map<string, OpenJob>();
-  readonly reputations = new AppReputations();
-  readonly record = new DeviceRecord();
-  readonly tenants = new TenantShares();
-  readonly failed = new FailedShards();
-  readonly #held = new HeldRoom(this.tenants);
-  readonly #aside = new SetAside();
-  readonly #reservation = new Reservation();
-  readonly #total: Usage = noUsage();
-  #provisional: Provisional[] = [];
-  /** The node on which the job last found capacity. */
-  readonly #lastWithCapacity = new Map<string, FleetNode>();
+export class PlacementState extends Fleet {
+  readonly ahead = new LeaseAhead(this);
+  readonly #provisional: Provisional[] = [];
   /** Jobs that the last placement found no capacity for. */
   readonly #unplaced = new Set<string>();
   #coresPerGpu = 8;
@@ -52,6 +37,7 @@ export class PlacementState {
   #filling: Map<string, FleetNode> | null = null;
   /** The free capacity when the draws were made. There may be more at placement time, but work was requested only for this much. */
   #drawnFor = Number.POSITIVE_INFINITY;
+  #queueing: ReadonlySet<FleetNode> = new Set();
 
   /** Starts a device session. The attempts of an earlier session are dropped; `held` are those that this one still has. */
   addNode(node: FleetNode, held: readonly Attempt[] = []): void {
@@ -59,8 +45,8 @@ export class PlacementState {
     // Negative if `held` includes unrecorded votes; each frees its slot when the agent sends it again.
     node.freeSlots = node.slots - held.length;
     this.nodes.set(node.device, node);
-    addCapacity(this.#total, node, 1);
-    for (const attempt of held) this.#held.add(attempt, node, this.jobs.get(attempt.job));
+    addCapacity(this.total, node, 1);
+    for (const attempt of held) this.held.add(attempt, node, this.jobs.get(attempt.job));
     this.doubt();
     this.#unstick(node);
   }
@@ -68,16 +54,16 @@ export class PlacementState {
   removeNode(device: string): void {
     const node = this.nodes.get(device);
     if (node === undefined) return;
-    this.#held.forgetDevice(device);
+    this.held.forgetDevice(device);
     this.nodes.delete(device);
-    addCapacity(this.#total, node, -1);
+    addCapacity(this.total, node, -1);
   }
 
   /** Returns the devices that already held attempts of the job and are charged for them now. */
   openJob(job: OpenJob): string[] {
     this.jobs.set(job.job, job);
     this.wanting(job.job);
-    return this.#held.opened(job);
+    return this.held.opened(job);
   }
 
   /** The job gets no new attempts; its running ones keep their resources. */
@@ -85,15 +71,15 @@ export class PlacementState {
     const known = this.jobs.get(job);
     if (known === undefined) return;
     this.jobs.delete(job);
-    this.#aside.takeUp(job);
-    this.#lastWithCapacity.delete(job);
+    this.aside.takeUp(job);
+    this.ahead.forget(job);
     this.failed.closed(job);
-    this.#reservation.drop(job);
+    this.reservation.drop(job);
   }
 
   /** One of the job's shards may need an attempt. */
   wanting(job: string): void {
-    this.#aside.takeUp(job);
+    this.aside.takeUp(job);
     this.#tenantFreed(job);
   }
 
@@ -102,36 +88,38 @@ export class PlacementState {
     if (tenant !== undefined) this.tenants.freed(tenant);
   }
 
-  /** Jobs that fitted nowhere may fit now. */
-  unstick(): void {
-    this.#aside.unstick();
-  }
-
   /** Notes that past claims, and the one in flight, may have skipped shards for a reason unknown here. */
   doubt(): void {
-    this.#aside.doubt();
+    this.aside.doubt();
   }
 
   /** Puts set-aside jobs and over-quota tenants back into the rounds. */
-  sweep(): void {
-    this.#aside.sweep();
+  lookAgain(): void {
+    this.aside.sweep();
     this.tenants.sweep();
+  }
+
+  /** Like `lookAgain`, and forgets what the queues know of other jobs. */
+  sweep(): void {
+    this.lookAgain();
+    this.ahead.forget();
+    this.held.dropEmptyQueues();
   }
 
   /** There is capacity, but more jobs fit nowhere than one round examines: the next round continues after them. */
   hasMoreToSee(): boolean {
-    return this.#drawnFor > 0 && !this.#aside.isThrough;
+    return this.#drawnFor > 0 && !this.aside.isThrough;
   }
 
   /** The attempt of this fence has ended: its slot and reserved resources are free. Returns its job, if known. `at`: wall clock, ms. */
   release(fence: Fence, { outcome, at }: { outcome: AttemptOutcome; at: number } = YIELDED_NOTHING): OpenJob | null {
-    const held = this.#held.end(fence);
+    const held = this.held.end(fence);
     if (held === undefined) return null;
     const { node, job, index } = held;
     if (outcome === 'accepted') this.failed.done(job, index);
     if (outcome !== 'accepted' && outcome !== 'none' && this.jobs.has(job)) this.failed.add(job, index, node.device, at);
-    if (outcome === 'accepted' && held.vacated && held.open?.demand.hasParallelLimit !== true) this.#aside.voted(job);
-    else this.#aside.takeUp(job);
+    if (outcome === 'accepted' && held.vacated && held.open?.demand.hasParallelLimit !== true) this.aside.voted(job);
+    else this.aside.takeUp(job);
     this.#tenantFreed(job);
     this.#unstick(node);
     return held.open;
@@ -143,9 +131,9 @@ export class PlacementState {
    */
   vacate(fences: readonly Fence[]): void {
     for (const fence of fences) {
-      const held = this.#held.vacate(fence);
+      const held = this.held.vacate(fence);
       if (held === undefined) continue;
-      this.#aside.seesAll = false;
+      this.aside.seesAll = false;
       this.#unstick(held.node);
     }
   }
@@ -155,72 +143,24 @@ export class PlacementState {
     return this.#filling !== null;
   }
 
-  /** The slots that may be filled now, counted up to `limit`. As backpressure, each unrecorded vote beyond MAX_VACATED blocks one slot. */
-  freeSlots(limit = Number.POSITIVE_INFINITY): number {
-    let free = -Math.max(0, this.#held.vacated - MAX_VACATED);
-    for (const node of this.nodes.values()) {
-      if (this.#isOpen(node)) free += Math.max(0, node.freeSlots);
-      if (free >= limit) return limit;
-    }
-    return Math.max(0, free);
-  }
-
-  /** Devices that could take an attempt of some job. */
+  /** Devices that could take an attempt of some job, into a slot or into a queue. */
   openDevices(): string[] {
     const open: string[] = [];
-    for (const node of this.nodes.values()) if (this.#hasSlot(node)) open.push(node.device);
+    for (const node of this.nodes.values()) if (this.hasSlot(node) || this.#queueing.has(node)) open.push(node.device);
     return open;
   }
 
-  /** Per tenant, the jobs to examine in order, and their total number of shards. Empty if nothing can be placed. */
+  /** The jobs to examine in order, and their numbers of shards. Empty if nothing can be placed. */
   draws(limit: number, at: number): Draw[] {
     const isOf = (job: OpenJob, node: FleetNode): boolean =>
       this.nodes.get(node.device) === node && this.tenants.isWorthAsking(job) && this.reputations.block(node, job, at) === null;
-    this.#reservation.review(at, isOf);
+    this.reservation.review(at, isOf);
     const room = this.freeSlots(limit);
     this.#drawnFor = room;
-    if (room <= 0) return [];
-    const queues = new Map<string, OpenJob[]>();
-    for (const job of this.jobs.values()) {
-      if (this.#aside.has(job.job) || !this.tenants.isWorthAsking(job)) continue;
-      const queue = queues.get(job.tenant) ?? [];
-      queue.push(job);
-      queues.set(job.tenant, queue);
-    }
-    const misses = Math.max(1, Math.floor(MISSES_PER_DRAW / queues.size));
-    let isThrough = true;
-    const waited: OpenJob[] = [];
-    const tenants = [...queues].flatMap(([tenant, queue]) => {
-      const jobs: OpenJob[] = [];
-      let missed = 0;
-      for (const job of queue.sort(byUrgency)) {
-        if (jobs.length === JOBS_PER_DRAW || missed === misses) break;
-        if (this.#anyRoom(job, at)) {
-          jobs.push(job);
-          this.#reservation.foundRoom(job);
-        } else {
-          missed += 1;
-          this.#aside.stick(job.job);
-          if (this.#reservation.foundNone(job, at, () => this.#able(job, at).some((n) => couldServe(n, job.demand)))) waited.push(job);
-        }
-      }
-      const [first] = jobs;
-      if (first === undefined) {
-        if (missed < queue.length) isThrough = false;
-        return [];
-      }
-      return [{ tenant, jobs, demand: first.demand, usage: { ...this.tenants.usageOf(tenant) }, limit: 0 }];
-    });
-    this.#aside.isThrough = isThrough;
-    this.#aside.seesAll = tenants.length > 0 && this.#held.vacated === 0 && [...this.nodes.values()].every((node) => this.#hasSlot(node));
-    divide(room, tenants, (t) => this.tenants.shareOf(t.tenant, t.usage, this.#total));
-    const asked =
-      waited.length === 0 ? null : least(waited, (job) => this.tenants.shareOf(job.tenant, this.tenants.usageOf(job.tenant), this.#total));
-    this.#reservation.ask(asked);
-    // Draw more than the tenant's share: some shards may not fit, and must not leave capacity unused.
-    const spare = SPARE + Math.min(this.failed.size, limit);
-    const draws = tenants.map(({ jobs, limit: n }) => ({ jobs: jobs.map((j) => j.job), limit: n + spare }));
-    return asked === null ? draws : [{ jobs: [asked.job], limit: 1 }, ...draws];
+    if (room <= 0 && !this.ahead.isActive) return [];
+    const { draws, queueing } = drawsOf(this, this.ahead, { room, limit, at });
+    this.#queueing = queueing;
+    return draws;
   }
 
   /**
@@ -230,7 +170,7 @@ export class PlacementState {
    * vote is exempt: its machine is drawn for it alone.
    */
   place(candidates: readonly Candidate[], { at, random, limit = Number.POSITIVE_INFINITY, rooms }: PlaceOptions): Assignment[] {
-    this.#undo();
+    for (const assigned of this.#provisional.splice(0)) this.#unassign(assigned);
     this.#unplaced.clear();
     const mayRun = new Map<string, FleetNode[]>();
     const beginnings = new Map<string, ShardBars['alike']>();
@@ -242,16 +182,19 @@ export class PlacementState {
       queue.list.push({ candidate, job });
       queues.set(job.tenant, queue);
     }
-    const { asked: large } = this.#reservation;
-    // That job was drawn separately from its tenant's other jobs, so restore the order.
-    if (large !== null) queues.get(large.tenant)?.list.sort((a, b) => byUrgency(a.job, b.job));
+    const { asked: large } = this.reservation;
+    // Some jobs were drawn separately from their tenant's other jobs, so restore the order.
+    if (large !== null || this.#queueing.size > 0)
+      for (const { list } of queues.values()) list.sort((a, b) => (a.job === b.job ? 0 : byUrgency(a.job, b.job)));
     for (const tenant of queues.keys()) this.tenants.setRoom(tenant, rooms?.get(tenant));
     const asked = candidates.reduce((sum, { wanted }) => sum + wanted, 0);
     this.#filling = asked >= Math.min(limit, this.#drawnFor, this.freeSlots()) ? new Map() : null;
     const tenants = [...queues].map(([tenant, queue]) => ({ tenant, usage: this.tenants.usageOf(tenant), queue }));
-    const assignments: Assignment[] = [];
-    while (tenants.length > 0 && assignments.length < limit) {
-      const turn = least(tenants, (t) => this.tenants.shareOf(t.tenant, t.usage, this.#total));
+    tenants.sort((a, b) => this.tenants.servedAt(a.tenant) - this.tenants.servedAt(b.tenant));
+    const assigned = this.#provisional;
+    const left: ShardRequest[] = [];
+    while (tenants.length > 0 && assigned.length < limit) {
+      const turn = least(tenants, (t) => this.shareOf(t.tenant, t.usage));
       const entry = turn.queue.list[turn.queue.next++];
       if (entry === undefined) {
         tenants.splice(tenants.indexOf(turn), 1);
@@ -260,54 +203,54 @@ export class PlacementState {
       const { candidate, job } = entry;
       let nodes = mayRun.get(job.job);
       if (nodes === undefined) {
-        nodes = this.#open(job, at);
+        nodes = this.withRoom(job, at);
         mayRun.set(job.job, nodes);
         beginnings.set(job.job, this.#beginning(job, at));
       }
+      const requestOf = (): ShardRequest => this.#requestOf(candidate, job, at, beginnings.get(job.job));
       if (nodes.length === 0) {
         this.#unplaced.add(job.job);
-        if (job !== large || assignments.length > 0 || this.tenants.isOverQuota(job)) continue;
-        const { bars } = this.#requestOf(candidate, job, at, beginnings.get(job.job));
-        const able = this.#able(job, at).filter((node) => shardBlock(node, bars) === null);
-        this.#reservation.begin(job, able, at, random);
+        if (this.ahead.isActive) left.push(requestOf());
+        if (job !== large || assigned.length > 0 || this.tenants.isOverQuota(job)) continue;
+        const { bars } = requestOf();
+        const able = this.able(job, at).filter((node) => shardBlock(node, bars) === null);
+        this.reservation.begin(job, able, at, random);
         mayRun.clear();
         continue;
       }
-      const request = this.#requestOf(candidate, job, at, beginnings.get(job.job));
-      if (this.#wouldCut(request, limit - assignments.length)) break;
-      const placed = this.#placeShard(request, nodes, assignments, random);
-      if (!placed) this.#unplaced.add(job.job);
+      const request = requestOf();
+      if (this.#wouldCut(request, limit - assigned.length)) break;
+      this.#placeShard(request, nodes, random);
+      if (request.placed < candidate.wanted) left.push(request);
+      if (request.placed > 0) continue;
+      this.#unplaced.add(job.job);
       // Capacity only shrinks from here on: if a shard without barred devices found none, the other shards of its job find none either.
-      if (!placed && request.bars.devices.size === 0 && job.demand.classBy === null) mayRun.set(job.job, []);
+      if (request.bars.devices.size === 0 && job.demand.classBy === null) mayRun.set(job.job, []);
     }
-    return assignments;
+    for (const job of beginnings.keys()) this.ahead.forget(job);
+    // If the round was cut short, there are still free slots, and the next one starts at once.
+    if (tenants.length === 0 && this.ahead.isActive) this.ahead.enqueue(left, assigned, { at, random, limit });
+    return assigned.map(({ shardId, node }) => ({ shardId, device: node.device }));
   }
 
   /** Turns the last placement's assignments into the given leases, and releases the resources of the rest. */
   settle(leases: readonly Lease[], drawn: readonly Draw[] = [], candidates: readonly Candidate[] = []): void {
     const made = new Map(leases.map((lease) => [`${lease.shardId} ${lease.device}`, lease]));
-    for (const { shardId, node, job, claim } of this.#provisional.splice(0)) {
+    for (const assigned of this.#provisional.splice(0)) {
+      const { shardId, node, job, claim } = assigned;
       const lease = made.get(`${shardId} ${node.device}`);
-      if (lease !== undefined && this.nodes.get(node.device) === node) this.#held.add(lease, node, this.jobs.get(lease.job), claim);
-      else this.#releaseClaim(node, job, claim);
+      if (lease === undefined || this.nodes.get(node.device) !== node) this.#unassign(assigned);
+      else if (claim === null) this.held.enqueue(lease, assigned);
+      else this.held.add(lease, node, job, claim);
     }
-    this.#aside.settle(leases, drawn, candidates, this.#unplaced);
-    this.#reservation.settle(leases, (job) => this.#aside.isExhausted(job));
-  }
-
-  /** The GPUs that are reserved for these leases of a job. */
-  grantsOf(job: string, fences: readonly Fence[]): { readonly fence: Fence; readonly gpus: Claim['gpus'] }[] {
-    if (this.jobs.get(job)?.demand.gpus === 0) return [];
-    return fences.map((fence) => ({ fence, gpus: this.#held.gpusOf(fence) })).filter(({ gpus }) => gpus.length > 0);
+    this.aside.settle(leases, drawn, candidates, this.#unplaced);
+    for (const job of drawn.flatMap(({ jobs }) => jobs)) if (this.aside.isExhausted(job)) this.ahead.forget(job);
+    this.reservation.settle(leases, (job) => this.aside.isExhausted(job));
   }
 
   /** The site of a device, even one that is not connected here; null if unknown. */
   siteOf(device: string): string | null {
     return this.nodes.get(device)?.site ?? this.record.siteOf(device);
-  }
-
-  attemptsByJob(devices?: ReadonlySet<string>): Map<string, number> {
-    return this.#held.countByJob(devices);
   }
 
   /** For each connected device, why it cannot take an attempt of this job (or shard) now; null if it can. */
@@ -316,10 +259,7 @@ export class PlacementState {
     const bars = alike === undefined ? asked : { ...asked, alike };
     return [...this.nodes.values()].map(
       (node) =>
-        this.reputations.block(node, job, at) ??
-        shardBlock(node, bars) ??
-        this.#reservation.block(node, job) ??
-        roomBlock(node, job.demand),
+        this.reputations.block(node, job, at) ?? shardBlock(node, bars) ?? this.reservation.block(node, job) ?? roomBlock(node, job.demand),
     );
   }
 
@@ -328,7 +268,7 @@ export class PlacementState {
     const bars = { owners, ...barsOf(candidate, job, (device) => this.siteOf(device), beginning) };
     const failed = this.failed.bar(job.job, candidate.index, at, (than) => this.#othersMayRun(job, bars, than, at));
     for (const device of failed) bars.devices.add(device);
-    return { candidate, job, bars };
+    return { candidate, job, placed: 0, bars };
   }
 
   #othersMayRun(job: OpenJob, bars: ShardBars, than: ReadonlySet<string>, at: number): boolean {
@@ -339,37 +279,14 @@ export class PlacementState {
     return false;
   }
 
-  /** Whether the node accepts new attempts. */
-  #isOpen(node: FleetNode): boolean {
-    return !node.draining && !node.suspended && !this.#reservation.isEmptying(node);
-  }
-
-  #hasSlot(node: FleetNode): boolean {
-    return node.freeSlots > 0 && this.#isOpen(node);
-  }
-
-  /** Machines that may run the job, busy or not. */
-  #able(job: OpenJob, at: number): FleetNode[] {
-    return [...this.nodes.values()].filter((node) => this.reputations.block(node, job, at) === null);
-  }
-
-  /** Machines that may run the job and have capacity now: no other machine gains any within one placement. */
-  #open(job: OpenJob, at: number): FleetNode[] {
-    const open: FleetNode[] = [];
-    for (const node of this.nodes.values()) {
-      if (this.#hasRoom(node, job, at)) open.push(node);
-    }
-    return open;
-  }
-
   /** The classes in which a new shard may start, if the job's shards must stay in one class. */
   #beginning(job: OpenJob, at: number): ShardBars['alike'] {
     if (job.demand.classBy === null) return undefined;
-    return this.record.beginning(job.demand, this.#able(job, at), this.nodes);
+    return this.record.beginning(job.demand, this.able(job, at), this.nodes);
   }
 
-  /** Returns false if no machine was found for the shard's first attempt. */
-  #placeShard({ candidate, job, bars }: ShardRequest, nodes: readonly FleetNode[], out: Assignment[], random: () => number): boolean {
+  #placeShard(request: ShardRequest, nodes: readonly FleetNode[], random: () => number): void {
+    const { candidate, job, bars } = request;
     const { demand } = job;
     const environment = demand.environment && cacheKeyOf(job.tenant, demand.environment.id);
     const preferencesOf = (node: FleetNode): Preferences => ({
@@ -379,27 +296,21 @@ export class PlacementState {
     });
     const isNew = candidate.barred.length === 0 && candidate.again !== true;
     for (let n = 0; n < candidate.wanted; n++) {
-      if (this.tenants.isOverQuota(job)) return n > 0;
+      if (this.tenants.isOverQuota(job)) return;
       const place = this.#filling === null ? null : fillingOf(candidate, n);
       const chosen = (): FleetNode | undefined =>
         isNew && n === 0 ? bestMachine(nodes, demand, bars, preferencesOf) : anyMachine(nodes, demand, bars, random);
       const node = this.#next(job, place, bars) ?? chosen();
-      if (node === undefined) return n > 0;
+      if (node === undefined) return;
       if (place !== null) this.#filling?.set(place, node);
-      bars.devices.add(node.device);
-      bars.owners?.add(node.device);
-      if (job.demand.constraints.spread === 'site' && node.site !== null) bars.sites.add(node.site);
-      const { classBy: by } = job.demand;
-      if (by !== null) bars.alike = { by, classes: new Set([node.classes[by] ?? '']) };
+      addAttempt(request, node);
       const claim = charge(node, job.demand);
       node.freeSlots -= 1;
       this.tenants.add(job, 1);
       this.tenants.take(job);
       if (job.demand.gpus > 0) this.#coresPerGpu += (job.demand.cores / job.demand.gpus - this.#coresPerGpu) * 0.01;
       this.#provisional.push({ shardId: candidate.shardId, node, job, claim });
-      out.push({ shardId: candidate.shardId, device: node.device });
     }
-    return true;
   }
 
   /**
@@ -418,54 +329,25 @@ export class PlacementState {
     return last !== undefined && left < candidate.wanted * last.slots && this.#next(job, place, bars) === undefined;
   }
 
-  /** Jobs that fitted nowhere may fit on this node now. */
+  /** Jobs that fitted nowhere may fit on this node now, or into their queue there. */
   #unstick(node: FleetNode): void {
-    this.#aside.unstickWhere((id) => {
+    this.aside.unstickWhere((id) => {
       const job = this.jobs.get(id);
-      return job === undefined || (roomBlock(node, job.demand) === null && !this.#reservation.keeps(node, job));
+      const queue = this.held.queues.get(id)?.get(node.device);
+      if (job === undefined || (queue?.room(queue.slots) ?? 0) > 0) return true;
+      return roomBlock(node, job.demand) === null && !this.reservation.keeps(node, job);
     });
   }
 
-  #anyRoom(job: OpenJob, at: number): boolean {
-    // A node that had capacity a moment ago usually still has.
-    const hint = this.#lastWithCapacity.get(job.job);
-    if (hint !== undefined && this.nodes.get(hint.device) === hint && this.#hasRoom(hint, job, at)) return true;
-    for (const node of this.nodes.values()) {
-      if (!this.#hasRoom(node, job, at)) continue;
-      this.#lastWithCapacity.set(job.job, node);
-      return true;
-    }
-    this.#lastWithCapacity.delete(job.job);
-    return false;
-  }
-
-  #hasRoom(node: FleetNode, job: OpenJob, at: number): boolean {
-    return roomBlock(node, job.demand) === null && this.reputations.block(node, job, at) === null && !this.#reservation.keeps(node, job);
-  }
-
-  #releaseClaim(node: FleetNode, job: OpenJob, claim: Claim): void {
+  #unassign({ node, job, claim }: Provisional): void {
+    this.tenants.ended(job);
+    if (claim === null) return;
     refund(node, claim);
     node.freeSlots += 1;
     this.tenants.add(job, -1);
-    this.tenants.ended(job);
-  }
-
-  #undo(): void {
-    for (const { node, job, claim } of this.#provisional.splice(0)) this.#releaseClaim(node, job, claim);
   }
 }
 
-/** How many votes may be unrecorded while their machines take new work: enough for a few commits. */
-const MAX_VACATED = 2_000;
-/** The most jobs of one tenant that a round examines. */
-const JOBS_PER_DRAW = 64;
-/**
- * How many jobs one round may fail to place, divided equally among the tenants; each was checked against all nodes. The rest wait for the
- * next round.
- */
-const MISSES_PER_DRAW = 512;
-/** How many shards beyond its share a round examines for each tenant. */
-const SPARE = 8;
 const YIELDED_NOTHING = { outcome: 'none', at: 0 } as const;
 const NO_BARS: ShardBars = { devices: new Set(), sites: new Set() };
 

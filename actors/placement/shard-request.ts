@@ -1,5 +1,6 @@
 import type { Candidate } from '#store/claims.ts';
 
+import type { FleetNode } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
 import type { OpenJob } from './job-order.ts';
 
@@ -7,6 +8,8 @@ import type { OpenJob } from './job-order.ts';
 export interface ShardRequest {
   readonly candidate: Candidate;
   readonly job: OpenJob;
+  /** The attempts that this placement has assigned. */
+  placed: number;
   readonly bars: {
     readonly devices: Set<string>;
     readonly sites: Set<string>;
@@ -31,6 +34,17 @@ export function barsOf(
   // Once a shard has started, the store bars all machines of other classes.
   const isNew = candidate.barred.length === 0;
   return { devices: new Set(candidate.barred), sites, ...(isNew && beginning !== undefined ? { alike: beginning } : {}) };
+}
+
+/** Notes an attempt on this machine, which bars it and those like it from the shard's further attempts. */
+export function addAttempt(request: ShardRequest, node: FleetNode): void {
+  const { bars, job } = request;
+  const { constraints, classBy: by } = job.demand;
+  request.placed += 1;
+  bars.devices.add(node.device);
+  bars.owners?.add(node.device);
+  if (constraints.spread === 'site' && node.site !== null) bars.sites.add(node.site);
+  if (by !== null) bars.alike = { by, classes: new Set([node.classes[by] ?? '']) };
 }
 
 /**

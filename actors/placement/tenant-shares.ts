@@ -13,6 +13,8 @@ export class TenantShares {
   readonly #rooms = new Map<string, RemainingQuota>();
   /** Tenants whose remaining quota may have grown since the last claim. */
   readonly #freed = new Set<string>();
+  readonly #servedAt = new Map<string, number>();
+  #served = 0;
 
   setWeight(tenant: string, weight: number): void {
     this.#weights.set(tenant, weight);
@@ -27,6 +29,12 @@ export class TenantShares {
   /** Counts an attempt of this job as started (1) or ended (-1). */
   add({ tenant, demand }: OpenJob, times: 1 | -1): void {
     addUsage(this.usageOf(tenant), demand, times);
+    if (times === 1) this.#servedAt.set(tenant, (this.#served += 1));
+  }
+
+  /** Smaller for a tenant whose last attempt started earlier. Tenants with equal shares take turns in this order. */
+  servedAt(tenant: string): number {
+    return this.#servedAt.get(tenant) ?? 0;
   }
 
   /** The tenant's weighted dominant share. The tenant with the smallest is served next. */

@@ -75,7 +75,7 @@ export const quorumActor = defineActor({
     const isAudited = auditCoin(args.auditSecret, args.auditShare ?? AUDIT_SHARE);
     const turns = new Turns<Arrival>();
     const stalled = new StalledShards(ballots, trust, rule, context.clock.now());
-    const scope = { context, services, job, epoch, owner, rule, trust, ballots, turns, claims, leaves, outputs, isAudited };
+    const scope = { context, services, job, epoch, owner, rule, trust, ballots, turns, leaves, outputs, isAudited };
     const counter = createVoteCounter(scope, judgeReady);
     context.every(RECHECK_MS, recheck);
 
@@ -204,12 +204,8 @@ export const quorumActor = defineActor({
       failed(index) {
         ballots.close(index);
         ballots.forget(index);
-        claims.forget(index);
       },
       inputs: (inputs) => void (claims.inputs = inputs),
-      commanded(shards) {
-        for (const { shard, inputDigest } of shards) if (open.has(shard)) claims.remember(shard, inputDigest);
-      },
       leased(attempts) {
         for (const attempt of attempts) ballots.leased(attempt);
       },

@@ -46,8 +46,6 @@ export const QuorumProtocol = protocol('quorum', {
   /** Attempts that may vote from now on. Sent before their commands. */
   leased: tell<Pick<AttemptRow, 'fence' | 'shardId' | 'index' | 'device' | 'machineClass'>[]>(),
   inputs: tell<JobInputs>(),
-  /** The input digests in the commands of new attempts, so that they are not computed again for the votes. */
-  commanded: tell<readonly { readonly shard: number; readonly inputDigest: string }[]>(),
   vote: tell<IncomingVote>(),
   votes: tell<IncomingVotes>(),
   /** The shard has failed while its job continues. It takes no more votes. */

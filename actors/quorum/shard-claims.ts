@@ -20,8 +20,6 @@ export interface JobInputs {
 export class ShardClaims {
   inputs: JobInputs;
   readonly #rules: ClaimRules;
-  /** The digests of open map shards, as computed for their commands. */
-  readonly #digests = new Map<number, string>();
 
   constructor(rules: ClaimRules, inputs: JobInputs) {
     this.#rules = rules;
@@ -30,16 +28,8 @@ export class ShardClaims {
 
   of(index: number): Claim {
     const { spec, mergeDigest = '' } = this.inputs;
-    const inputDigest = this.#isMerge(index) ? mergeDigest : (this.#digests.get(index) ?? this.#rules.mapInputDigest(spec, index));
+    const inputDigest = this.#isMerge(index) ? mergeDigest : this.#rules.mapInputDigest(spec, index);
     return { module: this.#rules.moduleOf(spec, index), inputDigest };
-  }
-
-  remember(index: number, digest: string): void {
-    if (!this.#isMerge(index)) this.#digests.set(index, digest);
-  }
-
-  forget(index: number): void {
-    this.#digests.delete(index);
   }
 
   #isMerge(index: number): boolean {

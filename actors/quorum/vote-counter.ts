@@ -5,6 +5,7 @@ import type { Comparable } from '#contract/jobs/comparator.ts';
 import { fenceText, type Fence, type ObjectRef } from '#contract/primitives.ts';
 import type { BatchPlace } from '#contract/receipts/vote-batch.ts';
 import type { Context } from '#runtime/actor/actor.ts';
+import type { NewAttemptReport } from '#store/attempt-reports.ts';
 import type { Change, ReputationUpdate, Outcome } from '#store/changes.ts';
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import { isHandedOver } from '#store/stale-epoch.ts';
@@ -19,7 +20,6 @@ import { RefusalQuota } from './refusal-quota.ts';
 import { reputationUpdatesOf } from './reputation-updates.ts';
 import { watchSameOwner } from './same-owner.ts';
 import type { SettledLeaves } from './settled-leaves.ts';
-import type { ShardClaims } from './shard-claims.ts';
 import type { AppTrust } from './trust-registry.ts';
 import type { KnownLease } from './vote-checks.ts';
 import type { Turns } from './vote-order.ts';
@@ -54,7 +54,6 @@ export interface QuorumScope {
   readonly trust: AppTrust;
   readonly ballots: Ballots;
   readonly turns: Turns<Arrival>;
-  readonly claims: ShardClaims;
   readonly leaves: SettledLeaves;
   readonly outputs: Outputs;
   readonly isAudited: (job: string, index: number) => boolean;
@@ -81,6 +80,13 @@ export interface VoteCounter {
   accept(shard: OpenShard, ballot: ShardBallot, verdict: Verdict): void;
   /** Reports to the JobActor if the votes on a shard keep disagreeing. */
   readonly noteDisagreement: (index: number, ballot: ShardBallot, isAccepted: boolean) => void;
+}
+
+function reportOf({ message: { job, shard: index, fence, report }, device }: IncomingVote): NewAttemptReport | undefined {
+  if (report === undefined) return undefined;
+  const { stdoutIsOutput, logs, ...rest } = report;
+  const stdout = stdoutIsOutput === true ? [{ stream: 'stdout' as const, offset: 0, bytes: new Uint8Array() }] : [];
+  return { job, index, attempt: fence.seq, device, logs: [...stdout, ...logs], ...rest };
 }
 
 /** @param onCommitted called after each commit, which may have unblocked waiting votes */
@@ -170,12 +176,13 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
     const ballot = ballots.of(index);
     const row = rowOf(vote, lease.shardId, { refusal: null, at });
     ballots.add(ballot, row, scope.outputs.valueOf(vote));
+    const report = reportOf(vote);
     const verdict = judge(ballot, rule, trust);
     // While the shard waits for a trusted device, no other device can decide it.
     const awaitsTrusted = open.get(index)?.coreOnly === true && verdict.by !== 'core';
     const decision = awaitsTrusted || verdict.decision === 'unreachable' ? 'none' : verdict.decision;
     const shard = decision === 'accept' ? ballots.close(index) : open.get(index);
-    const change = { type: 'vote', partition, epoch, vote: row, decision, restsOn: ballot.votes.length - 1 } as const;
+    const change = { type: 'vote', partition, epoch, vote: row, decision, restsOn: ballot.votes.length - 1, report } as const;
     const accepted = decision === 'accept' && verdict.leading !== null ? { accepted: verdict.leading.output } : {};
     const reputation =
       rule.type === 'belief' ? { reputationUpdates: { app: trust.app, updates: reputationUpdates(vote, ballot, verdict) } } : {};
@@ -223,7 +230,6 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
     noteSameOwner(ballots.of(index), verdict);
     leaves.settled(index, verdict, ballots.of(index).votes.length);
     ballots.forget(index);
-    scope.claims.forget(index);
     if (verdict.leading !== null) provisional.push({ index, output: verdict.leading.output });
   }
 

@@ -1,6 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
+import { resultTimeoutMs, type RunCommand } from '#contract/agent/agent-link.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import { type Fence, fenceText } from '#contract/primitives.ts';
@@ -21,6 +21,7 @@ export interface ShardArgs {
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;
+  readonly commandsOf: (leases: readonly Lease[]) => Promise<readonly RunCommand[]>;
 }
 
 /** Drives the attempts of one job's shards; shard.state.ts describes their states. */
@@ -129,6 +130,19 @@ export const shardActor = defineActor({
       for (const lease of leases) if (attempts.get(lease.fence) !== undefined) end(lease, 'released', reason);
     }
 
+    function command(device: DeviceRef, leases: readonly Lease[]): void {
+      context.pipe(args.commandsOf(leases), (result) => {
+        if (!result.ok) {
+          services.log.warn({ job: job.id, error: result.error }, 'the commands of attempts could not be built');
+          return release(leases, 'its command could not be made');
+        }
+        // Some attempts may have ended while the URLs of their objects were signed.
+        const live = result.value.filter(({ fence }) => attempts.get(fence) !== undefined);
+        for (const { fence, checkpoint } of live) registryOf(fence)?.given(checkpoint?.from?.sha256 ?? null);
+        if (live.length > 0 && device.run(live) !== 'accepted') release(leases, 'the device could not take the command');
+      });
+    }
+
     function stop(attempt: LiveAttempt, reason: 'superseded' | 'cancelled'): void {
       const { fence, device, state } = attempt;
       device.stopAttempt({ partition: job.partition, epoch, fence, reason });
@@ -145,18 +159,11 @@ export const shardActor = defineActor({
 
     return {
       leased(placed) {
-        for (const [device, ofDevice] of Map.groupBy(placed, (one) => one.device))
-          keep(
-            device,
-            ofDevice.map(({ lease }) => lease),
-          );
-      },
-      commands({ device, leases, commands }) {
-        if (commands === null) return release(leases, 'its command could not be made');
-        // Some attempts may have ended while the URLs of their objects were signed.
-        const live = commands.filter(({ fence }) => attempts.get(fence) !== undefined);
-        for (const { fence, checkpoint } of live) registryOf(fence)?.given(checkpoint?.from?.sha256 ?? null);
-        if (live.length > 0 && device.run(live) !== 'accepted') release(leases, 'the device could not take the command');
+        for (const [device, ofDevice] of Map.groupBy(placed, (one) => one.device)) {
+          const leases = ofDevice.map(({ lease }) => lease);
+          keep(device, leases);
+          command(device, leases);
+        }
       },
       adopted({ index, fence, device }) {
         keep(device, [{ index, fence }]);

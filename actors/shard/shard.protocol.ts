@@ -1,16 +1,12 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { AttemptEvent, CheckpointEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
-import type { RunCommand } from '#contract/agent/agent-link.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
-import type { Lease } from '#store/claims.ts';
 
 /** Attempts of a job's shards, from the first lease of each shard to its provisional result. */
 export const ShardProtocol = protocol('shard', {
   leased: tell<PlacedLease[]>(),
-  /** The commands for one device's leases, which `leased` has announced. Null if they could not be made. */
-  commands: tell<{ device: DeviceRef; leases: readonly Lease[]; commands: readonly RunCommand[] | null }>(),
   /** An attempt from before a restart, which its device still held when it reconnected. */
   adopted: tell<{ index: number; fence: Fence; device: DeviceRef }>(),
   attempt: tell<AttemptEvent>(),

@@ -1,7 +1,8 @@
 import type { DriverResult } from '#agent/drivers/driver.ts';
 import type { AttemptReportMessage, LogChunk, LogStream } from '#contract/agent/attempt-report.ts';
-import type { Fence } from '#contract/primitives.ts';
+import { type Fence, INLINE_LIMIT } from '#contract/primitives.ts';
 
+import type { OnlyReport } from './attempt.protocol.ts';
 import { LogBuffer } from './log-buffer.ts';
 
 const REPORT_EVERY_MS = 200;
@@ -28,6 +29,8 @@ export interface ReporterOptions {
   readonly send: (message: AttemptReportMessage, taken?: () => void) => void;
   /** If stdout is the result, which is stored anyway: how much of its unsent end a successful attempt still sends. */
   readonly resultLogBytes: number | undefined;
+  /** The log of stdout may differ from the result, because secrets are masked in it. */
+  readonly isMasked?: boolean;
 }
 
 /** Sends the logs, the progress and finally the resource usage of one attempt. One report at a time waits for the link. */
@@ -35,15 +38,16 @@ export interface AttemptReporter {
   log(stream: LogStream, bytes: Uint8Array): void;
   /** A new session has dropped the report that was waiting. */
   resume(): void;
-  /** Sends the last report. `result` is null if nothing ran. */
-  end(result: DriverResult | null): void;
+  /** Sends the last report, or returns it if it can travel with the vote. `result` is null if nothing ran. */
+  end(result: DriverResult | null): OnlyReport | undefined;
 }
 
-export function createAttemptReporter({ fence, after, send, resultLogBytes }: ReporterOptions): AttemptReporter {
+export function createAttemptReporter({ fence, after, send, resultLogBytes, isMasked = false }: ReporterOptions): AttemptReporter {
   const buffers = { stdout: new LogBuffer('stdout'), stderr: new LogBuffer('stderr') };
   let state: 'idle' | 'planned' | 'sending' | 'ended' = 'idle';
   let pauseMs = REPORT_EVERY_MS;
   let unfinishedLine = '';
+  let hasSent = false;
 
   function progressOf(chunks: readonly LogChunk[]): { progress?: number } {
     const text = unfinishedLine + Buffer.concat(chunks.map(({ bytes }) => bytes)).toString('latin1');
@@ -64,6 +68,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes }: Re
     after(pauseMs, () => {
       if (state !== 'planned') return;
       state = 'sending';
+      hasSent = true;
       const message = report();
       pauseMs = message.logs.some(({ bytes }) => bytes.length >= FLOOD.bytes) ? FLOOD.everyMs : REPORT_EVERY_MS;
       send(message, resume);
@@ -83,7 +88,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes }: Re
     },
     resume,
     end(result) {
-      if (state === 'ended') return;
+      if (state === 'ended') return undefined;
       state = 'ended';
       const { exitCode = null, seconds = null, peakMemoryBytes = null } = result ?? {};
       const usage = {
@@ -92,7 +97,12 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes }: Re
         seconds: seconds && Math.max(0, seconds),
         peakMemoryBytes: peakMemoryBytes && Math.max(0, Math.round(peakMemoryBytes)),
       };
-      send({ ...report(result?.ok === true ? resultLogBytes : undefined), usage });
+      const message = { ...report(result?.ok === true ? resultLogBytes : undefined), usage };
+      const stdoutIsOutput = resultLogBytes !== undefined && !isMasked;
+      const isSmall = message.logs.every(({ stream, bytes }) => bytes.length <= INLINE_LIMIT || (stream === 'stdout' && stdoutIsOutput));
+      if (result?.ok === true && !hasSent && isSmall) return { message, stdoutIsOutput };
+      send(message);
+      return undefined;
     },
   };
 }

@@ -11,6 +11,7 @@ import type { DriverResult, JobRunner, ProcessRequest, RunningProcess } from '#a
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import { RESULT_LOG_BYTES } from '#contract/agent/attempt-report.ts';
 import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
 import { INLINE_LIMIT, fenceText, type Body } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
@@ -33,11 +34,10 @@ const REASON_LIMIT = 2_000;
 /** The time for a last checkpoint before a suspension. The user must get the machine back within a second; most modules need less. */
 const LAST_STEPS_MS = 500;
 
-/** If stdout is the result of a successful attempt, this many of its last bytes are also kept as a log. Modules write binary data. */
-const RESULT_LOG_BYTES = { process: 64 * 1024, wasm: 4 * 1024, kernel: 0 } as const;
-
 export interface AttemptArgs {
   readonly command: RunCommand;
+  /** The attempt fetches its files, and then waits for the message `start`. */
+  readonly isQueued?: boolean;
   readonly owner: AttemptOwner;
   readonly runner: JobRunner;
   readonly signer: VoteSigner;
@@ -50,10 +50,25 @@ export interface AttemptArgs {
 }
 
 /** `bytes`: the output itself, if it is small enough to travel in the vote. */
-type Executed = Pick<VoteMessage, 'output' | 'seconds' | 'bytes'>;
+type Output = Pick<VoteMessage, 'output' | 'bytes'>;
+
+/** Whether the attempt's input and output can go through pipes, so that it needs no folder. A command's stdin must be a seekable file. */
+function needsNoFiles({ kind, input, inputList, framed, checkpoint, process }: RunCommand): boolean {
+  if (inputList !== undefined || framed || checkpoint !== undefined) return false;
+  if (kind === 'wasm') return input.every(({ bytes, sha256 }) => bytes !== undefined && sha256Hex(bytes) === sha256);
+  if (process?.argv === undefined || input.some(({ size }) => size > 0)) return false;
+  return (process.outputs ?? process.file ?? process.fileSet ?? process.build) === undefined;
+}
+
+async function describeOutput(file: string, piped: Uint8Array | undefined): Promise<Output> {
+  const size = piped?.length ?? (await stat(file)).size;
+  if (size > INLINE_LIMIT) return { output: { sha256: await hashFile(file), size } };
+  const bytes = new Uint8Array(piped ?? (await readFile(file)));
+  return { output: { sha256: sha256Hex(bytes), size }, bytes };
+}
 
 /**
- * fetching ──▶ running ──▶ voted | failed
+ * fetching ──▶ (queued) ──▶ running ──▶ signing ──▶ voted | failed
  *
  * Stopping it at any point ends the driver's process and removes the attempt's folder.
  */
@@ -63,7 +78,10 @@ export const attemptActor = defineActor({
     const { command, owner } = args;
     const { fence, job, shard } = command;
     const folder = path.join(args.workFolder, fenceText(fence));
-    const outputPath = path.join(folder, 'output');
+    const isPiped = needsNoFiles(command);
+    const outputPath = isPiped ? `${folder}.output` : path.join(folder, 'output');
+    const turn = Promise.withResolvers<void>();
+    if (args.isQueued !== true) turn.resolve();
     const abort = new AbortController();
     const transfer: Transfer = {
       gridUrl: args.gridUrl(),
@@ -83,35 +101,36 @@ export const attemptActor = defineActor({
       after: (ms, run) => context.after(ms, run),
       send: (message, taken) => (command.reports === true ? owner.report(message, taken) : taken?.()),
       resultLogBytes: command.process?.outputs === undefined ? RESULT_LOG_BYTES[command.kind] : undefined,
+      isMasked: command.process?.access !== undefined,
     });
     let makeCheckpoint = (): void => undefined;
     let running: RunningProcess | null = null;
     /** Set while the attempt is suspended, or about to be. */
     let suspensionTimer: Timer | null = null;
     let finished = false;
+    let hasFiles = !isPiped;
 
     context.onStop(async () => {
       abort.abort();
-      await rm(folder, { recursive: true, force: true });
+      turn.resolve();
+      if (hasFiles) await rm(isPiped ? outputPath : folder, { recursive: true, force: true });
     });
 
-    async function execute(): Promise<Executed> {
-      await mkdir(folder, { mode: 0o700 });
+    async function execute(): Promise<DriverResult> {
       const inputPath = path.join(folder, 'input');
-      await writeInput(inputPath);
+      if (!isPiped) {
+        await mkdir(folder, { mode: 0o700 });
+        await writeInput(inputPath);
+      }
       const { process: order, limits } = command;
       const place = { folder, outputPath, limits, bundles: args.bundles, environments: args.environments, transfer };
-      const result = await (order === undefined ? run(inputPath) : withProcessRequest(order, place, (request) => run(inputPath, request)));
-      reporter.end(result);
-      if (!result.ok) throw new DriverFailure(result);
-      const { size } = await stat(outputPath);
-      if (size > INLINE_LIMIT) return { output: { sha256: await hashFile(outputPath), size }, seconds: result.seconds };
-      const bytes = new Uint8Array(await readFile(outputPath));
-      return { output: { sha256: sha256Hex(bytes), size }, seconds: result.seconds, bytes };
+      return order === undefined ? run(inputPath) : withProcessRequest(order, place, (request) => run(inputPath, request));
     }
 
     async function run(inputPath: string, process?: ProcessRequest): Promise<DriverResult> {
       const { kind, limits, kernel, gpus, checkpoint } = command;
+      await turn.promise;
+      abort.signal.throwIfAborted();
       // The module is fetched last, because the cache protects it only for a while and the inputs may take long.
       const cache = { folder: args.cacheFolder, now: () => context.clock.wall() };
       const modulePath = process?.argv === undefined ? await cachedObject(command.module, cache, transfer) : '';
@@ -122,6 +141,7 @@ export const attemptActor = defineActor({
         modulePath,
         args: command.args,
         inputPath,
+        input: isPiped ? Buffer.concat(command.input.flatMap(({ bytes }) => bytes ?? [])) : undefined,
         outputPath,
         limits,
         kernel,
@@ -208,18 +228,18 @@ export const attemptActor = defineActor({
       context.stop();
     }
 
-    async function vote(executed: Executed): Promise<VoteMessage> {
-      const { output } = executed;
-      const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output };
-      const signed = await args.signer.sign(voteBytes(claim));
-      return { type: 'vote', fence, job, shard, ...executed, ...signed };
-    }
-
     async function finish(): Promise<FinishedAttempt> {
-      const executed = await execute();
+      const result = await execute();
       finished = true;
-      const made = await vote(executed);
-      return made.bytes === undefined ? { vote: made, output: outputPath } : { vote: made };
+      hasFiles ||= result.ok && result.bytes === undefined;
+      owner.vacated(fence);
+      const report = reporter.end(result);
+      if (!result.ok) throw new DriverFailure(result);
+      const made = await describeOutput(outputPath, result.bytes);
+      const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output: made.output };
+      const signed = await args.signer.sign(job, voteBytes(claim));
+      const vote: VoteMessage = { type: 'vote', fence, job, shard, ...made, seconds: result.seconds, ...signed };
+      return made.bytes === undefined ? { vote, report, output: outputPath } : { vote, report };
     }
 
     context.pipe(finish(), (result) => {
@@ -230,6 +250,7 @@ export const attemptActor = defineActor({
     });
 
     return {
+      start: () => turn.resolve(),
       checkpointMade(checkpoint) {
         if (!finished) uploader.made(checkpoint);
         if (suspensionTimer !== null) running?.pause();

@@ -8,6 +8,8 @@ import type { AttemptFailure } from './attempt-failure.ts';
 
 /** One execution of one shard on this machine. */
 export const AttemptProtocol = protocol('attempt', {
+  /** A queued attempt has got its slot. */
+  start: tell(),
   /** From the driver: a checkpoint was written to this file. */
   checkpointMade: tell<{ file: string; steps: number }>(),
   /** Asks the module for a checkpoint as soon as it can make one. */
@@ -26,6 +28,13 @@ export type AttemptRef = Ref<typeof AttemptProtocol>;
 export interface FinishedAttempt {
   readonly vote: VoteMessage;
   readonly output?: string;
+  readonly report?: OnlyReport | undefined;
+}
+
+/** The report of a successful attempt that has sent no other, and is small enough to travel with the vote. */
+export interface OnlyReport {
+  readonly message: AttemptReportMessage;
+  readonly stdoutIsOutput: boolean;
 }
 
 export interface FailedAttempt extends AttemptFailure {
@@ -37,6 +46,8 @@ export interface FailedAttempt extends AttemptFailure {
 /** The callbacks through which an attempt reports to its session. */
 export interface AttemptOwner {
   checkpoint(message: CheckpointMessage): void;
+  /** No process of the attempt is left, so its slot is free. */
+  vacated(fence: Fence): void;
   finished(result: FinishedAttempt): void;
   failed(failure: FailedAttempt): void;
   /** May be called after the attempt was stopped. `taken` is called when the link has room for the report. */

@@ -1,9 +1,12 @@
 import { batchVotes, type VoteBatch } from '#contract/receipts/vote-batch.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 
 /** Votes that finish this close to each other share a signature. */
 const GATHER_MS = 5;
+/** While more attempts of the job are queued, no slot waits for the votes, so they can form a larger batch. */
+const QUEUED_GATHER_MS = 200;
 /** A batch of this many votes is signed at once. */
 const MAX_VOTES = 256;
 
@@ -12,49 +15,58 @@ export interface SignedVote {
   readonly batch?: VoteBatch;
 }
 
-/** Signs this machine's votes. Votes that finish together share one signature. */
+/** Signs this machine's votes. Votes on one job that finish together share one signature. */
 export interface VoteSigner {
-  sign(vote: Uint8Array): Promise<SignedVote>;
+  sign(job: string, vote: Uint8Array): Promise<SignedVote>;
 }
 
 export interface VoteSignerOptions {
   readonly key: Pick<KeyPair, 'sign'>;
   /** The number of concurrent attempts. With one, there are no other votes to wait for. */
   readonly slots: number;
-  readonly after: (ms: number, run: () => void) => unknown;
+  readonly hasQueue: (job: string) => boolean;
+  readonly after: (ms: number, run: () => void) => Timer;
 }
 
-export function createVoteSigner({ key, slots, after }: VoteSignerOptions): VoteSigner {
-  let waiting: { readonly vote: Uint8Array; readonly signed: PromiseWithResolvers<SignedVote> }[] = [];
+interface Batch {
+  readonly votes: { readonly vote: Uint8Array; readonly signed: PromiseWithResolvers<SignedVote> }[];
+  waitMs: number;
+  timer?: Timer;
+}
 
-  function signAll(): void {
-    const batch = waiting;
-    waiting = [];
-    const [first] = batch;
-    if (first === undefined) return;
+export function createVoteSigner({ key, slots, hasQueue, after }: VoteSignerOptions): VoteSigner {
+  const batches = new Map<string, Batch>();
+  const signatureOf = (bytes: Uint8Array): string => Buffer.from(key.sign(bytes)).toString('hex');
+
+  function signAll(job: string, { votes }: Batch): void {
+    batches.delete(job);
+    const [first, second] = votes;
     // A single vote is signed directly, without a batch.
-    if (batch.length === 1) return first.signed.resolve({ signature: signatureOf(first.vote) });
+    if (first !== undefined && second === undefined) return first.signed.resolve({ signature: signatureOf(first.vote) });
     const { bytes, places } = batchVotes(
-      batch.map(({ vote }) => vote),
+      votes.map(({ vote }) => vote),
       sha256,
     );
     const signature = signatureOf(bytes);
-    for (const [n, { signed }] of batch.entries()) {
+    for (const [n, { signed }] of votes.entries()) {
       const place = places[n];
       signed.resolve(place === undefined ? { signature } : { signature, batch: place });
     }
   }
 
-  function signatureOf(bytes: Uint8Array): string {
-    return Buffer.from(key.sign(bytes)).toString('hex');
-  }
-
   return {
-    sign(vote) {
+    sign(job, vote) {
       const signed = Promise.withResolvers<SignedVote>();
-      waiting.push({ vote, signed });
-      if (slots <= 1 || waiting.length >= MAX_VOTES) signAll();
-      else if (waiting.length === 1) after(GATHER_MS, signAll);
+      const batch = batches.get(job) ?? { votes: [], waitMs: Number.POSITIVE_INFINITY };
+      batches.set(job, batch);
+      const isFull = batch.votes.push({ vote, signed }) >= MAX_VOTES;
+      const waitMs = isFull ? 0 : hasQueue(job) ? QUEUED_GATHER_MS : slots <= 1 ? 0 : GATHER_MS;
+      if (waitMs < batch.waitMs) {
+        batch.waitMs = waitMs;
+        batch.timer?.cancel();
+        if (waitMs === 0) signAll(job, batch);
+        else batch.timer = after(waitMs, () => signAll(job, batch));
+      }
       return signed.promise;
     },
   };

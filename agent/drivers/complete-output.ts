@@ -14,19 +14,19 @@ export type Outcome = Extract<DriverResult, { ok: false }> | Omit<Extract<Driver
  * fault of the machine, such as a full disk or a process that cannot be started.
  */
 export async function completeOutput(
-  { outputPath, limits, signal }: Pick<DriverRequest, 'outputPath' | 'limits' | 'signal'>,
+  { input, outputPath, limits, signal }: Pick<DriverRequest, 'input' | 'outputPath' | 'limits' | 'signal'>,
   run: () => Promise<Outcome>,
 ): Promise<DriverResult> {
   try {
     if (signal.aborted) return { ok: false, reason: 'stopped' };
     // A sandbox can be given only files that exist.
-    await writeFile(outputPath, '', { flag: 'wx', mode: 0o600 });
+    if (input === undefined) await writeFile(outputPath, '', { flag: 'wx', mode: 0o600 });
     const result = await run();
     if (!result.ok) {
       await rm(outputPath, { force: true });
       return result;
     }
-    const { size } = await lstat(outputPath);
+    const size = result.bytes?.length ?? (await lstat(outputPath)).size;
     if (size <= limits.outputMiB * MIB) return { ...result, size };
     await rm(outputPath, { force: true });
     return { ...result, ok: false, reason: outputReason(limits) };

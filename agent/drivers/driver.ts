@@ -71,6 +71,11 @@ export interface DriverRequest {
   args: string[];
   /** The file whose bytes are the standard input. */
   inputPath: string;
+  /**
+   * In place of `inputPath`, for a WASM module without checkpoints, and for a command without stdin or `collect`. An output of at most
+   * INLINE_LIMIT bytes is then returned in `bytes`, and has no file.
+   */
+  input?: Uint8Array | undefined;
   /** The file to create for the standard output. It must not exist yet, and does not exist after a failure. */
   outputPath: string;
   limits: Limits;
@@ -168,7 +173,7 @@ export type DriverResult = Measured & DriverOutcome;
 
 type DriverOutcome =
   /** `seconds`: wall time in which the attempt ran; `size`: bytes of the output. */
-  | { ok: true; seconds: number; size: number }
+  | { ok: true; seconds: number; size: number; bytes?: Uint8Array | undefined }
   /** `reason` is shown to users and has at most 2000 characters. */
   | {
       ok: false;

@@ -1,6 +1,8 @@
 import type { FailedAttempt, FinishedAttempt } from '#agent/attempt/attempt.protocol.ts';
-import type { CheckpointMessage, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { CheckpointMessage, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
+import type { Fence } from '#contract/primitives.ts';
+import type { Context } from '#runtime/actor/actor.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
@@ -17,13 +19,14 @@ export const SessionProtocol = protocol('session', {
   message: tell<{ message: ToAgent; consumed: () => void }>(),
   suspended: tell(),
   refused: tell<{ reason: string; final: boolean }>(),
-  /** From attempts and models. */
+  /** From attempts. */
   checkpoint: tell<CheckpointMessage>(),
+  vacated: tell<Fence>(),
   finished: tell<FinishedAttempt>(),
   failed: tell<FailedAttempt>(),
-  send: tell<FromAgent>(),
   /** A new reading of the machine's vitals. */
   vitals: tell<Vitals>(),
   report: ask<void, SessionReport>(),
 });
+export type SessionContext = Context<typeof SessionProtocol>;
 export type SessionRef = Ref<typeof SessionProtocol>;

@@ -22,8 +22,8 @@ function whole(batch: readonly VoteMessage[]): OutgoingVotes[] | null {
   if (batch.reduce((sum, { bytes }) => sum + (bytes?.length ?? 0), 0) > OUTPUT_BYTES) return null;
   const { job, signature } = first;
   const ordered = batch.toSorted((a, b) => (a.batch?.index ?? 0) - (b.batch?.index ?? 0));
-  const votes = ordered.map(({ fence, shard, output, bytes, seconds }) => {
-    return { fence, shard, output, seconds, ...(bytes === undefined ? {} : { bytes }) };
+  const votes = ordered.map(({ fence, shard, output, bytes, seconds, report }) => {
+    return { fence, shard, output, seconds, ...(bytes && { bytes }), ...(report && { report }) };
   });
   return [{ message: { type: 'votes', job, signature, votes }, fences: ordered.map(({ fence }) => fence) }];
 }

@@ -4,8 +4,8 @@ import { identityOf, needOf, type OfferedModel, type OfferedUpstream, takesImage
 import { STAGES } from '#contract/agent/stage-link.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
-import { Capabilities, GPU_GRANTS } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, FAILURE_CODES } from '#contract/agent/attempt-report.ts';
+import { Capabilities, GPU_GRANTS, QUEUES } from '#contract/agent/agent-link.ts';
+import { ATTEMPT_REPORTS, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
@@ -113,6 +113,8 @@ export function readCapabilities(options: {
       INPUT_LISTS,
       ATTEMPT_REPORTS,
       FAILURE_CODES,
+      VOTE_REPORTS,
+      QUEUES,
       PROCESS_TREE,
       GPU_GRANTS,
       ...(options.driverFeatures ?? []),

@@ -11,6 +11,7 @@ type Lane = 'control' | 'data';
 const COMMANDS: { readonly [T in ToAgent['type']]: Lane } = {
   run: 'data',
   runs: 'data',
+  reclaim: 'data',
   stop: 'control',
   voteSettled: 'control',
   votesAccepted: 'data',
@@ -41,6 +42,7 @@ const REPORTS: { readonly [T in FromAgent['type']]: Lane } = {
   attemptFailed: 'data',
   attemptReport: 'data',
   attemptReleased: 'data',
+  reclaimed: 'data',
   drained: 'data',
   offer: 'data',
   checkpoint: 'data',

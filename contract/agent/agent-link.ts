@@ -38,7 +38,7 @@ import {
 import { MAX_VOTE_BATCH, VoteBatch } from '../receipts/vote-batch.ts';
 import { AccessOffer, AccessOrder } from './access-order.ts';
 import { Installation, RestartMessage, UpdateMessage, UpdateStateMessage } from './agent-update.ts';
-import { AttemptReportMessage, FailureCause, Fault } from './attempt-report.ts';
+import { AttemptReportMessage, FailureCause, Fault, VoteReport } from './attempt-report.ts';
 import { STAGE_COMMANDS, STAGE_REPORTS, StageInventory } from './stage-link.ts';
 import { Disturbance, UNKNOWN_VITALS, Vitals } from './vitals.ts';
 
@@ -182,6 +182,9 @@ export const GPU_GRANTS = 'gpu-grants';
 const GpuGrant = z.strictObject({ index: z.number().int().min(0).max(63), memoryMiB: z.number().int().nonnegative() });
 export type GpuGrant = z.infer<typeof GpuGrant>;
 
+/** The feature of an agent that queues attempts behind those of the same job, and hands them back on request. */
+export const QUEUES = 'queues';
+
 /** One execution of one shard. */
 export const RunCommand = z.strictObject({
   type: z.literal('run'),
@@ -211,6 +214,13 @@ export const RunCommand = z.strictObject({
   reports: z.literal(true).optional(),
   /** The coordinator accepts `cause` in `attemptFailed`. For agents with the feature `failure-codes`. */
   codes: z.literal(true).optional(),
+  /** The coordinator accepts `report` in a vote. For agents with the feature `vote-reports`. */
+  voteReports: z.literal(true).optional(),
+  /**
+   * The slots that are reserved for the job on this machine. The attempt is queued until fewer of the job's attempts run. Absent: it starts
+   * at once. For agents with the feature `queues`.
+   */
+  slots: z.number().int().min(1).max(4096).optional(),
   /**
    * The agent may hand the attempt back when the machine is needed, except for these disturbances. Absent: it may not hand it back. For
    * agents with the feature `gives-way`.
@@ -227,40 +237,33 @@ export function resultTimeoutMs({ timeoutSeconds }: Limits): number {
   return timeoutSeconds * 1_000 + 300_000;
 }
 
+/** The fields that differ between the shards of a job. */
+const OF_SHARD = {
+  fence: true,
+  shard: true,
+  args: true,
+  input: true,
+  inputList: true,
+  inputDigest: true,
+  gpus: true,
+  process: true,
+  checkpoint: true,
+} as const;
+
 /** Runs many shards of one job, with the shared fields sent once. For agents with the feature `batches`. */
 export const RunsCommand = z.strictObject({
+  ...RunCommand.omit(OF_SHARD).shape,
   type: z.literal('runs'),
-  ...RunCommand.pick({
-    partition: true,
-    job: true,
-    kind: true,
-    module: true,
-    framed: true,
-    limits: true,
-    kernel: true,
-    through: true,
-    reports: true,
-    codes: true,
-  }).shape,
-  shards: z
-    .array(
-      z.strictObject(
-        RunCommand.pick({
-          fence: true,
-          shard: true,
-          args: true,
-          input: true,
-          inputList: true,
-          inputDigest: true,
-          gpus: true,
-          process: true,
-          checkpoint: true,
-        }).shape,
-      ),
-    )
-    .max(4096),
+  shards: z.array(RunCommand.pick(OF_SHARD)).max(4096),
 });
 export type RunsCommand = z.infer<typeof RunsCommand>;
+
+/** Packs commands that have the shared fields of `first`. */
+export function batchOf(first: RunCommand, commands: readonly RunCommand[]): RunsCommand {
+  const part = (command: RunCommand, isOfShard: boolean): unknown =>
+    Object.fromEntries(Object.entries(command).filter(([name]) => name in OF_SHARD === isOfShard));
+  return { ...(part(first, false) as object), type: 'runs', shards: commands.map((command) => part(command, true)) } as RunsCommand;
+}
 
 /** Expands a batch into single commands. */
 export function commandsOf({ type: _type, shards, ...shared }: RunsCommand): RunCommand[] {
@@ -309,6 +312,8 @@ export const ToAgent = z.discriminatedUnion('type', [
     epoch: Fence.shape.epoch.optional(),
     reason: z.enum(['cancelled', 'superseded', 'paused']),
   }),
+  /** Asks for those of the attempts that have not started. The reply is `reclaimed`. For agents with the feature `queues`. */
+  z.strictObject({ type: z.literal('reclaim'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
   /** The vote is durable, or finally refused. The agent stops sending it, unless it is recalled. */
   z.strictObject({
     type: z.literal('voteSettled'),
@@ -365,6 +370,7 @@ export const VoteMessage = z.strictObject({
   signature: Signature,
   /** The vote's position in its batch, if the signature covers a batch. */
   batch: VoteBatch.optional(),
+  report: VoteReport.optional(),
 });
 export type VoteMessage = z.infer<typeof VoteMessage>;
 
@@ -377,7 +383,7 @@ export const VotesMessage = z.strictObject({
   job: JobId,
   signature: Signature,
   votes: z
-    .array(z.strictObject(VoteMessage.pick({ fence: true, shard: true, output: true, bytes: true, seconds: true }).shape))
+    .array(z.strictObject(VoteMessage.pick({ fence: true, shard: true, output: true, bytes: true, seconds: true, report: true }).shape))
     .min(2)
     .max(MAX_VOTE_BATCH),
 });
@@ -433,6 +439,8 @@ export const FromAgent = z.discriminatedUnion('type', [
     shard: z.number().int().nonnegative(),
     reason: z.string().max(2000),
   }),
+  /** These attempts were removed from the queue, and never started. */
+  z.strictObject({ type: z.literal('reclaimed'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
   /** Nothing runs here and no vote is unsettled. */
   z.strictObject({ type: z.literal('drained') }),
   /** Asks for permission to upload a large output. The reply is `upload`, without `put` if the store already has it. */

@@ -11,6 +11,9 @@ export const ATTEMPT_REPORTS = 'attempt-reports';
 export const LOG_HEAD_BYTES = 512 * 1024;
 export const LOG_TAIL_BYTES = 512 * 1024;
 
+/** How many of its last bytes the log shows of a stdout that is also the result. Modules write binary data. */
+export const RESULT_LOG_BYTES = { process: 64 * 1024, wasm: 4 * 1024, kernel: 0 } as const;
+
 export const LogStream = z.enum(['stdout', 'stderr']);
 export type LogStream = z.infer<typeof LogStream>;
 
@@ -40,6 +43,17 @@ export const AttemptReportMessage = z.strictObject({
   usage: AttemptUsage.optional(),
 });
 export type AttemptReportMessage = z.infer<typeof AttemptReportMessage>;
+
+/** The feature of an agent that sends the report of a short attempt with its vote, when a command asks for that. */
+export const VOTE_REPORTS = 'vote-reports';
+
+/** The only report of an attempt. It is stored in the commit of its vote. */
+export const VoteReport = z.strictObject({
+  ...AttemptReportMessage.pick({ logs: true, progress: true, usage: true }).shape,
+  /** `logs` lacks stdout, because that is the output. */
+  stdoutIsOutput: z.literal(true).optional(),
+});
+export type VoteReport = z.infer<typeof VoteReport>;
 
 /** Who caused a failure. A fault of the machine does not count toward the shard's attempts. */
 export const Fault = z.enum(['program', 'machine']);

@@ -4,7 +4,7 @@ import { type JobOutline, outlineOf } from '#actors/job/job-outline.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import { readWhy } from '#actors/job/read-why.ts';
 import { demandOf, type Demand } from '#actors/placement/demand.ts';
-import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { JobWait } from '#contract/jobs/why-pending.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -27,7 +27,7 @@ const DEVICES_TTL_MS = 2;
 export interface WaitMonitorArgs {
   readonly store: Store;
   readonly jobs: Pick<JobService, 'summary'>;
-  readonly placement: PlacementRef;
+  readonly placement: GridPlacement;
   readonly host: Host;
   readonly log: Log;
   readonly diskFull: () => Promise<GridError | null>;

@@ -38,19 +38,21 @@ function record(tx: Transaction, tables: Tables, job: MemoryJob, reports: readon
   tx.set<MemoryJob>(job, { logs, reports: rows });
 }
 
+export async function writeReports(tx: Transaction, tables: Tables, reports: readonly NewAttemptReport[]): Promise<void> {
+  if (reports.length === 0) return;
+  const byJob = Map.groupBy(reports, ({ job }) => job);
+  await tx.statement();
+  await tx.lock('job', [...byJob.keys()].sort(), 'key share');
+  await tx.lock('logs', [...byJob.keys()].sort(), 'update');
+  for (const [id, ofJob] of byJob) {
+    const job = tables.jobs.get(id);
+    if (job !== undefined) record(tx, tables, job, ofJob);
+  }
+}
+
 export function attemptReportMethods(connection: Connection, tables: Tables): AttemptReportMethods {
   return {
-    recordAttemptReports: (reports) =>
-      connection.transaction('recordAttemptReports', async (tx) => {
-        const byJob = Map.groupBy(reports, ({ job }) => job);
-        await tx.statement();
-        await tx.lock('job', [...byJob.keys()].sort(), 'key share');
-        await tx.lock('logs', [...byJob.keys()].sort(), 'update');
-        for (const [id, ofJob] of byJob) {
-          const job = tables.jobs.get(id);
-          if (job !== undefined) record(tx, tables, job, ofJob);
-        }
-      }),
+    recordAttemptReports: (reports) => connection.transaction('recordAttemptReports', (tx) => writeReports(tx, tables, reports)),
     attemptReports: (job, { from, to }) =>
       connection.read('attemptReports', () =>
         [...(tables.jobs.get(job)?.reports.values() ?? [])]

@@ -3,7 +3,8 @@ import { fenceText } from '#contract/primitives.ts';
 import { fencesOf } from '../fences-of.ts';
 import { applyChange, type AttemptUnderChange, type WorkingSet, type ShardUnderChange } from '../shard-rules.ts';
 import type { VoteRow } from '../rows.ts';
-import type { Change, Outcome } from '../changes.ts';
+import { type Change, type Outcome, reportsOf } from '../changes.ts';
+import { writeReports } from './attempt-reports.ts';
 import { auditsUnderChange, lockReputations } from './reputations.ts';
 import { holdEpochs, type Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
@@ -17,6 +18,7 @@ export function commit(connection: Connection, tables: Tables, changes: readonly
       tables,
       changes.map(({ partition, epoch }) => [partition, epoch] as const),
     );
+    await writeReports(tx, tables, reportsOf(changes));
     const workingSet = await readWorkingSet(tx, tables, changes);
     const outcomes = changes.map((change) => applyChange(workingSet, change));
     await writeWorkingSet(tx, tables, workingSet);

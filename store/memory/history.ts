@@ -1,4 +1,4 @@
-import { NORMAL_EVENTS, NOT_NEEDED, type HistoryRow, type HistoryMethods } from '../history.ts';
+import { NORMAL_EVENTS, NORMAL_REASONS, type HistoryRow, type HistoryMethods } from '../history.ts';
 import { attemptsOfShard, type MemoryAttempt, type Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
 
@@ -7,7 +7,7 @@ function historyOf({ fence, index, device, leasedAt, endedAt, state, reason }: M
   return endedAt === null ? [began] : [began, { at: endedAt, index, device, fence, event: state, reason }];
 }
 
-const isProblem = ({ event, reason }: HistoryRow): boolean => !NORMAL_EVENTS.includes(event) && reason !== NOT_NEEDED;
+const isProblem = ({ event, reason }: HistoryRow): boolean => !NORMAL_EVENTS.includes(event) && !NORMAL_REASONS.includes(reason);
 
 const newestFirst = (a: HistoryRow, b: HistoryRow): number => b.at - a.at || b.fence.seq - a.fence.seq || (a.event < b.event ? 1 : -1);
 

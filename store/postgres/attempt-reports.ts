@@ -18,13 +18,7 @@ import { type Database, inTransaction, type Tx } from './transaction.ts';
 
 export function attemptReportMethods(db: Database): AttemptReportMethods {
   return {
-    recordAttemptReports: (reports) =>
-      inTransaction(db, async (tx) => {
-        const jobs = await holdJobs(tx, [...new Set(reports.map(({ job }) => job))].filter(isJobId));
-        const kept = reports.filter(({ job }) => jobs.has(job));
-        writeUsage(tx, kept);
-        writeLogs(tx, kept);
-      }),
+    recordAttemptReports: (reports) => inTransaction(db, (tx) => writeReports(tx, reports)),
     async attemptReports(job, { from, to }) {
       if (!isJobId(job)) return [];
       const { rows } = await sql<AttemptReportRow>`
@@ -36,6 +30,14 @@ export function attemptReportMethods(db: Database): AttemptReportMethods {
     },
     readLogs: async (job, query) => (isJobId(job) ? readLogs(db, job, query) : []),
   };
+}
+
+export async function writeReports(tx: Tx, reports: readonly NewAttemptReport[]): Promise<void> {
+  if (reports.length === 0) return;
+  const jobs = await holdJobs(tx, [...new Set(reports.map(({ job }) => job))].filter(isJobId));
+  const kept = reports.filter(({ job }) => jobs.has(job));
+  writeUsage(tx, kept);
+  writeLogs(tx, kept);
 }
 
 /**

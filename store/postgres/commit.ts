@@ -1,5 +1,6 @@
 import { applyChange } from '../shard-rules.ts';
-import type { Change, Outcome } from '../changes.ts';
+import { type Change, type Outcome, reportsOf } from '../changes.ts';
+import { writeReports } from './attempt-reports.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { readWorkingSet } from './read-working-set.ts';
 import { type Database, inTransaction } from './transaction.ts';
@@ -8,7 +9,7 @@ import { writeWorkingSet } from './write-working-set.ts';
 /**
  * Applies a batch of changes in one transaction.
  *
- * Partitions and then shards are locked, each in its own statement. No other transaction can then write these shards, their attempts or
+ * Partitions, the jobs with reports and then shards are locked, each in its own statement. No other transaction can then write these shards, their attempts or
  * their votes. So the rules (`shard-rules.ts`) run in memory, change by change, and three statements write the result of the whole batch.
  *
  * A commit whose outcome is unknown can be repeated unchanged: changes that were already applied are recognised by their fences.
@@ -18,14 +19,16 @@ import { writeWorkingSet } from './write-working-set.ts';
 export async function commit(db: Database, changes: readonly Change[]): Promise<readonly Outcome[]> {
   if (changes.length === 0) return [];
   return inTransaction(db, async (tx) => {
-    // Pipelined with the reads that follow, and awaited before anything is written.
+    // Pipelined with the reads that follow, and awaited before the commit.
     const held = holdEpochs(
       tx,
       changes.map(({ partition, epoch }) => [partition, epoch] as const),
     );
     held.catch(() => {});
+    const reported = writeReports(tx, reportsOf(changes));
+    reported.catch(() => {});
     const workingSet = await readWorkingSet(tx, changes);
-    await held;
+    await Promise.all([held, reported]);
     const outcomes = changes.map((change) => applyChange(workingSet, change));
     await writeWorkingSet(tx, workingSet);
     return outcomes;

@@ -1,6 +1,6 @@
 import { sql } from 'kysely';
 
-import { NORMAL_EVENTS, NOT_NEEDED, type HistoryQuery, type HistoryRow } from '../history.ts';
+import { NORMAL_EVENTS, NORMAL_REASONS, type HistoryQuery, type HistoryRow } from '../history.ts';
 import { chunkedAttempts, chunkedIn } from './chunks.ts';
 import { ATTEMPT_COLUMNS, isJobId } from './rows.ts';
 import type { Database } from './transaction.ts';
@@ -24,7 +24,7 @@ export async function historyOf(db: Database, job: string, { index, limit, troub
       where job_id = ${job} and (${index}::int is null or shard_index = ${index}::int)
     )
     select at, index::float8 as index, device, epoch, seq, event, reason from happened
-    where not ${trouble}::boolean or (event <> all(${[...NORMAL_EVENTS]}::text[]) and reason is distinct from ${NOT_NEEDED})
+    where not ${trouble}::boolean or (event <> all(${[...NORMAL_EVENTS]}::text[]) and coalesce(reason, '') <> all(${[...NORMAL_REASONS]}::text[]))
     order by at desc, seq desc, event desc limit ${limit}
   `.execute(db);
   return rows.map(({ epoch, seq, ...row }) => ({ ...row, fence: { epoch, seq } }));

@@ -43,6 +43,19 @@ export function storeCommandsContract(open: OpenStore): void {
       expect([await texts({}), await store.attemptReports(JOB, { from: 0, to: 2 })]).toEqual([[], []]);
     });
 
+    it('stores the report of a vote in the same commit, and neither if the epoch is stale', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ shards: { count: 1 }, quorum: 1 });
+      const [lease] = await scene.claim(['a']);
+      const usage = { exitCode: 0, seconds: 1, peakMemoryBytes: 5 };
+      const change = { ...scene.vote(lease, 'accept'), report: { ...report(0, lease.fence.seq, 'stdout', 0, ''), usage } };
+      const stored = async () => [await scene.store.readLogs(JOB, ALL), await scene.store.attemptReports(JOB, { from: 0, to: 1 })];
+      await expect(scene.one({ ...change, epoch: change.epoch - 1 })).rejects.toThrow(/epoch/);
+      expect(await stored()).toEqual([[], []]);
+      for (let n = 0; n < 2; n++) await scene.one(change);
+      expect(await stored()).toMatchObject([[{ stream: 'stdout', bytes: { length: 0 } }], [usage]]);
+    });
+
     it('keeps only the head and the tail of a long log', async () => {
       const scene = await Scene.open(open);
       await scene.runningJob();

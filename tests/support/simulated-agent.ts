@@ -40,7 +40,7 @@ const CAPABILITIES: Capabilities = {
   kinds: ['wasm'],
   gpus: [],
   models: [],
-  features: ['checkpoints', 'stop-epochs', 'recall'],
+  features: ['checkpoints', 'stop-epochs', 'recall', 'batches', 'queues'],
 };
 
 function noFiles(): never {
@@ -179,6 +179,10 @@ export class SimulatedAgent {
   /** Delivers a command that was delayed for a long time. */
   hears(command: RunCommand): void {
     this.#life?.session.message({ message: command, consumed: () => undefined });
+  }
+
+  senses(change: Partial<Vitals>): void {
+    this.#life?.session.vitals({ ...VITALS, ...change });
   }
 
   /** Simulates a power failure or SIGKILL: everything that was not on the disk is lost. */

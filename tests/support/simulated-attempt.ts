@@ -28,9 +28,8 @@ export function checkpointOf(fence: Fence): Uint8Array {
 export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof AttemptProtocol, AttemptArgs> {
   return defineActor({
     protocol: AttemptProtocol,
-    start(context, { command, owner, signer }: AttemptArgs) {
+    start(context, { command, owner, signer, isQueued }: AttemptArgs) {
       const { fence, job, shard } = command;
-      world.onObeyed(command);
 
       function fail(reason: string): void {
         owner.failed({ fence, job, shard, reason });
@@ -40,7 +39,7 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
       function vote({ output, bytes }: { output: ObjectRef; bytes: Uint8Array }): void {
         const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output };
         const isSmall = output.size <= INLINE_LIMIT;
-        context.pipe(signer.sign(voteBytes(claim)), (signed) => {
+        context.pipe(signer.sign(job, voteBytes(claim)), (signed) => {
           if (!signed.ok) return fail(String(signed.error));
           const message: VoteMessage = {
             type: 'vote',
@@ -58,20 +57,27 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
         });
       }
 
-      const durationMs = world.durationMs(command);
       const bytes = checkpointOf(fence);
       const checkpoint = { sha256: sha256Hex(bytes), size: bytes.length };
       const tellCheckpoint = (event: 'offered' | 'stored'): void =>
         owner.checkpoint({ type: 'checkpoint', fence, event, checkpoint, steps: 1 });
-      if (command.checkpoint !== undefined) context.after(durationMs / 2, () => tellCheckpoint('offered'));
 
-      context.after(durationMs, () => {
-        const made = world.compute(command);
-        if (!(made instanceof Uint8Array)) return fail(made.fails);
-        vote({ output: { sha256: sha256Hex(made), size: made.length }, bytes: made });
-      });
+      function start(): void {
+        world.onObeyed(command);
+        const durationMs = world.durationMs(command);
+        if (command.checkpoint !== undefined) context.after(durationMs / 2, () => tellCheckpoint('offered'));
+        context.after(durationMs, () => {
+          const made = world.compute(command);
+          owner.vacated(fence);
+          if (!(made instanceof Uint8Array)) return fail(made.fails);
+          vote({ output: { sha256: sha256Hex(made), size: made.length }, bytes: made });
+        });
+      }
+
+      if (isQueued !== true) start();
 
       return {
+        start,
         checkpointMade: () => undefined,
         checkpointNow: () => undefined,
         suspend: () => undefined,

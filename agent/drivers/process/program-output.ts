@@ -4,6 +4,7 @@ import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { DriverRequest } from '../driver.ts';
+import { OutputWriter } from '../output-writer.ts';
 import type { Cause } from './failure-reasons.ts';
 import { createMasker, maskText } from './mask-secrets.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -32,6 +33,8 @@ export interface ProgramOutput {
   flush(): Promise<void>;
   resultBytes(): number;
   stderrTail(): string;
+  /** The result, if it has no file. */
+  bytes(): Uint8Array | undefined;
   /** @throws the error of a failed write to the result */
   close(): Promise<void>;
 }
@@ -41,7 +44,7 @@ export function createProgramOutput(request: DriverRequest, limits: ProgramLimit
   const pipeMode = process?.argv === undefined ? 'file' : 'result';
   const mode = process?.collect === undefined ? pipeMode : 'log';
   // A module could make its output unreadable, so that file is opened before the module runs.
-  let file: Promise<FileHandle> | undefined = mode === 'file' ? open(outputPath, 'r') : undefined;
+  const file: Promise<FileHandle> | undefined = mode === 'file' ? open(outputPath, 'r') : undefined;
   file?.catch(() => undefined);
   let failure: Error | undefined;
   let resultBytes = 0;
@@ -50,21 +53,17 @@ export function createProgramOutput(request: DriverRequest, limits: ProgramLimit
   let tail: Buffer = Buffer.alloc(0);
   const maskers = { stdout: createMasker(process?.secrets ?? []), stderr: createMasker(process?.secrets ?? []) };
 
-  async function append(bytes: Uint8Array): Promise<void> {
-    try {
-      await (await (file ??= open(outputPath, 'a'))).appendFile(bytes);
-    } catch (error) {
-      failure ??= error as Error;
-      end('disk');
-    }
-  }
+  const result = new OutputWriter(request, (error) => {
+    failure = error;
+    end('disk');
+  });
 
   /** Takes bytes that are masked already. */
   function pass(stream: LogStream, bytes: Uint8Array): Promise<void> | undefined {
     if (bytes.length === 0) return undefined;
     if (stream === 'stderr') tail = Buffer.concat([tail, bytes.subarray(-STDERR_TAIL_BYTES)]).subarray(-STDERR_TAIL_BYTES);
     log?.(stream, bytes);
-    return stream === 'stdout' && mode === 'result' ? append(bytes) : undefined;
+    return stream === 'stdout' && mode === 'result' ? result.write(bytes) : undefined;
   }
 
   function note(text: string): void {
@@ -105,10 +104,11 @@ export function createProgramOutput(request: DriverRequest, limits: ProgramLimit
     },
     resultBytes: () => resultBytes,
     stderrTail: () => tail.toString('utf8'),
+    bytes: () => result.bytes,
     async close() {
-      const handle = await file;
+      const [handle] = await Promise.all([file, result.close()]);
       try {
-        if (mode === 'file') await handle?.chmod(0o600);
+        await handle?.chmod(0o600);
       } finally {
         await handle?.close();
       }

@@ -1,4 +1,5 @@
 import { rm } from 'node:fs/promises';
+import { devNull } from 'node:os';
 
 import { createProxy } from '#agent/network/proxy.ts';
 import type { CommandEnd } from '#agent/sandbox/process-tree.ts';
@@ -32,6 +33,8 @@ interface Ran {
   readonly seconds: number;
   readonly sampledBytes: number;
   readonly stderr: string;
+  /** The result, if it has no file. */
+  readonly bytes?: Uint8Array | undefined;
 }
 
 /**
@@ -42,7 +45,7 @@ interface Ran {
  */
 export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxNeeds, store?: CheckpointStore): Promise<Outcome | null> {
   const { request, limits } = needs;
-  const { end, cause, hasStarted, seconds, sampledBytes, stderr } = await supervise(host, lease, needs, store);
+  const { end, cause, hasStarted, seconds, sampledBytes, stderr, bytes } = await supervise(host, lease, needs, store);
   if (cause === 'stopped') return { ok: false, reason: 'stopped', seconds };
   if (!hasStarted && lease.isWarm) return null;
 
@@ -70,7 +73,7 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
       : { ...failed(exitReason(end, stderr, limits, layout)), programFailed: true };
   }
   const problem = await collect(lease, request);
-  return problem === null ? { ok: true, ...measured } : failed(problem);
+  return problem === null ? { ok: true, ...measured, ...(bytes && { bytes }) } : failed(problem);
 }
 
 function isSuccess(end: CommandEnd, { process }: DriverRequest): boolean {
@@ -115,7 +118,7 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
       ...commandOf(request),
       env: environmentOf(tree, request, gpus),
       entries: [...lease.own.entries.values()],
-      stdinPath: request.inputPath,
+      stdinPath: request.input === undefined ? request.inputPath : devNull,
       stdoutPath: output.stdoutPath,
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
@@ -135,7 +138,7 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
       const what = end.leftovers === 1 ? '1 background process' : `${end.leftovers} background processes`;
       output.note(`killed ${what} that the program left running; use "wait" if it should finish`);
     }
-    return { end, cause, hasStarted, seconds: time.seconds(), sampledBytes, stderr: output.stderrTail() };
+    return { end, cause, hasStarted, seconds: time.seconds(), sampledBytes, stderr: output.stderrTail(), bytes: output.bytes() };
   } finally {
     signal.removeEventListener('abort', stop);
     await output.close();

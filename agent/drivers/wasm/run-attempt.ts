@@ -7,10 +7,10 @@ import type { Outcome } from '../complete-output.ts';
 import type { DriverHost, DriverRequest } from '../driver.ts';
 import { outputReason, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
+import { OutputWriter } from '../output-writer.ts';
 import { pausing } from '../pausing.ts';
 import { encodeFrame, FRAME } from './attempt-protocol.ts';
 import { failureReason, STDERR_TAIL_BYTES } from './failure-reason.ts';
-import { createOutputWriter } from './output-writer.ts';
 import type { Runner } from './runner.ts';
 
 const CheckpointMade = z.strictObject({ checkpoint: z.number().int().min(1).max(1_000_000), steps: z.number().int().min(1) });
@@ -41,7 +41,7 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Driv
   const fail = (reason: string): void => decide({ ok: false, reason });
   const stop = (): void => fail('stopped');
   const running = pausing(host, child, limits.timeoutSeconds * 1000, () => fail(timeReason(limits)));
-  const output = createOutputWriter(request.outputPath, child.stdout, (error) =>
+  const output = new OutputWriter(request, (error) =>
     decide({ ok: false, reason: oneLine(`the output cannot be written: ${error.message}`), machineFailed: true }),
   );
 
@@ -49,7 +49,10 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Driv
     log?.('stdout', bytes);
     outputBytes += bytes.length;
     if (outputBytes > limits.outputMiB * 1024 * 1024) fail(outputReason(limits));
-    if (verdict === null) output.write(bytes);
+    const drained = verdict === null ? output.write(bytes) : undefined;
+    if (drained === undefined) return;
+    child.stdout?.pause();
+    void drained.then(() => child.stdout?.resume());
   }
 
   function receiveStderr(bytes: Buffer): void {
@@ -109,7 +112,8 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Driv
   if (verdict?.ok !== true || isSuspended) await runner.stop();
   running.end();
   await output.close();
+  const { bytes } = output;
   if (verdict?.ok !== true) await runner.stop();
   runner.listener = null;
-  return { ...(verdict ?? INVALID), seconds };
+  return { ...(verdict ?? INVALID), seconds, ...(verdict?.ok === true && bytes && { bytes }) };
 }

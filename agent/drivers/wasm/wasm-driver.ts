@@ -40,7 +40,7 @@ export function createWasmDriver(place: Place): Required<Driver> {
 
 async function runModule(place: Place, pool: RunnerPool, request: DriverRequest): Promise<Outcome> {
   const { job, modulePath, limits } = request;
-  const input = request.checkpoints === undefined ? await readSmallInput(request.inputPath) : null;
+  const input = request.input ?? (request.checkpoints === undefined ? await readSmallInput(request.inputPath) : null);
   const attempt = input === null ? attemptWithFiles(request) : { args: request.args };
   const frames = [...(input === null ? [] : [encodeFrame(FRAME.input, input)]), encodeFrame(FRAME.request, JSON.stringify(attempt))];
   const settings = { modulePath, memoryMiB: limits.memoryMiB, processMiB: limits.memoryMiB + PROCESS_OVERHEAD_MIB };

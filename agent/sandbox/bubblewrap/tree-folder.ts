@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { chmod, copyFile, lchown, link, mkdir, mkdtemp, readdir, realpath, rm, stat, unlink, writeFile } from 'node:fs/promises';
+import { devNull } from 'node:os';
 import path from 'node:path';
 
 import { removeTree } from '#runtime/os/remove-tree.ts';
@@ -118,7 +119,7 @@ async function populate(
     mounts,
     sourceOf: (file) => `${layerPath(file.layer)}/${file.path}`,
     async handOver({ stdinPath, stdoutPath, entries: own }) {
-      const hasInput = (await stat(stdinPath)).size > 0;
+      const hasInput = stdinPath !== devNull && (await stat(stdinPath)).size > 0;
       const names = new Map(own.filter((entry) => 'layer' in entry).map((file, n) => [file, String(n)]));
       const linked = [...(hasInput ? ['stdin'] : []), ...names.values()];
       if (hasInput) await linkOrCopy(stdinPath, at('in', 'stdin'));

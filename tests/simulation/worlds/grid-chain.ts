@@ -29,6 +29,22 @@ export function partitionsFor(seed: number, jobs: readonly PlannedJob[], all: It
   return new Set([...jobs.map(({ id }) => partitionOf(id)), ...few]);
 }
 
+/** Runs whose jobs have enough short shards to fill queues, and a few long ones that make placement take them back. */
+const QUEUEING = 0.2;
+
+export function queueing(
+  seed: number,
+  jobs: readonly PlannedJob[],
+): { jobs: readonly PlannedJob[]; durationMs: (random: number) => number } {
+  const chance = seededRandom(seed ^ 0x90e0e);
+  if (chance() >= QUEUEING) return { jobs, durationMs: (random) => 5 + random * 1_500 };
+  const longer = (job: PlannedJob): PlannedJob => ({
+    ...job,
+    spec: { ...job.spec, shards: { count: 15 + Math.floor(chance() * 20) }, priority: Math.floor(chance() * 2) },
+  });
+  return { jobs: jobs.map(longer), durationMs: (random) => (random < 0.05 ? 3_000 : random * 400) };
+}
+
 /** Jobs with dependencies, and jobs that make checkpoints. */
 export function chained(seed: number, jobs: readonly PlannedJob[]): readonly PlannedJob[] {
   const chance = seededRandom(seed ^ 0xc4a1);

@@ -1,6 +1,8 @@
 import type { RunCommand } from '#contract/agent/agent-link.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
+import { fenceText } from '#contract/primitives.ts';
 import type { System } from '#runtime/actor/system.ts';
+import { RECLAIMED } from '#store/history.ts';
 import type { MemoryDatabase } from '#store/memory/memory-store.ts';
 import type { MemoryJob } from '#store/memory/tables.ts';
 import type { Operation } from '#store/memory/transaction.ts';
@@ -31,6 +33,8 @@ export class GridPromises {
   readonly #given = new Map<number, number>();
   /** The highest epoch that an agent has obeyed, by `agent partition`. */
   readonly #obeyed = new Map<string, number>();
+  /** The attempts that have started, by `agent fence` since the last failover, which may issue a fence again. */
+  readonly #started = new Set<string>();
   /** Outputs that were accepted, by shard id. */
   readonly #accepted = new Map<number, string>();
   readonly #lies: boolean;
@@ -113,6 +117,8 @@ export class GridPromises {
       const live = new Set<string>();
       for (const attempt of tables.attemptsOfShard.get(shard.id) ?? []) {
         if (attempt.state === 'leased') leased += 1;
+        if (attempt.reason === RECLAIMED && this.#started.has(`${attempt.device} ${fenceText(attempt.fence)}`))
+          this.#violations.add(`shard ${shard.index} was taken back from the queue of ${attempt.device}, which has started it`);
         if (attempt.state === 'leased' || attempt.state === 'suspect') {
           if (live.has(attempt.device)) this.#violations.add(`shard ${shard.index} has two live attempts on ${attempt.device}`);
           live.add(attempt.device);
@@ -147,6 +153,7 @@ export class GridPromises {
 
   obeyed(agent: string, { partition, fence }: RunCommand): void {
     const key = `${agent} ${partition}`;
+    this.#started.add(`${agent} ${fenceText(fence)}`);
     const highest = this.#obeyed.get(key) ?? -1;
     if (fence.epoch < highest) this.#violations.add(`${agent} obeyed epoch ${fence.epoch} of partition ${partition} after ${highest}`);
     this.#obeyed.set(key, Math.max(highest, fence.epoch));
@@ -154,6 +161,7 @@ export class GridPromises {
 
   /** The server lost its last commits, so what depended on them is open again. */
   failedOver(): void {
+    this.#started.clear();
     const { tables } = this.#database;
     for (const [partition, epoch] of tables.epochs) this.#epochs.set(partition, epoch);
     for (const [id] of this.#accepted) {

@@ -25,6 +25,7 @@ import {
   driftFor,
   lateCommands,
   partitionsFor,
+  queueing,
   quotaFor,
   scheduleAbsence,
   scheduleBlindness,
@@ -149,7 +150,8 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
   const lies = chance() < 0.2;
   const machines = lies ? 4 : 2 + Math.floor(chance() * 3);
   const planned = planJobs(seed, chance, { module: objects.keep(MODULE), maxQuorum: 2, minQuorum: lies ? 2 : 1 });
-  const jobs = believing(seed, chained(seed, planned));
+  const work = queueing(seed, planned);
+  const jobs = believing(seed, chained(seed, work.jobs));
   const { epochs } = database.tables;
   const partitions = partitionsFor(seed, jobs, epochs.keys());
   for (const partition of epochs.keys()) if (!partitions.has(partition)) epochs.delete(partition);
@@ -193,7 +195,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
       attempt: {
         compute: (command: RunCommand) =>
           lies && index === 0 ? new TextEncoder().encode(`a lie ${host.random()}`) : compute(jobs, command),
-        durationMs: () => 5 + host.random() * 1_500,
+        durationMs: () => work.durationMs(host.random()),
         async upload(bytes) {
           await pause(host, 1 + host.random() * 20);
           if (weather.diskFull) throw new Error('507 insufficient storage');

@@ -22,7 +22,7 @@ describe('the stop of an attempt that was leased at epoch 5', () => {
     { name: 'frees no slot of an older agent that would not obey it', features: [], seen: 6, epoch: 6, output: [] },
   ])('$name', async ({ features, seen, epoch, output }) => {
     await withSystem(async (stage) => {
-      const { device, sent } = session(stage, { features, held: [attempt], epochs: { 3: seen } });
+      const { device, sent } = session(stage, { features, held: [attempt], epochs: { 3: seen }, has: { kinds: ['wasm'], slots: 1 } });
       device.stopAttempt({ ...stop, epoch });
       await stage.host.settle();
       expect(sent.filter(({ type }) => type === 'stop')).toEqual(output.map((more) => ({ type: 'stop', ...stop, ...more })));

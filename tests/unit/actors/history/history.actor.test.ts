@@ -4,8 +4,8 @@ import { readAvailability } from '#actors/history/availability.ts';
 import { historyActor, type HistoryArgs } from '#actors/history/history.actor.ts';
 import type { HistoryRef } from '#actors/history/history.protocol.ts';
 import { readHistory } from '#actors/history/read-history.ts';
-import { placementRelayActor, type PlacementRelayArgs } from '#actors/placement/placement-relay.actor.ts';
-import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import { gridPlacement } from '#actors/placement/grid-placement.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { HOUR_MS, MINUTE_MS } from '#store/grid-history.ts';
 import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
@@ -22,7 +22,7 @@ interface Coordinator {
   isDatabaseDown: boolean;
 }
 
-function coordinator({ system }: Stage, database: MemoryDatabase, stagger: number, placement?: PlacementRef): Coordinator {
+function coordinator({ system }: Stage, database: MemoryDatabase, stagger: number, placement?: GridPlacement): Coordinator {
   const { store } = database.connect();
   const connected = new Map<string, unknown>();
   const unlessDown = (write: () => Promise<void>): Promise<void> => (self.isDatabaseDown ? Promise.reject(new Error('down')) : write());
@@ -67,8 +67,7 @@ it('leaves a gap, and no reduced figures, while another coordinator does not rep
     const database = createMemoryDatabase();
     let isReplying = true;
     const other = { ledgers: async () => (isReplying ? [LEDGER] : Promise.reject(new Error('timed out'))) };
-    const args = { local: { ledgers: async () => [LEDGER] }, cluster: { others: () => new Map([['other', other]]) } };
-    const relay = stage.system.spawn({ actor: placementRelayActor, restart: 'permanent', args: args as unknown as PlacementRelayArgs });
+    const relay = gridPlacement({ others: () => new Map([['other', other]]) } as never, { ledgers: async () => [LEDGER] } as never);
     await nextHour(stage);
     coordinator(stage, database, 0, relay);
     for (isReplying of [true, false, true]) await stage.host.advance(10_000);

@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
 import { commandFor } from '#actors/device/agent-features.ts';
-import { AwaitedCommands } from '#actors/device/awaited-commands.ts';
 import { charge } from '#actors/placement/fleet-node.ts';
 import { roomBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
 import type { RunCommand } from '#contract/agent/agent-link.ts';
@@ -64,10 +63,7 @@ describe('a job that reserves a whole GPU', () => {
     const shards = [candidate('j')];
     const leases = leasesOf(shards, state.place(shards, { at: 0, random: () => 0, limit: 10 }));
     state.settle(leases);
-    const fences = leases.map(({ fence }) => fence);
-    const awaited = new AwaitedCommands();
-    awaited.add('j', fences, state.grantsOf('j', fences));
-    const [command] = awaited.withGpus([{ fence: fences[0] } as RunCommand]) as [RunCommand];
+    const command = state.held.grant(leases[0]) as RunCommand;
     expect(commandFor(command, new Set(['gpu-grants'])).gpus).toEqual([{ index: 0, memoryMiB: 24 * 1024 }]);
     expect(commandFor(command, new Set())).not.toHaveProperty('gpus');
   });

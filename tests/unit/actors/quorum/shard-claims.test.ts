@@ -6,18 +6,14 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 const spec = { name: 'first', shards: { count: 2 }, merge: {} } as unknown as JobSpec;
 const rules = { moduleOf: () => 'module', mapInputDigest: ({ name }: JobSpec, index: number) => `${name} ${index}` };
 
-it('computes the digest of a map shard from the latest spec, unless its command has supplied it', () => {
+it('computes the digest of a map shard from the latest spec', () => {
   const claims = new ShardClaims(rules, { spec, mergeDigest: undefined });
   claims.inputs = { spec: { ...spec, name: 'resolved' }, mergeDigest: undefined };
-  claims.remember(0, 'commanded');
-  expect([0, 1].map((index) => claims.of(index).inputDigest)).toEqual(['commanded', 'resolved 1']);
-  claims.forget(0);
-  expect(claims.of(0).inputDigest).toBe('resolved 0');
+  expect([0, 1].map((index) => claims.of(index).inputDigest)).toEqual(['resolved 0', 'resolved 1']);
 });
 
-it('does not keep the commanded digest of a merge shard, whose inputs may be corrected', () => {
+it('follows the digest of a merge shard, whose inputs may be corrected', () => {
   const claims = new ShardClaims(rules, { spec, mergeDigest: 'before' });
-  claims.remember(2, 'before');
   claims.inputs = { spec, mergeDigest: undefined };
   expect(claims.of(2).inputDigest).toBe('');
   claims.inputs = { spec, mergeDigest: 'after' };

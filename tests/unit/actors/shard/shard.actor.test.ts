@@ -8,7 +8,9 @@ it('releases the attempts whose commands could not be made', async () => {
   await withSystem(async (stage) => {
     const changes: unknown[] = [];
     const args = {
+      commandsOf: () => Promise.reject(new Error('the object store is down')),
       services: {
+        log: { warn() {} },
         ledger: {
           submitOwed: async ([change]: readonly unknown[]) => {
             changes.push(change);
@@ -25,7 +27,6 @@ it('releases the attempts whose commands could not be made', async () => {
     const fence = { epoch: 1, seq: 1 };
     const lease = { fence, job: 'job', partition: 0, shardId: 3, index: 3, device: 'dev-one' };
     shards.leased([{ lease, device }]);
-    shards.commands({ device, leases: [lease], commands: null });
     await stage.host.settle();
     expect(changes).toMatchObject([{ fence, state: 'released', reason: 'its command could not be made' }]);
   });

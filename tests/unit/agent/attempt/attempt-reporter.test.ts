@@ -69,10 +69,22 @@ it('shortens stdout only when it is stored as the result', () => {
   const offsets = [true, false].map((ok) => {
     const { reporter, sent } = reporting(4);
     reporter.log('stdout', Buffer.from('0123456789'));
-    reporter.end(ok ? { ok, seconds: 1, size: 10 } : { ok, reason: 'failed', exitCode: 70_000 });
-    return sent[0]?.logs[0]?.offset;
+    const only = reporter.end(ok ? { ok, seconds: 1, size: 10 } : { ok, reason: 'failed', exitCode: 70_000 });
+    return (only?.message ?? sent[0])?.logs[0]?.offset;
   });
   expect(offsets).toEqual([6, 0]);
+});
+
+it.each([
+  ['a short success', 10, false, true],
+  ['an attempt with much stderr', 5_000, false, false],
+  ['an attempt that has reported before', 10, true, false],
+])('leaves the report to the vote only for a short success: %s', (_name, size, ticks, isLeft) => {
+  const { reporter, sent, tick } = reporting(4);
+  reporter.log('stderr', Buffer.alloc(size));
+  if (ticks) tick();
+  const only = reporter.end({ ok: true, seconds: 1, size: 0 });
+  expect([only !== undefined, sent.some(({ usage }) => usage !== undefined)]).toEqual([isLeft, !isLeft]);
 });
 
 it.each([

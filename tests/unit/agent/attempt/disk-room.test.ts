@@ -51,7 +51,12 @@ it('an input that would fill the owner’s disk fails its attempt before the dow
       restart: 'temporary',
       args: {
         command,
-        owner: { checkpoint: () => undefined, finished: () => undefined, failed: (failure) => resolve(failure.reason) },
+        owner: {
+          checkpoint: () => undefined,
+          vacated: () => undefined,
+          finished: () => undefined,
+          failed: (failure) => resolve(failure.reason),
+        },
         runner: { run: () => expect.unreachable() },
         signer: { sign: () => expect.unreachable() },
         // Nothing listens at this address.

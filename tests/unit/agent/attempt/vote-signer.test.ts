@@ -10,8 +10,9 @@ const key = generateKeyPair();
 const vote = (n: number): Uint8Array => new TextEncoder().encode(`vote ${n}`);
 
 /** A signer with a manual clock, and how often it signed. */
-function signer(slots: number) {
+function signer(slots: number, hasQueue = () => false) {
   const timers: (() => void)[] = [];
+  const waits: number[] = [];
   const signed: Uint8Array[] = [];
   const made = createVoteSigner({
     key: {
@@ -21,9 +22,21 @@ function signer(slots: number) {
       },
     },
     slots,
-    after: (_, run) => timers.push(run),
+    hasQueue,
+    after(ms, run) {
+      waits.push(ms);
+      timers.push(run);
+      return { cancel: () => void timers.splice(timers.indexOf(run), 1) };
+    },
   });
-  return { sign: (n: number) => made.sign(vote(n)), signed, timers, pass: () => timers.splice(0).forEach((run) => run()) };
+  return {
+    sign: (n: number) => made.sign('job', vote(n)),
+    made,
+    waits,
+    signed,
+    timers,
+    pass: () => timers.splice(0).forEach((run) => run()),
+  };
 }
 
 async function expectGood(n: number, answer: ReturnType<ReturnType<typeof signer>['sign']>): Promise<void> {
@@ -51,6 +64,22 @@ describe('the signer of votes', () => {
     const answer = retrying.sign(7);
     retrying.pass();
     expect(await answer).toEqual({ signature: Buffer.from(key.sign(vote(7))).toString('hex') });
+  });
+
+  it('waits longer while attempts are queued, and no longer once the queue is empty', () => {
+    let isQueued = true;
+    const { sign, signed, waits, timers } = signer(2, () => isQueued);
+    for (const n of [0, 1]) void sign(n);
+    isQueued = false;
+    void sign(2);
+    expect([waits, timers.length, signed.length]).toEqual([[200, 5], 1, 0]);
+  });
+
+  it('signs the votes of each job apart, because a message names one job', () => {
+    const { made, signed, pass } = signer(4);
+    for (const job of ['a', 'b', 'a']) void made.sign(job, vote(1));
+    pass();
+    expect(signed).toHaveLength(2);
   });
 
   it('signs a full batch at once, and starts a new one', async () => {

@@ -36,6 +36,8 @@ export interface Scene {
   /** The logs of completions, as the models actor gets them. */
   readonly logs: ModelsArgs['logs'];
   readonly began: number[];
+  /** Fences of attempts that fetched their files while they were queued. */
+  readonly prepared: number[];
   /** Fences of attempts that were asked for a checkpoint. */
   readonly asked: number[];
   /** Fences of attempts that were suspended, negated for those that were resumed. */
@@ -84,7 +86,7 @@ export async function openScene({
   removed = Promise.resolve(),
 }: { maxVotes?: number; disk?: (journal: Journal) => Journal; removed?: Promise<void> } = {}): Promise<Scene> {
   const folder = await temporaryFolder('session');
-  const [began, asked, suspensions]: [number[], number[], number[]] = [[], [], []];
+  const [began, prepared, asked, suspensions]: number[][] = [[], [], [], []];
   const [reported, heartbeats]: [FromAgent[], Scene['heartbeats']] = [[], []];
   const machine: Scene['machine'] = { vitals: UNKNOWN_VITALS, unloads: 0 };
   const vitals = (): Promise<Vitals> => Promise.resolve(machine.vitals);
@@ -130,11 +132,12 @@ export async function openScene({
       log,
       attempt: defineActor({
         protocol: AttemptProtocol,
-        start(context, { command }: AttemptArgs) {
-          began.push(command.fence.seq);
+        start(context, { command, isQueued }: AttemptArgs) {
+          (isQueued ? prepared : began).push(command.fence.seq);
           context.onStop(() => removed);
           const nothing = (): void => undefined;
           return {
+            start: () => void began.push(command.fence.seq),
             offerAgain: nothing,
             checkpointMade: nothing,
             suspend: () => void suspensions.push(command.fence.seq),
@@ -189,7 +192,7 @@ export async function openScene({
     await session.report(undefined, { timeoutMs: 5_000 });
   };
   const { logs } = await modelArgs.promise;
-  return { folder, session, machine, window, logs, ...link, began, asked, suspensions, reported, heartbeats, logged, pass };
+  return { folder, session, machine, window, logs, ...link, began, prepared, asked, suspensions, reported, heartbeats, logged, pass };
 }
 
 export const fence = (seq: number): { epoch: number; seq: number } => ({ epoch: 1, seq });

@@ -1,0 +1,125 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { shardFailure } from './failure-reasons.ts';
+import type { JobParts } from './job-parts.ts';
+import { createJobSealing } from './job-sealing.ts';
+import { createJobStart, needsPreparation } from './job-start.ts';
+import type { ShardFailure } from './job.protocol.ts';
+import { CONTROLS, type Control, isFinal } from './job.state.ts';
+
+/** Moves a job through the states of job.state.ts, and tells placement and the job's children what follows from each. */
+export class JobLifecycle {
+  /** Reviews and seals the job, or unblocks its merge shard, if its shards allow that. */
+  readonly advance: () => void;
+  /** Starts a queued job once everything that it needs is there. */
+  readonly startIfReady: () => void;
+  readonly #parts: JobParts;
+
+  constructor(parts: JobParts) {
+    const { context, args, job, results, trust, quorum, commands } = parts;
+    const { services, epoch, placement, reports } = args;
+    this.#parts = parts;
+    this.advance = createJobSealing({
+      context,
+      services,
+      job,
+      epoch,
+      quorum,
+      placement,
+      commands,
+      reports,
+      onReopened(indexes) {
+        for (const index of indexes) results.withdrawn(index);
+        results.announce(quorum);
+      },
+      onResumed: () => {
+        this.tellPlacement();
+        // The deadline may have passed while the job was sealing.
+        this.#watchDeadline();
+      },
+      onEnded: () => this.#finish(),
+    });
+    this.startIfReady = createJobStart({
+      context,
+      services,
+      job,
+      epoch,
+      onBuildCreated: (build) => args.created(build),
+      beforeStart: () => trust.update(job.row.spec),
+      onChecked: () => {
+        results.announce(quorum);
+        if (isFinal(job.state)) return this.#finish();
+        if (job.state !== 'running') return;
+        this.tellPlacement();
+        this.advance();
+      },
+    });
+  }
+
+  /** Continues from the stored state. */
+  resume(): void {
+    const { job } = this.#parts;
+    this.startIfReady();
+    this.#watchDeadline();
+    this.advance();
+    // An earlier incarnation may have ended the job without publishing that, and this one stops at once.
+    if (isFinal(job.state)) job.flush();
+    else job.publish();
+  }
+
+  /** Only a running job has shards to place. */
+  tellPlacement(): void {
+    const { job, args } = this.#parts;
+    if (job.state === 'running') args.placement.open(job.row);
+    else args.placement.closed(job.row.id);
+  }
+
+  async control(action: Control): Promise<JobSummary> {
+    const { job } = this.#parts;
+    if (action === 'pause') job.progress.pause();
+    const { from, to: usual } = CONTROLS[action];
+    // A job that needs other jobs checks them first.
+    const to = usual === 'running' && needsPreparation(job.row.spec) ? 'queued' : usual;
+    if (!(await job.move(from, to))) {
+      throw new GridError('CONFLICT', `the job is ${job.state}: it cannot ${action} now`, {
+        fix: `this is possible while it is ${from.join(' or ')}`,
+      });
+    }
+    this.tellPlacement();
+    if (to === 'queued') this.startIfReady();
+    if (to === 'running') this.advance();
+    const answer = job.summary();
+    if (to === 'cancelled') this.#finish();
+    return answer;
+  }
+
+  async abort(failure: ShardFailure): Promise<void> {
+    const { job, results, commands, args } = this.#parts;
+    results.failed(failure.index);
+    const [why] = await Promise.all([shardFailure(commands, failure), args.reports.flush()]);
+    if (await job.move(['running', 'paused'], 'failed', why)) this.#finish();
+  }
+
+  #watchDeadline(): void {
+    const { context, job } = this.#parts;
+    const { deadlineSeconds } = job.row.spec;
+    if (deadlineSeconds === undefined || isFinal(job.state)) return;
+    const left = job.row.submittedAt + deadlineSeconds * 1_000 - context.clock.wall();
+    context.after(Math.max(0, left), () => {
+      const reason = `its deadline passed, ${deadlineSeconds} s after it was submitted`;
+      context.pipe(job.move(['queued', 'running', 'paused'], 'failed', reason), (result) => {
+        if (!result.ok) throw result.error;
+        if (result.value) this.#finish();
+      });
+    });
+  }
+
+  #finish(): void {
+    const { context, job, shards } = this.#parts;
+    job.flush();
+    // Stopping now would stop the ShardActor before it has stopped the attempts.
+    context.watch(shards, () => context.stop());
+    shards.ended(job.state === 'done' ? 'superseded' : 'cancelled');
+  }
+}

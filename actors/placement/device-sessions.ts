@@ -1,0 +1,56 @@
+import type { DeviceRef } from '#actors/device/device.protocol.ts';
+
+import { type FleetNode, type MemoryShare, promisedSince } from './fleet-node.ts';
+import type { SessionOf } from './placement.protocol.ts';
+
+/** The newest session of each device that is connected to this coordinator. */
+export class DeviceSessions {
+  readonly #nodes: ReadonlyMap<string, FleetNode>;
+  readonly #live = new Map<string, { readonly sessionEpoch: number; readonly ref: DeviceRef; told?: MemoryShare }>();
+  #departed = new Map<string, DeviceRef>();
+
+  constructor(nodes: ReadonlyMap<string, FleetNode>) {
+    this.#nodes = nodes;
+  }
+
+  /** Returns false if the device has a newer session. */
+  open({ device, sessionEpoch }: SessionOf, ref: DeviceRef): boolean {
+    if ((this.#live.get(device)?.sessionEpoch ?? -1) > sessionEpoch) return false;
+    this.#live.set(device, { sessionEpoch, ref });
+    return true;
+  }
+
+  /** @param mayGetLeases a claim is in flight */
+  close(device: string, mayGetLeases: boolean): void {
+    const ref = this.refOf(device);
+    if (mayGetLeases && ref !== undefined) this.#departed.set(device, ref);
+    this.#live.delete(device);
+  }
+
+  /** The sessions that ended during the last claim. */
+  takeDeparted(): ReadonlyMap<string, DeviceRef> {
+    const departed = this.#departed;
+    this.#departed = new Map();
+    return departed;
+  }
+
+  refOf(device: string): DeviceRef | undefined {
+    return this.#live.get(device)?.ref;
+  }
+
+  /** Undefined for a session that has ended or was replaced. */
+  nodeOf({ device, sessionEpoch }: SessionOf): FleetNode | undefined {
+    return this.#live.get(device)?.sessionEpoch === sessionEpoch ? this.#nodes.get(device) : undefined;
+  }
+
+  /** Sends the memory reserved for jobs to machines that serve models, so that their ledgers do not grant it to a model. */
+  tellPromised(devices: Iterable<string>): void {
+    for (const device of devices) {
+      const node = this.#nodes.get(device);
+      const session = this.#live.get(device);
+      if (session === undefined || node?.kinds.includes('inference') !== true) continue;
+      const share = promisedSince(node, session.told);
+      if (share !== null && session.ref.promised(share) === 'accepted') session.told = share;
+    }
+  }
+}

@@ -1,0 +1,32 @@
+import { BUSY_REASONS, type DeviceReason } from '#contract/jobs/why-pending.ts';
+
+import type { Blocks, BlocksQuestion } from './placement.protocol.ts';
+import type { PlacementState } from './placement.state.ts';
+
+/** Counts the connected devices by the reason that keeps each from a shard. Null if the job is not open here. */
+export function explainBlocks(placement: PlacementState, question: BlocksQuestion, at: number): Blocks | null {
+  const { job: id, shard, machineClass } = question;
+  const job = placement.jobs.get(id);
+  if (job === undefined) return null;
+  const { classBy: by } = job.demand;
+  const alike = by === null || machineClass === null ? {} : { alike: { by, classes: new Set([machineClass]) } };
+  const barred = new Map(question.barred);
+  const spreads = job.demand.constraints.spread === 'site';
+  const sites = new Set(spreads ? Array.from(barred.keys()).flatMap((device) => placement.siteOf(device) ?? []) : []);
+  const bars = { devices: new Set(barred.keys()), sites, owners: placement.record.ownerBar(job.demand, barred.keys()), ...alike };
+  for (const device of shard === null ? [] : placement.failed.barred(id, shard, at)) {
+    bars.devices.add(device);
+    if (!barred.has(device)) barred.set(device, 'failed');
+  }
+  const connected = [...placement.nodes.keys()];
+  const reasons = new Map<DeviceReason, number>();
+  const busy = new Set<string>();
+  let eligible = 0;
+  for (const [n, block] of placement.blocks(job, at, bars).entries()) {
+    const reason = block === 'barred' ? (barred.get(connected[n] ?? '') ?? block) : block;
+    if (reason !== null && BUSY_REASONS.has(reason)) busy.add(connected[n] ?? '');
+    if (reason === null) eligible += 1;
+    else reasons.set(reason, (reasons.get(reason) ?? 0) + 1);
+  }
+  return { reasons, eligible, connected, overQuota: placement.tenants.isOverQuota(job), holders: placement.held.countByJob(busy) };
+}

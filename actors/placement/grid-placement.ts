@@ -1,0 +1,60 @@
+import type { GridCluster } from '#actors/grid-cluster.ts';
+import type { Admission } from '#runtime/actor/ref.ts';
+
+import { type Blocks, type GridPlacement, PlacementProtocol, type PlacementRef } from './placement.protocol.ts';
+
+const ASK = { timeoutMs: 3_000 };
+
+function sumByKey<K>(maps: readonly (ReadonlyMap<K, number> | undefined)[]): Map<K, number> {
+  const sums = new Map<K, number>();
+  for (const map of maps) for (const [key, count] of map ?? []) sums.set(key, (sums.get(key) ?? 0) + count);
+  return sums;
+}
+
+/** What blocks a job on the devices of all coordinators; null if no coordinator has it open. */
+function together(answers: readonly (Blocks | null)[]): Blocks | null {
+  const all = answers.filter((blocks) => blocks !== null);
+  if (all.length === 0) return null;
+  return {
+    reasons: sumByKey(all.map(({ reasons }) => reasons)),
+    holders: sumByKey(all.map(({ holders }) => holders)),
+    eligible: all.reduce((sum, { eligible }) => sum + eligible, 0),
+    connected: all.flatMap(({ connected }) => connected),
+    overQuota: all.some(({ overQuota }) => overQuota),
+  };
+}
+
+/**
+ * Each coordinator places shards of all jobs on the devices connected to it, so a job's placement messages go to all coordinators. A
+ * coordinator that is new, or missed them, reads them from the store. Device messages stay on the device's coordinator.
+ */
+export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPlacement {
+  const all = (): PlacementRef[] => [local, ...cluster.others('placement', PlacementProtocol).values()];
+
+  function tell(message: (placement: PlacementRef) => Admission): Admission {
+    return all().map(message)[0] ?? 'closed';
+  }
+
+  /** The local placement must reply. Another that does not is skipped, unless `required` is `all`. */
+  async function ask<T>(question: (placement: PlacementRef) => Promise<T>, required: 'local' | 'all' = 'local'): Promise<T[]> {
+    const answers = await Promise.allSettled(all().map(question));
+    const missing = (required === 'all' ? answers : answers.slice(0, 1)).find((answer) => answer.status === 'rejected');
+    if (missing !== undefined) throw missing.reason;
+    return answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
+  }
+
+  return {
+    open: (job) => tell((placement) => placement.open(job)),
+    closed: (job) => tell((placement) => placement.closed(job)),
+    wake: (job) => tell((placement) => placement.wake(job)),
+    lost: (job) => tell((placement) => placement.lost(job)),
+    pardoned: (pardon) => tell((placement) => placement.pardoned(pardon)),
+    // Other coordinators poll the policies.
+    policiesChanged: () => local.policiesChanged(),
+    pauses: async (device) => (await ask((placement) => placement.pauses(device, ASK))).flat(),
+    ledgers: async (device) => (await ask((placement) => placement.ledgers(device, ASK))).flat(),
+    completeLedgers: async () => (await ask((placement) => placement.ledgers(undefined, ASK), 'all')).flat(),
+    attemptCounts: async () => sumByKey(await ask((placement) => placement.attemptCounts(undefined, ASK))),
+    blocks: async (of) => together(await ask((placement) => placement.blocks(of, ASK))),
+  };
+}

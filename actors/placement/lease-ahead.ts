@@ -1,0 +1,186 @@
+import type { Fence } from '#contract/primitives.ts';
+
+import type { DeviceQueue } from './device-queue.ts';
+import { addUsage } from './fair-share.ts';
+import type { FleetNode } from './fleet-node.ts';
+import { type Fleet, MAX_VACATED } from './fleet.ts';
+import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
+import type { Provisional } from './held-room.ts';
+import { byUrgency, type OpenJob } from './job-order.ts';
+import { addAttempt, fillingOf, type ShardRequest } from './shard-request.ts';
+
+/** Attempts that were taken back for an idle machine need this long to reach it. No more are taken meanwhile. */
+const MOVE_MS = 250;
+/** The last shards of a job fill its queues evenly, in steps of this part of their depth. */
+const LEVELS = 8;
+
+export interface Reclaim {
+  readonly device: string;
+  readonly fences: readonly Fence[];
+}
+
+/** A queue during one placement. `slots` includes those that the placement has just assigned. */
+interface Filling {
+  readonly queue: DeviceQueue;
+  readonly slots: number;
+  room: number;
+}
+
+/**
+ * Decides which attempts are queued on devices, and which are taken back (decision 0054).
+ *
+ * A queue keeps its slots from everyone else, so it exists only while its job would win those slots again: while no rival has a shard
+ * waiting. A rival is a job that could use the machine, and is more urgent within the tenant or belongs to a tenant with a smaller share.
+ */
+export class LeaseAhead {
+  readonly #fleet: Fleet;
+  /** For each job that had shards left over in a placement since the last sweep: the first of them. */
+  readonly #waiting = new Map<string, ShardRequest>();
+  readonly #movedAt = new WeakMap<OpenJob, number>();
+
+  constructor(fleet: Fleet) {
+    this.#fleet = fleet;
+  }
+
+  get isActive(): boolean {
+    return this.#fleet.held.queues.size > 0;
+  }
+
+  /** The job, or every job, may have nothing waiting any more. The next claim checks. */
+  forget(job?: string): void {
+    if (job === undefined) this.#waiting.clear();
+    else this.#waiting.delete(job);
+  }
+
+  /** The job's queues that want attempts, and how many. It counts on the free slots of their machines too. */
+  wanted(job: OpenJob, at: number): Filling[] {
+    return this.#fillings(job, at, ({ node }) => (roomBlock(node, job.demand) === null ? node.freeSlots : 0));
+  }
+
+  /** The machines whose queues must yield to the job, if a claim finds that it has a shard waiting. Empty if that is known already. */
+  displacedBy(job: OpenJob, at: number): FleetNode[] {
+    if (this.#waiting.has(job.job)) return [];
+    return [...this.#fleet.held.queues.values()].flatMap((ofJob) => {
+      const [first] = ofJob.values();
+      if (first === undefined || !this.#outranks(job, first.job)) return [];
+      const inUse = [...ofJob.values()].filter((queue) => queue.reclaimable.size > 0 || queue.depth(queue.node.slots) > 0);
+      return inUse.flatMap(({ node }) => (this.#couldUse(node, job, at) ? node : []));
+    });
+  }
+
+  /** Queues attempts of the shards that found no slot. `placed` are the assignments so far, of at most `limit`; the new ones are added. */
+  enqueue(
+    requests: readonly ShardRequest[],
+    placed: Provisional[],
+    { at, random, limit }: { at: number; random: () => number; limit: number },
+  ): void {
+    const byJob = Map.groupBy(requests, ({ job }) => job);
+    const assigned = Map.groupBy(placed, ({ job, node }) => `${job.job} ${node.device}`);
+    for (const [job, [first]] of byJob) if (first !== undefined) this.#waiting.set(job.job, first);
+    for (const [job, ofJob] of byJob) {
+      const fillings = this.#fillings(job, at, ({ node }) => assigned.get(`${job.job} ${node.device}`)?.length ?? 0);
+      level(fillings, ofJob);
+      const last = new Map<string | null, Filling>();
+      for (const request of fillings.length === 0 ? [] : ofJob) {
+        const takes = ({ queue, room }: Filling): boolean => room > 0 && shardBlock(queue.node, request.bars) === null;
+        while (request.placed < request.candidate.wanted && placed.length < limit && !this.#fleet.tenants.isOverQuota(job)) {
+          // Neighbouring shards stay together. The machine of a further vote is drawn for that shard alone.
+          const place = fillingOf(request.candidate, request.placed);
+          const before = place === null ? undefined : last.get(place);
+          const open = before !== undefined && takes(before) ? [before] : fillings.filter(takes);
+          const filling = open[open.length === 1 ? 0 : Math.floor(random() * open.length)];
+          if (filling === undefined) break;
+          const { node } = filling.queue;
+          last.set(place, filling);
+          filling.room -= 1;
+          addAttempt(request, node);
+          this.#fleet.tenants.take(job);
+          placed.push({ shardId: request.candidate.shardId, node, job, claim: null, behind: { slots: filling.slots, bars: request.bars } });
+        }
+      }
+      const left = ofJob.find((request) => request.placed < request.candidate.wanted);
+      if (left === undefined) this.#waiting.delete(job.job);
+      else this.#waiting.set(job.job, left);
+    }
+  }
+
+  /** The queued attempts to take back now. Each is named once. */
+  reclaims(at: number): Reclaim[] {
+    const fleet = this.#fleet;
+    return [...fleet.held.queues].flatMap(([id, ofJob]) => {
+      const queues = [...ofJob.values()].filter(({ reclaimable }) => reclaimable.size > 0);
+      if (queues.length === 0) return [];
+      const job = fleet.jobs.get(id);
+      if (job === undefined) return queues.map((queue) => queue.reclaim());
+      const mayStay = this.#mayQueue(job, at);
+      const leaving = queues.filter((queue) => queue.isStalled || !mayStay(queue.node));
+      if (leaving.length > 0) return leaving.map((queue) => queue.reclaim());
+      return fleet.aside.isExhausted(id) || fleet.tenants.isOverQuota(job) ? this.#forIdle(job, queues, at) : [];
+    });
+  }
+
+  /** Takes the newer half of the longest queues, until every idle slot that may run those shards has one. */
+  #forIdle(job: OpenJob, queues: readonly DeviceQueue[], at: number): Reclaim[] {
+    const now = this.#fleet.now();
+    if (now - (this.#movedAt.get(job) ?? Number.NEGATIVE_INFINITY) < MOVE_MS) return [];
+    const idle = this.#fleet.withRoom(job, at);
+    let slots = idle.reduce((sum, { freeSlots }) => sum + freeSlots, 0);
+    const reclaims: Reclaim[] = [];
+    for (const queue of queues.toSorted((a, b) => b.waiting.size / b.slots - a.waiting.size / a.slots)) {
+      if (slots <= 0) break;
+      const newer = [...queue.waiting].slice(Math.floor(queue.waiting.size / 2)).filter((entry) => queue.reclaimable.has(entry));
+      const movable = newer.filter(({ bars }) => idle.some((node) => node === queue.node || (bars && shardBlock(node, bars) === null)));
+      if (movable.length === 0) continue;
+      reclaims.push(queue.reclaim(movable));
+      slots -= movable.length;
+      this.#movedAt.set(job, now);
+    }
+    return reclaims;
+  }
+
+  #fillings(job: OpenJob, at: number, moreSlots: (queue: DeviceQueue) => number): Filling[] {
+    const { queues, vacated } = this.#fleet.held;
+    const ofJob = queues.get(job.job);
+    if (ofJob === undefined || vacated > MAX_VACATED) return [];
+    const mayQueue = this.#mayQueue(job, at);
+    const fillings: Filling[] = [];
+    for (const queue of ofJob.values()) {
+      const slots = queue.slots + moreSlots(queue);
+      const room = queue.room(slots);
+      if (room > 0 && mayQueue(queue.node)) fillings.push({ queue, slots, room });
+    }
+    return fillings;
+  }
+
+  #mayQueue(job: OpenJob, at: number): (node: FleetNode) => boolean {
+    const rivals = [...this.#waiting.values()].filter((request) => this.#outranks(request.job, job));
+    return (node) =>
+      this.#fleet.mayUse(node, job, at) &&
+      !rivals.some((rival) => shardBlock(node, rival.bars) === null && this.#couldUse(node, rival.job, at));
+  }
+
+  #couldUse(node: FleetNode, job: OpenJob, at: number): boolean {
+    return this.#fleet.mayUse(node, job, at) && hasRoomAlone(node, job.demand);
+  }
+
+  /** Whether `job` would get a slot that `holder` frees. */
+  #outranks(job: OpenJob, holder: OpenJob): boolean {
+    if (job.tenant === holder.tenant) return job.job !== holder.job && byUrgency(job, holder) < 0;
+    const fleet = this.#fleet;
+    if (fleet.tenants.isOverQuota(job)) return false;
+    const without = { ...fleet.tenants.usageOf(holder.tenant) };
+    addUsage(without, holder.demand, -1);
+    return fleet.tenants.usageOf(job.tenant).slots === 0 || fleet.shareOf(job.tenant) < fleet.shareOf(holder.tenant, without);
+  }
+}
+
+/** Lowers the rooms to the lowest level that takes all requests, so that the emptiest queues get them. */
+function level(fillings: readonly Filling[], requests: readonly ShardRequest[]): void {
+  const wanted = requests.reduce((sum, { candidate, placed }) => sum + candidate.wanted - placed, 0);
+  for (let step = 1; step < LEVELS; step++) {
+    const rooms = fillings.map(({ queue, slots }) => Math.max(0, Math.floor((queue.depth(slots) * step) / LEVELS) - queue.waiting.size));
+    if (rooms.reduce((sum, room) => sum + room, 0) < wanted) continue;
+    for (const [n, filling] of fillings.entries()) filling.room = rooms[n] ?? 0;
+    return;
+  }
+}

@@ -1,0 +1,123 @@
+import { storedModelNeeds } from '#actors/model-pool/model-need.ts';
+import type { Services } from '#actors/services.ts';
+
+import type { ClaimLoop } from './claim-loop.ts';
+import type { OpenJob } from './job-order.ts';
+import type { PlacementContext } from './placement.protocol.ts';
+import type { PlacementState } from './placement.state.ts';
+
+/** How often the running jobs are read, in case an `open` or `closed` message was lost. */
+const JOBS_MS = 5_000;
+const REFRESH_MS = 10_000;
+
+export type ReadServices = Services<
+  'findJob' | 'openJobs' | 'listDevices' | 'reputations' | 'tenantPolicies' | 'listStoredModels' | 'listModelSettings'
+>;
+
+/** Whether the job needs the sites, owners or classes of machines that are not connected here, or the current builders. */
+function needsRecord({ demand }: OpenJob): boolean {
+  return demand.isBuild || demand.classBy !== null || demand.needsDistinctOwners || demand.constraints.spread === 'site';
+}
+
+/**
+ * Keeps placement's copies of the store current. The store is the source of truth for which jobs run (store/open-work.ts); messages from job
+ * actors, here or on other coordinators, only reduce the delay.
+ */
+export class StoreReads {
+  readonly #context: PlacementContext;
+  readonly #services: ReadServices;
+  readonly #placement: PlacementState;
+  readonly #loop: ClaimLoop;
+
+  constructor(context: PlacementContext, services: ReadServices, placement: PlacementState, loop: ClaimLoop) {
+    this.#context = context;
+    this.#services = services;
+    this.#placement = placement;
+    this.#loop = loop;
+    this.policies();
+    this.#jobs();
+    context.every(JOBS_MS, () => this.#jobs());
+    context.every(REFRESH_MS, () => {
+      this.policies();
+      this.#reputations();
+      if ([...placement.jobs.values()].some(({ demand }) => demand.callsModels)) this.#models(loop.claim);
+      else loop.storedModels = null;
+    });
+  }
+
+  /** Reads what the job's placement depends on. If that fails, `then` is not called, and the job is opened after the next scan. */
+  prepare(job: OpenJob, then: () => void): void {
+    const next = job.demand.callsModels === true ? (): void => this.#models(then) : then;
+    if (needsRecord(job)) this.#devices(next);
+    else next();
+  }
+
+  /** The weights and quotas of tenants, and which devices are builders. */
+  policies(): void {
+    const { tenants, jobs } = this.#placement;
+    this.#read('tenant policies', this.#services.store.tenantPolicies(), (policies) => {
+      for (const [tenant, { weight, maxRunning, maxGpus }] of policies) {
+        tenants.setWeight(tenant, weight);
+        if (maxRunning === null && maxGpus === null) tenants.setRoom(tenant, undefined);
+      }
+      this.#loop.sweep();
+    });
+    if ([...jobs.values()].some(needsRecord)) this.#devices(this.#loop.claim);
+  }
+
+  /** Until they are read, devices count as new; the claim itself enforces bars. */
+  #reputations(): void {
+    const { jobs, reputations } = this.#placement;
+    for (const app of new Set(Array.from(jobs.values(), ({ demand }) => demand.app))) {
+      this.#read('reputations', this.#services.store.reputations({ app }), (rows) => {
+        for (const { device, a, b, quarantine } of rows)
+          reputations.set(device, app, { credibility: a / (a + b), quarantined: quarantine !== null });
+      });
+    }
+  }
+
+  #devices(then: () => void): void {
+    this.#read('devices', this.#services.store.listDevices(), (rows) => {
+      this.#placement.record.read(rows);
+      for (const { id, builder = false } of rows) {
+        const node = this.#placement.nodes.get(id);
+        if (node !== undefined) node.isBuilder = builder;
+      }
+      then();
+    });
+  }
+
+  #models(then: () => void): void {
+    const { store } = this.#services;
+    this.#read('models', Promise.all([store.listStoredModels(), store.listModelSettings()]), (models) => {
+      this.#loop.storedModels = storedModelNeeds(...models);
+      then();
+    });
+  }
+
+  #jobs(): void {
+    const { store, epochs } = this.#services;
+    const { self } = this.#context;
+    const { jobs } = this.#placement;
+    // Jobs that open during the query may be missing from its result, and must not be closed.
+    const before = [...jobs.keys()];
+    async function openEach(ids: readonly string[]): Promise<void> {
+      for (const id of ids) {
+        const job = await store.findJob(id);
+        if (job?.state === 'running') self.open(job);
+      }
+    }
+    this.#read('open jobs', store.openJobs([...epochs.keys()]), (open) => {
+      const running = new Set(open.filter(({ state }) => state === 'running').map(({ id }) => id));
+      for (const id of before) if (!running.has(id)) this.#placement.closeJob(id);
+      this.#read('a running job', openEach([...running].filter((id) => !jobs.has(id))), () => undefined);
+    });
+  }
+
+  #read<T>(what: string, reading: Promise<T>, then: (value: T) => void): void {
+    this.#context.pipe(reading, (result) => {
+      if (result.ok) then(result.value);
+      else this.#services.log.warn({ error: result.error }, `${what} could not be read`);
+    });
+  }
+}

@@ -1,0 +1,67 @@
+import type { RunCommand } from '#contract/agent/agent-link.ts';
+
+/** For each slot of a job, this many queued attempts fetch their files ahead. */
+const PREPARED_PER_SLOT = 2;
+
+interface Queued {
+  readonly command: Pick<RunCommand, 'job' | 'fence' | 'slots'>;
+}
+
+interface OfJob<T> {
+  /** In the order of their arrival. */
+  readonly waiting: Set<T>;
+  readonly running: Set<T>;
+  /** The command with the newest count of the job's slots. Commands may arrive in another order than that of their leases. */
+  newest: T | undefined;
+}
+
+/** Decides when attempts start. An attempt with `slots` waits until fewer than that many attempts of its job run; any other starts at once. */
+export class AttemptQueue<T extends Queued> {
+  readonly #jobs = new Map<string, OfJob<T>>();
+
+  /** The jobs with running or waiting attempts. */
+  jobs(): string[] {
+    return [...this.#jobs.keys()];
+  }
+
+  hasWaiting(job: string): boolean {
+    return (this.#jobs.get(job)?.waiting.size ?? 0) > 0;
+  }
+
+  isWaiting(attempt: T): boolean {
+    return this.#jobs.get(attempt.command.job)?.waiting.has(attempt) === true;
+  }
+
+  add(attempt: T): void {
+    const { job, fence, slots } = attempt.command;
+    const ofJob = this.#jobs.get(job) ?? { waiting: new Set(), running: new Set(), newest: undefined };
+    this.#jobs.set(job, ofJob);
+    if (slots === undefined) return void ofJob.running.add(attempt);
+    ofJob.waiting.add(attempt);
+    if (fence.seq >= (ofJob.newest?.command.fence.seq ?? 0)) ofJob.newest = attempt;
+  }
+
+  /** Frees the attempt's slot, or its place in the queue. */
+  remove(attempt: T): void {
+    const { job } = attempt.command;
+    const ofJob = this.#jobs.get(job);
+    ofJob?.waiting.delete(attempt);
+    ofJob?.running.delete(attempt);
+    if (ofJob?.waiting.size === 0 && ofJob.running.size === 0) this.#jobs.delete(job);
+  }
+
+  /** Gives the job's free slots to its first waiting attempts. `next` are those that follow them. */
+  advance(job: string, mayStart: (attempt: T) => boolean): { readonly started: T[]; readonly next: T[] } {
+    const { waiting = new Set<T>(), running = new Set<T>(), newest } = this.#jobs.get(job) ?? {};
+    const slots = newest?.command.slots ?? 0;
+    const [started, next]: [T[], T[]] = [[], []];
+    for (const attempt of waiting) {
+      if (next.length >= slots * PREPARED_PER_SLOT || !mayStart(attempt)) break;
+      (running.size < slots ? started : next).push(attempt);
+      if (running.size >= slots) continue;
+      waiting.delete(attempt);
+      running.add(attempt);
+    }
+    return { started, next };
+  }
+}

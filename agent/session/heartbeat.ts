@@ -1,0 +1,90 @@
+import { isDeepStrictEqual } from 'node:util';
+
+import { isDiskFull, isTooHot, type Vitals } from '#contract/agent/vitals.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
+
+import type { SessionArgs } from './session-args.ts';
+import type { SessionContext } from './session.protocol.ts';
+import type { Uplink } from './uplink.ts';
+
+/** The interval while the agent has work, and otherwise. The grid's leases are several times as long. */
+const BUSY_MS = 1_000;
+const IDLE_MS = 15_000;
+
+export interface Work {
+  /** The attempts that have started and have no vote yet. */
+  running(): number;
+  /** All attempts, and the votes that are not settled. */
+  unfinished(): number;
+  /** Called at each heartbeat. */
+  tick(): void;
+}
+
+/** The machine's vitals, and the heartbeats that report them. */
+export class Heartbeat {
+  vitals: Vitals;
+  isTooHot: boolean;
+  readonly #context: SessionContext;
+  readonly #readLoad: SessionArgs['readLoad'];
+  readonly #uplink: Uplink;
+  readonly #work: Work;
+  #isIdle = false;
+  #timer: Timer;
+  /** The vitals that were last sent on this connection. */
+  #reported: Vitals | null = null;
+
+  constructor(context: SessionContext, { vitals, readLoad }: SessionArgs, uplink: Uplink, work: Work) {
+    this.vitals = vitals;
+    this.isTooHot = isTooHot(vitals, false);
+    this.#context = context;
+    this.#readLoad = readLoad;
+    this.#uplink = uplink;
+    this.#work = work;
+    this.#timer = context.every(BUSY_MS, () => this.#beat());
+  }
+
+  /** The link has a new connection. */
+  opened(): void {
+    this.#reported = null;
+    this.#send();
+  }
+
+  /** Switches to fast heartbeats, which the grid expects as soon as there is work. */
+  hurry(): void {
+    if (!this.#isIdle) return;
+    this.#uplink.link.rest(false);
+    this.#pace(false);
+  }
+
+  /** Takes a new reading. Changes that affect placement are reported at once. */
+  read(now: Vitals): void {
+    const { vitals: before, isTooHot: wasTooHot } = this;
+    this.vitals = now;
+    this.isTooHot = isTooHot(now, wasTooHot);
+    const isSame = now.owner === before.owner && now.power === before.power && now.paused?.until === before.paused?.until;
+    const decides = !isSame || (this.isTooHot && !wasTooHot) || isDiskFull(now) !== isDiskFull(before);
+    if (decides && this.#uplink.isConnected) this.#send();
+  }
+
+  #beat(): void {
+    this.#pace(this.#work.unfinished() === 0);
+    this.#work.tick();
+    if (!this.#uplink.isConnected) return;
+    this.#uplink.link.rest(this.#isIdle);
+    this.#send();
+  }
+
+  #pace(isIdle: boolean): void {
+    if (isIdle === this.#isIdle) return;
+    this.#isIdle = isIdle;
+    this.#timer.cancel();
+    this.#timer = this.#context.every(isIdle ? IDLE_MS : BUSY_MS, () => this.#beat());
+  }
+
+  #send(): void {
+    const { vitals } = this;
+    const { load, memoryFreeBytes } = this.#readLoad();
+    const usual = { type: 'beat', load, memoryFreeBytes, running: this.#work.running() } as const;
+    if (this.#uplink.send(isDeepStrictEqual(vitals, this.#reported) ? usual : { ...usual, vitals })) this.#reported = vitals;
+  }
+}

@@ -1,0 +1,235 @@
+import type { AttemptOwner, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
+import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts';
+import { type AgentHello, type CheckpointMessage, resultTimeoutMs, type RunCommand } from '#contract/agent/agent-link.ts';
+import { isDiskFull, isWantedBack } from '#contract/agent/vitals.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
+
+import { AttemptQueue } from './attempt-queue.ts';
+import type { Drain } from './drain.ts';
+import type { Heartbeat } from './heartbeat.ts';
+import { Preemption } from './preemption.ts';
+import type { SessionArgs } from './session-args.ts';
+import type { SessionContext } from './session.protocol.ts';
+import type { AttemptName, Uplink } from './uplink.ts';
+
+export const PAUSED = 'its machine was paused by its owner';
+
+interface Held {
+  readonly command: RunCommand;
+  /** Undefined while the attempt is too far back in the queue to fetch its files. */
+  ref?: AttemptRef;
+  /** Undefined until the attempt starts, and if the coordinator does not accept released attempts. */
+  preemption?: Preemption;
+}
+
+interface Parts {
+  readonly uplink: Uplink;
+  readonly heartbeat: Heartbeat;
+  readonly drain: Drain;
+}
+
+/**
+ * The attempts of this machine that have no vote yet.
+ *
+ *   queued ──a slot of its job is free──▶ running ──its process ends──▶ signing ──▶ finished | failed
+ *   queued ──the grid reclaims it, or a new session starts──▶ dropped
+ *   any state ──stopped by the grid, or released for a drain or the machine's user──▶ ended
+ *
+ * No queued attempt starts while the machine may not work or has no connection. Placement sees that too, and reclaims them.
+ */
+export class SessionAttempts {
+  readonly #context: SessionContext;
+  readonly #args: SessionArgs;
+  readonly #parts: Parts;
+  readonly #held = new Map<string, Held>();
+  readonly #queue = new AttemptQueue<Held>();
+  readonly #signer: VoteSigner;
+  readonly #owner: AttemptOwner;
+
+  constructor(context: SessionContext, args: SessionArgs, parts: Parts) {
+    const { self } = context;
+    this.#context = context;
+    this.#args = args;
+    this.#parts = parts;
+    this.#signer = createVoteSigner({
+      key: args.key,
+      slots: args.capabilities.slots,
+      hasQueue: (job) => this.#queue.hasWaiting(job),
+      after: (ms, run) => context.after(ms, run),
+    });
+    this.#owner = {
+      checkpoint: (message) => void self.checkpoint(message),
+      vacated: (fence) => void self.vacated(fence),
+      finished: (result) => void self.finished(result),
+      failed: (failure) => void self.failed(failure),
+      report: parts.uplink.report,
+    };
+  }
+
+  get size(): number {
+    return this.#held.size;
+  }
+
+  has(fence: Fence): boolean {
+    return this.#held.has(fenceText(fence));
+  }
+
+  refOf(fence: Fence): AttemptRef | undefined {
+    return this.#held.get(fenceText(fence))?.ref;
+  }
+
+  started(): Held[] {
+    return [...this.#held.values()].filter((held) => !this.#queue.isWaiting(held));
+  }
+
+  /** What a new session is told. The queue is not part of it. */
+  inventory(): Pick<AgentHello, 'held' | 'heldGpus'> {
+    const commands = this.started().map(({ command }) => command);
+    const granted = commands.flatMap(({ fence, gpus }) => (gpus ? [[fenceText(fence), gpus.map(({ index }) => index)] as const] : []));
+    return { held: commands.map(({ fence }) => fence), ...(granted.length > 0 && { heldGpus: Object.fromEntries(granted) }) };
+  }
+
+  /** Why the command must be handed back; null if it is accepted. */
+  refusalOf({ through }: RunCommand): string | null {
+    const { vitals } = this.#parts.heartbeat;
+    if (this.#parts.drain.on) return 'the machine is draining and accepts no new work';
+    if (through === undefined) return null;
+    if (vitals.paused !== undefined) return PAUSED;
+    return isDiskFull(vitals) ? 'disk full: its machine takes no jobs' : null;
+  }
+
+  add(command: RunCommand): void {
+    const held = { command };
+    this.#held.set(fenceText(command.fence), held);
+    this.#queue.add(held);
+    if (command.slots === undefined) this.#start(held);
+    else this.#advance(command.job);
+    this.#parts.heartbeat.hurry();
+  }
+
+  /** The attempt's process has ended. */
+  vacate(fence: Fence): void {
+    const held = this.#held.get(fenceText(fence));
+    if (held !== undefined) this.#free(held);
+  }
+
+  /** The attempt has a result or has failed. Returns false if it was stopped before. */
+  ended(fence: Fence): boolean {
+    this.vacate(fence);
+    return this.#held.delete(fenceText(fence));
+  }
+
+  /** Its folder is removed in the background, because a slow disk could delay the heartbeat too long. */
+  stop(fence: Fence): void {
+    const key = fenceText(fence);
+    const held = this.#held.get(key);
+    if (held === undefined) return;
+    this.#held.delete(key);
+    if (this.#queue.isWaiting(held)) this.#queue.remove(held);
+    this.stopActor(fence, () => {
+      this.#free(held);
+      this.#parts.drain.check();
+    });
+  }
+
+  stopActor(fence: Fence, then?: () => void): void {
+    this.#context.pipe(this.#context.stopChild(`attempt-${fenceText(fence)}`), (ended) => {
+      if (!ended.ok) throw ended.error;
+      then?.();
+    });
+  }
+
+  /** Hands an attempt back. Its shard continues elsewhere, from its last checkpoint if there is one. */
+  release({ fence, job, shard }: AttemptName, reason: string): void {
+    this.#parts.uplink.send({ type: 'attemptReleased', fence, job, shard, reason });
+    this.stop(fence);
+  }
+
+  releaseAll(reason: string): void {
+    for (const { command } of this.#held.values()) this.release(command, reason);
+  }
+
+  /** Drops those of the attempts that have not started, and returns them. */
+  dropQueued(fences: readonly Fence[] = Array.from(this.#held.values(), ({ command }) => command.fence)): Fence[] {
+    const queued = fences.filter((fence) => {
+      const held = this.#held.get(fenceText(fence));
+      return held !== undefined && this.#queue.isWaiting(held);
+    });
+    for (const fence of queued) this.stop(fence);
+    return queued;
+  }
+
+  checkpoint(message: CheckpointMessage): void {
+    const { uplink, drain, heartbeat } = this.#parts;
+    const held = this.#held.get(fenceText(message.fence));
+    if (held === undefined) return;
+    uplink.send(message);
+    if (message.event !== 'stored') return;
+    if (drain.closing) this.release(held.command, 'the machine is drained; it left a checkpoint');
+    else if (heartbeat.vitals.paused !== undefined && held.preemption !== undefined)
+      this.release(held.command, `${PAUSED}; it left a checkpoint`);
+  }
+
+  /** Called when the vitals, the drain or the connection have changed. */
+  conditionChanged(): void {
+    for (const held of this.#held.values()) this.#preempt(held);
+    for (const job of this.#queue.jobs()) this.#advance(job);
+  }
+
+  #free(held: Held): void {
+    this.#queue.remove(held);
+    this.#advance(held.command.job);
+  }
+
+  #advance(job: string): void {
+    const { uplink, heartbeat } = this.#parts;
+    const mayStart = ({ command }: Held): boolean =>
+      uplink.isConnected && !heartbeat.isTooHot && !isWantedBack(heartbeat.vitals, command.through) && this.refusalOf(command) === null;
+    const { started, next } = this.#queue.advance(job, mayStart);
+    for (const held of started) this.#start(held);
+    for (const held of next) held.ref ??= this.#spawn(held, true);
+  }
+
+  #start(held: Held): void {
+    held.ref?.start();
+    const ref = (held.ref ??= this.#spawn(held, false));
+    const { command } = held;
+    if (command.through === undefined) return;
+    held.preemption = new Preemption({
+      now: () => this.#context.clock.now(),
+      after: (ms, then) => this.#context.after(ms, then),
+      suspend: () => void ref.suspend(),
+      resume: () => void ref.resume(),
+      leavesCheckpoint: command.checkpoint !== undefined,
+      checkpointNow: () => void ref.checkpointNow(),
+      resultTimeoutMs: resultTimeoutMs(command.limits),
+      release: () => {
+        if (this.has(command.fence)) this.release(command, 'its machine was reclaimed by its user');
+      },
+    });
+    this.#preempt(held);
+  }
+
+  #spawn(held: Held, isQueued: boolean): AttemptRef {
+    const { command } = held;
+    const { fence, job, shard } = command;
+    const ref = this.#context.spawn({
+      id: `attempt-${fenceText(fence)}`,
+      actor: this.#args.attempt,
+      restart: 'temporary',
+      args: { ...this.#args, command, isQueued, owner: this.#owner, signer: this.#signer },
+    });
+    // A crash of the attempt's actor is a failed attempt, never a silent one.
+    this.#context.watch(ref, ({ reason }) => {
+      held.preemption?.end();
+      if (reason === 'crashed') this.#owner.failed({ fence, job, shard, reason: 'the agent could not carry it out' });
+    });
+    return ref;
+  }
+
+  #preempt({ preemption, command }: Held): void {
+    const { vitals, isTooHot } = this.#parts.heartbeat;
+    if (vitals.paused !== undefined) preemption?.leave();
+    else preemption?.update(isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : null);
+  }
+}

@@ -1,0 +1,139 @@
+import type { GenerationLogs } from '#agent/models/generation-logs.ts';
+import type { ModelsRef } from '#agent/models/models.protocol.ts';
+import { commandsOf, type RunCommand, type ToAgent } from '#contract/agent/agent-link.ts';
+import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
+
+import type { Drain } from './drain.ts';
+import type { Heartbeat } from './heartbeat.ts';
+import { tellModels } from './model-commands.ts';
+import type { SessionArgs } from './session-args.ts';
+import { PAUSED, type SessionAttempts } from './session-attempts.ts';
+import { CANNOT_WRITE, type SessionResults } from './session-results.ts';
+import type { Uplink } from './uplink.ts';
+
+/** Most remembered stops are of attempts that had already ended; far fewer commands are ever in flight. */
+const STOPS_REMEMBERED = 10_000;
+
+export interface SessionParts {
+  readonly uplink: Uplink;
+  readonly heartbeat: Heartbeat;
+  readonly drain: Drain;
+  readonly attempts: SessionAttempts;
+  readonly results: SessionResults;
+  readonly models: ModelsRef;
+  readonly logs: GenerationLogs;
+}
+
+/** Checks the epoch of each command of the grid, and passes it to the part of the session that carries it out. */
+export class SessionCommands {
+  readonly #args: SessionArgs;
+  readonly #parts: SessionParts;
+  /** Stops for attempts that are not running here: they have ended, or their command has not arrived yet. */
+  readonly #stoppedEarly = new Set<string>();
+
+  constructor(args: SessionArgs, parts: SessionParts) {
+    this.#args = args;
+    this.#parts = parts;
+  }
+
+  async carryOut(message: ToAgent): Promise<void> {
+    const { uplink, heartbeat, attempts, results, models, logs } = this.#parts;
+    const { outbox } = results;
+    const refusal = heartbeat.vitals.paused && ({ state: 'failed', memoryBytes: 0, reason: PAUSED } as const);
+    switch (message.type) {
+      case 'run':
+        return this.#run(message);
+      case 'runs':
+        outbox.takesBatches();
+        for (const command of commandsOf(message)) await this.#run(command);
+        return;
+      case 'reclaim':
+        return void uplink.send({ type: 'reclaimed', fences: attempts.dropQueued(message.fences) });
+      case 'stop':
+        // A stop from a lower epoch may come from a deposed coordinator; the current one would send its own. A stop whose epoch cannot be
+        // written to disk is still obeyed, because stopping is always safe.
+        if ((await this.#admits(message.partition, message.epoch ?? message.fence.epoch)) !== false) this.#stop(message.fence);
+        return;
+      case 'voteSettled':
+        if (message.outcome === 'refused')
+          this.#args.log.warn({ fence: fenceText(message.fence), reason: message.reason }, 'the grid refused a vote');
+        attempts.stop(message.fence);
+        return results.settle(message.fence, message.outcome === 'accepted');
+      case 'votesAccepted':
+        for (const fence of message.fences) results.settle(fence, true);
+        return;
+      case 'recall':
+        return outbox.recall(message.fences);
+      case 'upload':
+        return outbox.upload(message.fence, message.put ?? null);
+      case 'uploadCheckpoint':
+        return void attempts.refOf(message.fence)?.uploadCheckpoint({ sha256: message.sha256, put: message.put ?? null });
+      case 'loadModel':
+        return refusal ? void uplink.send({ type: 'modelState', model: message.model, ...refusal }) : tellModels(message, models, logs);
+      case 'loadStage':
+        return refusal ? void uplink.send({ type: 'stageState', stage: message.stage, ...refusal }) : tellModels(message, models, logs);
+      case 'frame':
+        // An idle link acknowledges each message at once, and the stage's reply will carry the acknowledgement anyway.
+        uplink.link.rest(false);
+        return tellModels(message, models, logs);
+      case 'drain':
+        return this.#drain(message);
+      case 'update':
+      case 'restart':
+        return this.#args.onUpdate?.(message, uplink.report);
+      default:
+        tellModels(message, models, logs);
+    }
+  }
+
+  async #run(command: RunCommand): Promise<void> {
+    const { uplink, attempts, results } = this.#parts;
+    const { fence, partition, reports, codes, voteReports } = command;
+    uplink.accepts = { reports, codes, voteReports };
+    if (voteReports === true) results.outbox.takesBatches();
+    if (attempts.has(fence) || this.#stoppedEarly.delete(fenceText(fence))) return;
+    const refusal = attempts.refusalOf(command);
+    if (refusal !== null) return attempts.release(command, refusal);
+    const admitted = await this.#admits(partition, fence.epoch);
+    if (admitted === null) return uplink.failed(command, CANNOT_WRITE);
+    if (!admitted) {
+      this.#args.log.warn({ fence: fenceText(fence), partition }, 'refused a command with a stale epoch');
+      return uplink.failed(command, { reason: LOWER_EPOCH, cause: { code: 'stale-epoch' } });
+    }
+    attempts.add(command);
+  }
+
+  /** A stop uses the link's fast lane, so it may arrive before its attempt's command. */
+  #stop(fence: Fence): void {
+    const { attempts, results } = this.#parts;
+    if (attempts.has(fence)) return attempts.stop(fence);
+    if (results.stop(fence)) return;
+    this.#stoppedEarly.add(fenceText(fence));
+    evictOldest(this.#stoppedEarly, STOPS_REMEMBERED);
+  }
+
+  #drain({ on, graceSeconds }: Extract<ToAgent, { type: 'drain' }>): void {
+    const { drain, attempts } = this.#parts;
+    const { log } = this.#args;
+    // Every session starts with the current drain state, so `on: false` is logged only after a drain.
+    if (on) log.info({ graceSeconds }, 'the grid is draining this machine: it accepts no new work');
+    else if (drain.on) log.info({}, 'this machine accepts work again');
+    // An older coordinator sends no grace and would not understand the replies. It only stops sending work, and waits.
+    if (on && graceSeconds !== undefined) drain.begin(graceSeconds * 1_000);
+    else drain.end();
+    attempts.conditionChanged();
+  }
+
+  /** Null if the epoch cannot be written to disk, so fencing would not survive a restart. */
+  #admits(partition: number, epoch: number): Promise<boolean | null> {
+    return this.#args.epochs.admit(partition, epoch).catch((error: unknown) => {
+      this.#args.log.error(
+        { error },
+        'The agent cannot write to its state folder. Free some space, or choose another folder with `--state`.',
+      );
+      return null;
+    });
+  }
+}

@@ -1,0 +1,148 @@
+import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
+import type { FinishedAttempt, OnlyReport } from '#agent/attempt/attempt.protocol.ts';
+import type { VoteMessage } from '#contract/agent/agent-link.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
+
+import { createOutbox, type Outbox } from './outbox.ts';
+import type { SessionArgs } from './session-args.ts';
+import type { SessionContext } from './session.protocol.ts';
+import type { Uplink } from './uplink.ts';
+
+/** The maximum length of a failure reason, which is sent to the grid and shown to users. */
+const REASON_LIMIT = 2_000;
+export const CANNOT_WRITE: AttemptFailure = { reason: 'its machine cannot write to its disk', fault: 'machine' };
+
+/**
+ * The results of this machine's attempts: being written ──▶ in the journal, and sent by the outbox ──▶ settled.
+ *
+ * The disk is written in the background, because a large result on a slow one could delay the heartbeat too long.
+ */
+export class SessionResults {
+  readonly outbox: Outbox;
+  readonly #context: SessionContext;
+  readonly #args: SessionArgs;
+  readonly #uplink: Uplink;
+  readonly #onEnd: () => void;
+  readonly #unwritten = new Map<string, Fence>();
+  readonly #writes = new Set<Promise<unknown>>();
+  /** The reports that travel with their votes. They are not in the journal. */
+  readonly #reports = new Map<string, OnlyReport>();
+
+  /** @param onEnd called when a result is settled or lost */
+  constructor(context: SessionContext, args: SessionArgs, uplink: Uplink, onEnd: () => void) {
+    const { journal, log, upload } = args;
+    this.#context = context;
+    this.#args = args;
+    this.#uplink = uplink;
+    this.#onEnd = onEnd;
+    this.outbox = createOutbox({
+      journal,
+      log,
+      upload,
+      now: () => context.clock.now(),
+      after: (ms, run) => context.after(ms, run),
+      pipe: (work, then) => context.pipe(work, then),
+      send: uplink.send,
+      isConnected: () => uplink.isConnected,
+      withReport: (vote) => this.#withReport(vote),
+      refused: (vote, { message: reason, failure: cause }) => {
+        log.warn({ job: vote.job, shard: vote.shard, fence: fenceText(vote.fence), reason }, 'the object store refused an output');
+        this.#lost(vote, { reason: reason.slice(0, REASON_LIMIT), cause });
+        this.settle(vote.fence);
+      },
+    });
+  }
+
+  /** The fences of the results that are not settled. */
+  fences(): Fence[] {
+    return [...this.#unwritten.values(), ...this.#args.journal.pending().map(({ fence }) => fence)];
+  }
+
+  /** @param onMoved called when the attempt's files are no longer needed */
+  add({ vote, output, report }: FinishedAttempt, onMoved: () => void): void {
+    const key = fenceText(vote.fence);
+    this.#unwritten.set(key, vote.fence);
+    if (report !== undefined) this.#reports.set(key, report);
+    if (this.#uplink.accepts.voteReports !== true) this.#reportAlone(key);
+    const written = this.#write(vote, output);
+    this.#writes.add(written);
+    this.#context.pipe(written, (settled) => {
+      this.#writes.delete(written);
+      this.#unwritten.delete(key);
+      if (!settled.ok) throw settled.error;
+      onMoved();
+      if (settled.value === 'kept') return this.outbox.added(vote);
+      if (settled.value === 'failed') this.#lost(vote, CANNOT_WRITE);
+      this.#onEnd();
+    });
+  }
+
+  /** Discards a result that the grid no longer needs, unless it is ready to be sent. Returns whether it did. */
+  stop(fence: Fence): boolean {
+    const key = fenceText(fence);
+    const isUnwritten = this.#unwritten.delete(key);
+    if (!isUnwritten && !this.outbox.owes(fence)) return false;
+    this.#reportAlone(key);
+    if (!isUnwritten) this.settle(fence);
+    return true;
+  }
+
+  /** Removes a vote that was accepted, refused or is no longer needed. */
+  settle(fence: Fence, isAccepted = false): void {
+    const how = this.outbox.owes(fence) ? 'discard' : isAccepted ? 'acknowledge' : 'settle';
+    this.outbox.forget(fence);
+    this.#reports.delete(fenceText(fence));
+    this.#context.pipe(this.#args.journal[how](fence), (removed) => {
+      if (!removed.ok) throw removed.error;
+      this.#onEnd();
+    });
+  }
+
+  /** A new session has none of the old one's state, so every unsettled vote is sent again. */
+  restart(): void {
+    this.outbox.restart();
+    for (const key of this.#reports.keys()) this.#reportAlone(key);
+  }
+
+  async close(): Promise<void> {
+    this.outbox.close();
+    await Promise.allSettled(this.#writes);
+  }
+
+  async #write(vote: VoteMessage, output: string | undefined): Promise<'kept' | 'failed' | 'stopped'> {
+    const { journal, log } = this.#args;
+    const key = fenceText(vote.fence);
+    try {
+      await journal.add(vote, output, (evicted) => {
+        this.outbox.forget(evicted.fence);
+        this.#lost(evicted, { reason: 'its machine had no space left for pending results', fault: 'machine' });
+      });
+    } catch (error) {
+      // On a full disk only this result is lost. The other attempts continue.
+      log.error({ fence: key, error }, 'a vote cannot be written');
+      return 'failed';
+    }
+    if (this.#unwritten.has(key)) return 'kept';
+    await journal.discard(vote.fence);
+    return 'stopped';
+  }
+
+  #lost(vote: VoteMessage, failure: AttemptFailure): void {
+    this.#reportAlone(fenceText(vote.fence));
+    this.#uplink.failed(vote, failure);
+  }
+
+  #withReport(vote: VoteMessage): VoteMessage {
+    const report = this.#reports.get(fenceText(vote.fence));
+    if (report === undefined) return vote;
+    const { type: _type, fence: _fence, ...whole } = report.message;
+    const logs = whole.logs.filter(({ stream }) => stream !== 'stdout' || !report.stdoutIsOutput);
+    return { ...vote, report: { ...whole, logs, ...(logs.length < whole.logs.length && { stdoutIsOutput: true }) } };
+  }
+
+  #reportAlone(key: string): void {
+    const report = this.#reports.get(key);
+    this.#reports.delete(key);
+    if (report !== undefined && this.#uplink.accepts.reports === true) this.#uplink.report(report.message);
+  }
+}

@@ -1,0 +1,57 @@
+import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
+import { laneOfReport } from '#contract/agent/agent-lanes.ts';
+import type { AgentHello, FromAgent, RunCommand } from '#contract/agent/agent-link.ts';
+import { Backlog } from '#runtime/link/backlog.ts';
+import type { LinkClient } from '#runtime/link/client.ts';
+
+import type { SessionArgs } from './session-args.ts';
+import type { SessionContext } from './session.protocol.ts';
+
+/** Messages that may wait for room in the link's window. Reports are exempt. */
+const MAX_WAITING = 65_536;
+
+export type AttemptName = Pick<RunCommand, 'fence' | 'job' | 'shard'>;
+
+/** The agent's end of the link. It passes the link's events to the session, and knows which fields the coordinator accepts. */
+export class Uplink {
+  isConnected = false;
+  /** From the last command. */
+  accepts: Pick<RunCommand, 'reports' | 'codes' | 'voteReports'> = {};
+  readonly link: LinkClient<FromAgent>;
+  readonly #backlog = new Backlog<FromAgent>({ send: (message) => this.link.send(message), lane: laneOfReport, maxMessages: MAX_WAITING });
+
+  constructor({ self }: SessionContext, open: SessionArgs['openLink'], hello: () => AgentHello) {
+    this.link = open(
+      {
+        onOpen: ({ resumed }) => void self.opened({ resumed }),
+        onMessage(message) {
+          const { promise, resolve } = Promise.withResolvers<void>();
+          // This makes the link end the session, so the grid takes back what it sent.
+          if (self.message({ message, consumed: resolve }) === 'full') throw new Error(`no capacity for the command ${message.type}`);
+          return promise;
+        },
+        onSuspended: () => void self.suspended(),
+        onRefused: (reason, final) => void self.refused({ reason, final }),
+        onRoom: () => this.#backlog.room(),
+      },
+      hello,
+    );
+  }
+
+  /** Returns false if the link accepts nothing now. */
+  readonly send = (message: FromAgent): boolean => this.#backlog.send(message) === 'accepted';
+
+  /** Nothing repeats a lost part of a completion or of an attempt's log. Their senders bound these reports. */
+  readonly report = (message: FromAgent, taken?: () => void): void => this.#backlog.sendUnbounded(message, taken);
+
+  failed({ fence, job, shard }: AttemptName, { reason, fault, cause = { code: 'other' } }: AttemptFailure): void {
+    const { reports, codes } = this.accepts;
+    this.send({ type: 'attemptFailed', fence, job, shard, reason, ...(reports && fault && { fault }), ...(codes && { cause }) });
+  }
+
+  /** A new session has started. Its coordinator may be an older one, which recognises the causes of failures by their texts. */
+  restart(): void {
+    this.accepts = { reports: this.accepts.reports };
+    this.#backlog.clear();
+  }
+}
