@@ -1,74 +1,14 @@
-import { spawnSync } from 'node:child_process';
-import { mkdir, writeFile } from 'node:fs/promises';
-import { availableParallelism } from 'node:os';
+import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 
-import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { startGrid } from '#tests/support/grid.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from './benchmark.ts';
-import { measure, measureCorpgrid } from './commands/measure.ts';
+import { measureCorpgrid } from './commands/measure.ts';
+import { mixedTimes, type Scene, shortCommands, SLOTS, trivialModules } from './commands/short-shards.ts';
 import { roundTrip, submitFiles, submitRows } from './commands/sizes.ts';
 
-const WORD_COUNT = path.join(import.meta.dirname, '..', 'examples', 'word-count', 'word-count.wasm');
-const SLOTS = availableParallelism();
-
-interface Scene {
-  readonly grid: Grid;
-  readonly cwd: string;
-  readonly quick: boolean;
-}
-
 type Part = Partial<Findings>;
-
-const shell = (script: string, cwd: string) => measure('/bin/sh', ['-c', script], { cwd });
-
-async function trivialCommands({ grid, cwd, quick }: Scene): Promise<Part> {
-  const count = quick ? 400 : 2_000;
-  const xargs = await shell(`seq ${count} | xargs -P ${SLOTS} -n 1 /bin/echo`, cwd);
-  const ours = await measureCorpgrid(grid, ['run', '--no-workdir', '--array', `1-${count}`, '--', '/bin/echo', '{index}'], { cwd });
-  const expected = Array.from({ length: count }, (_, n) => `${n + 1}\n`).join('');
-  if (ours.stdout !== expected) throw new Error('the commands did not print their indexes in order');
-  const figures = {
-    trivialPerSecond: count / ours.seconds,
-    trivialCpuMs: ours.cpuMs / count,
-    xargsTrivialPerSecond: count / xargs.seconds,
-  };
-  const ratios = { trivialOfXargs: xargs.seconds / ours.seconds };
-  if (spawnSync('parallel', ['--version']).status !== 0)
-    return { figures, ratios, absent: { 'GNU parallel': 'install the Debian package parallel' } };
-  const parallel = await shell(`seq ${count} | parallel --will-cite -j ${SLOTS} /bin/echo`, cwd);
-  return {
-    figures: { ...figures, parallelTrivialPerSecond: count / parallel.seconds },
-    ratios: { ...ratios, trivialOfParallel: parallel.seconds / ours.seconds },
-    targets: { trivialOfParallel: { atLeast: 1 } },
-  };
-}
-
-async function busyCommands({ grid, cwd, quick }: Scene): Promise<Part> {
-  // It stops after one second of CPU time. A fixed amount of work would mostly measure how the machine's speed varies between the two runs.
-  const program = 'until ((times)[0] >= 1) { $sum += $_ for 1 .. 20000 }';
-  const count = SLOTS * (quick ? 5 : 60);
-  const xargs = await shell(`seq ${count} | xargs -P ${SLOTS} -I X /usr/bin/perl -e '${program}'`, cwd);
-  const ours = await measureCorpgrid(grid, ['run', '--no-workdir', '--array', `1-${count}`, '--', '/usr/bin/perl', '-e', program], { cwd });
-  return {
-    figures: { busySeconds: ours.seconds, xargsBusySeconds: xargs.seconds },
-    ratios: { busyOfXargs: xargs.seconds / ours.seconds },
-    // Five rounds cannot hide the start of the CLI.
-    targets: quick ? {} : { busyOfXargs: { atLeast: 0.95 } },
-  };
-}
-
-async function trivialModules({ grid, cwd, quick }: Scene): Promise<Part> {
-  const count = quick ? 400 : 2_000;
-  const job = { version: 1, name: 'modules', module: WORD_COUNT, args: ['count'], quorum: 1, shards: { count } };
-  await writeFile(path.join(cwd, 'job.json'), JSON.stringify(job));
-  const submitted = await measureCorpgrid(grid, ['submit', 'job.json'], { cwd });
-  const fetched = await measureCorpgrid(grid, ['results', 'modules', '--out', 'modules'], { cwd });
-  return {
-    figures: { wasmCpuMs: (submitted.cpuMs + fetched.cpuMs) / count, wasmPerSecond: count / (submitted.seconds + fetched.seconds) },
-    targets: quick ? {} : { wasmCpuMs: { atMost: 15 } },
-  };
-}
 
 /** The program prints the time. The first lines may wait for the start of `logs`, and are not counted. */
 async function logDelay({ grid, cwd }: Scene): Promise<Part> {
@@ -125,7 +65,7 @@ async function largeFiles({ grid, cwd, quick }: Scene): Promise<Part> {
   };
 }
 
-const PARTS = [largeFiles, trivialCommands, busyCommands, trivialModules, logDelay, largeSubmissions];
+const PARTS = [largeFiles, shortCommands, trivialModules, mixedTimes, logDelay, largeSubmissions];
 
 async function run({ quick, note, share }: BenchmarkOptions): Promise<Findings> {
   const grid = await startGrid();

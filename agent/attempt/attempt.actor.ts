@@ -111,7 +111,8 @@ export const attemptActor = defineActor({
     let hasFiles = !isPiped;
 
     context.onStop(async () => {
-      abort.abort();
+      // Aborting costs more than a small attempt's other steps, and nothing listens after the end.
+      if (!finished || command.checkpoint !== undefined) abort.abort();
       turn.resolve();
       if (hasFiles) await rm(isPiped ? outputPath : folder, { recursive: true, force: true });
     });

@@ -14,6 +14,8 @@ export interface DelayProxy {
 }
 
 const POLL_MS = 0.2;
+/** Only the last part of a long delay is polled. */
+const TIMER_ERROR_MS = 2;
 const pause = new Int32Array(new SharedArrayBuffer(4));
 
 /** Runs callbacks in order, none before its time. A timer would be off by up to a millisecond, which is as much as the shortest delay. */
@@ -22,7 +24,9 @@ function createDelayLine(): (delayMs: number, run: () => void) => void {
   function poll(): void {
     Atomics.wait(pause, 0, 0, Math.min(POLL_MS, (queue[0]?.dueAt ?? 0) - performance.now()));
     while ((queue[0]?.dueAt ?? Infinity) <= performance.now()) queue.shift()?.run();
-    if (queue.length > 0) setImmediate(poll);
+    const restMs = (queue[0]?.dueAt ?? 0) - performance.now() - TIMER_ERROR_MS;
+    if (restMs > 0) setTimeout(poll, restMs);
+    else if (queue.length > 0) setImmediate(poll);
   }
   return (delayMs, run) => {
     if (delayMs === 0 && queue.length === 0) run();
