@@ -8,7 +8,7 @@ import {
   type AgentHello,
   type Capabilities,
   type FromAgent,
-  type RunCommand,
+  type AttemptSpec,
   type VoteMessage,
 } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
@@ -72,7 +72,7 @@ export async function startInstantAgent({ url, token, name, slots }: InstantAgen
   });
   const heartbeats = setInterval(() => link.send({ type: 'beat', load: 0, memoryFreeBytes: MEMORY, running: slots }), HEARTBEAT_MS);
 
-  async function vote({ fence, job, shard, module, inputDigest }: RunCommand): Promise<void> {
+  async function vote({ fence, job, shard, module, inputDigest }: AttemptSpec): Promise<void> {
     const signed = await signer.sign(job, voteBytes({ job, shard, fence, module: module.sha256, inputDigest, output: REF }));
     if (made.push({ type: 'vote', fence, job, shard, output: REF, bytes: OUTPUT, seconds: 0, ...signed }) === 1)
       queueMicrotask(() => {

@@ -5,7 +5,7 @@
 import { WebSocket } from 'ws';
 
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
-import { ToAgent, type FromAgent, type RunCommand } from '#contract/agent/agent-link.ts';
+import { ToAgent, type FromAgent, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { realHost } from '#runtime/host.ts';
@@ -49,7 +49,7 @@ let events: LeaseEvent[] = [];
 let finishing = false;
 
 interface Held {
-  readonly command: RunCommand;
+  readonly command: AttemptSpec;
   vote: FromAgent | null;
 }
 

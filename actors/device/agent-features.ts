@@ -1,4 +1,4 @@
-import { type FromAgent, GPU_GRANTS, type RunCommand } from '#contract/agent/agent-link.ts';
+import { type FromAgent, GPU_GRANTS, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
 import {
@@ -132,7 +132,7 @@ export function endForTenant(end: Ended, features: ReadonlySet<string>): Ended {
 const CHECKPOINTS = 'checkpoints';
 
 /** Why the agent can never be sent this command; null when it can. */
-export function refusalOf(command: RunCommand, features: ReadonlySet<string>): string | null {
+export function refusalOf(command: AttemptSpec, features: ReadonlySet<string>): string | null {
   if (command.inputList !== undefined && !features.has(INPUT_LISTS))
     return 'the agent of the device is too old for a shard of so many inputs';
   return isTooLarge(command) ? 'its arguments and inputs exceed the size limit of a message to a device' : null;
@@ -142,11 +142,11 @@ export function refusalOf(command: RunCommand, features: ReadonlySet<string>): s
 const PREEMPTION = 'gives-way';
 
 /** Adapts a command to the agent: one without checkpoint support gets no checkpoint order and starts every shard from the beginning. */
-export function commandFor(command: RunCommand, features: ReadonlySet<string>): RunCommand {
+export function commandFor(command: AttemptSpec, features: ReadonlySet<string>): AttemptSpec {
   const { checkpoint, through, process, gpus, ...plain } = command;
   return {
     ...plain,
-    // Placement gives an agent without this feature only jobs that need no process order.
+    // Placement gives an agent without this feature only jobs that need no process spec.
     ...(process !== undefined && features.has(PROCESS_TREE) ? { process } : {}),
     ...(gpus !== undefined && features.has(GPU_GRANTS) ? { gpus } : {}),
     ...(features.has(ATTEMPT_REPORTS) ? { reports: true } : {}),

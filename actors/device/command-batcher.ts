@@ -1,4 +1,4 @@
-import type { RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
 
@@ -19,7 +19,7 @@ export interface CommandBatcherOptions {
 /** Collects the run commands and vote acknowledgements for one agent into few messages. */
 export interface CommandBatcher {
   /** The command waits for `sendRuns`. */
-  run(command: RunCommand): void;
+  run(command: AttemptSpec): void;
   /** These votes are durable. */
   accept(fences: readonly Fence[]): void;
   sendRuns(): void;
@@ -28,7 +28,7 @@ export interface CommandBatcher {
 
 export function createCommandBatcher({ features, send, after }: CommandBatcherOptions): CommandBatcher {
   const takesBatches = features.has(BATCHES);
-  const runs: RunCommand[] = [];
+  const runs: AttemptSpec[] = [];
   const accepted: Fence[] = [];
 
   function sendAccepted(): void {

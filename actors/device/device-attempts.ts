@@ -1,6 +1,6 @@
 import type { AttemptEvent, IncomingVote, JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
-import type { AgentHello, FromAgent, RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
+import type { AgentHello, FromAgent, AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
@@ -131,7 +131,7 @@ export class DeviceAttempts {
   }
 
   /** The commands are sent by the next `flush`. */
-  run(commands: readonly RunCommand[]): void {
+  run(commands: readonly AttemptSpec[]): void {
     const { features, jobs, onChange } = this.#options;
     const heldBefore = this.#held.size;
     for (const command of commands) {

@@ -2,7 +2,7 @@ import type { ModelSizing } from '#actors/model-pool/model-need.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
-import type { FromAgent, ModelDelivery, RunCommand } from '#contract/agent/agent-link.ts';
+import type { FromAgent, ModelDelivery, AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { StageSpec } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
@@ -60,7 +60,7 @@ export const DeviceProtocol = protocol('device', {
   jobEnded: tell<string>(),
   /** From the periodic scan: this device's stored leases that were also present at the previous scan. */
   onRecord: tell<readonly LeasedAttempt[]>(),
-  run: tell<RunCommand[]>(),
+  run: tell<AttemptSpec[]>(),
   stopAttempt: tell<StopOrder>(),
   voteSettled: tell<VoteOutcome>(),
   /** Votes that are durable. */

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
 
@@ -6,7 +6,7 @@ import { messageSize } from '#runtime/link/message-size.ts';
 const MAX_MESSAGE_BYTES = 1_048_576;
 const BODY_BYTES = 1_024;
 
-function bytesOf({ input, args, process }: RunCommand): number {
+function bytesOf({ input, args, process }: AttemptSpec): number {
   const { hosts = [], namedHosts = [], credentials } = process?.access ?? {};
   const texts =
     process === undefined
@@ -19,7 +19,7 @@ function bytesOf({ input, args, process }: RunCommand): number {
 }
 
 /** Whether the link would refuse the command. It is encoded only if its estimated size is large. */
-export function isTooLarge(command: RunCommand): boolean {
+export function isTooLarge(command: AttemptSpec): boolean {
   if (bytesOf(command) <= MAX_MESSAGE_BYTES) return false;
   try {
     messageSize(command, DEFAULT_LIMITS.messageBytes);
@@ -30,8 +30,8 @@ export function isTooLarge(command: RunCommand): boolean {
 }
 
 /** Groups commands into messages of about MAX_MESSAGE_BYTES. */
-export function splitBySize(commands: readonly RunCommand[]): RunCommand[][] {
-  const groups: RunCommand[][] = [];
+export function splitBySize(commands: readonly AttemptSpec[]): AttemptSpec[][] {
+  const groups: AttemptSpec[][] = [];
   let room = 0;
   for (const one of commands) {
     const bytes = bytesOf(one);

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -27,7 +27,7 @@ function mayContinue(checkpoint: CheckpointRow, device: string, { job, trusted }
 }
 
 /** Adds the checkpoint rule to a command, with the latest checkpoint that its device may resume from. */
-export async function withCheckpoint(source: CheckpointSource, lease: Lease, command: RunCommand): Promise<RunCommand> {
+export async function withCheckpoint(source: CheckpointSource, lease: Lease, command: AttemptSpec): Promise<AttemptSpec> {
   const { store, objects, job, log } = source;
   const rule = job.spec.checkpoint;
   if (rule === undefined) return command;

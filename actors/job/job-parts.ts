@@ -19,7 +19,7 @@ import { openJobTrust } from './job-trust.ts';
 import { isFinal } from './job.state.ts';
 import type { JobServices } from './job.store.ts';
 import type { ReportWriter } from './report-writer.ts';
-import { inputDigest, moduleOf } from './run-command.ts';
+import { inputDigest, moduleOf } from './attempt-spec.ts';
 import { createShardCommands, type ShardCommands } from './shard-commands.ts';
 
 const CLAIM_RULES: QuorumArgs['claimRules'] = {

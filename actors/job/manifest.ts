@@ -20,7 +20,7 @@ import { programOf } from '#store/program.ts';
 import type { JobRow, ManifestRow, ShardRow, VoteRow } from '#store/rows.ts';
 
 import { originOf } from './proving-votes.ts';
-import { inputDigest, isMergeShard, moduleOf } from './run-command.ts';
+import { inputDigest, isMergeShard, moduleOf } from './attempt-spec.ts';
 
 /** Evidence of some shards of a job, or of all. Rows may come in any order. */
 export interface Evidence {

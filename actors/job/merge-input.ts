@@ -1,7 +1,7 @@
 import { mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
-import { inputDigest } from './run-command.ts';
+import { inputDigest } from './attempt-spec.ts';
 
 /**
  * The input of a job's merge shard: references to the accepted results of all map shards. It stays empty for a job without a merge step.

@@ -8,7 +8,7 @@ import type { Store } from '#store/store.ts';
 
 import type { Evidence } from './manifest.ts';
 import { provingVotes, type VoteSource } from './proving-votes.ts';
-import { isMergeShard } from './run-command.ts';
+import { isMergeShard } from './attempt-spec.ts';
 
 /** The number of shards whose evidence is in memory at once. */
 const WINDOW = 2_000;

@@ -13,7 +13,7 @@ import type { Store } from '#store/store.ts';
 
 import { inheritableResults, type ProvenResult } from './inheritance.ts';
 import type { EvidenceSource } from './read-evidence.ts';
-import { inputDigest } from './run-command.ts';
+import { inputDigest } from './attempt-spec.ts';
 import { TableRows } from './table-rows.ts';
 
 /** Finds the shards of a job with `cache` whose command, environment and inputs equal those of an accepted shard of an earlier job. */

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
 import { hasAccess } from '#contract/jobs/job-access.ts';
 import { shardInputOf } from '#contract/jobs/shard-command.ts';
@@ -12,7 +12,7 @@ import { deleteDamaged } from './damaged-object.ts';
 import { createAccessGranter } from './grant-access.ts';
 import type { JobServices } from './job.store.ts';
 import type { MergeInput } from './merge-input.ts';
-import { type CommandTools, isMergeShard, rememberSigned, runCommand } from './run-command.ts';
+import { type CommandTools, isMergeShard, rememberSigned, attemptSpecOf } from './attempt-spec.ts';
 import { smallOutputs } from './small-outputs.ts';
 import { TableRows } from './table-rows.ts';
 
@@ -28,7 +28,7 @@ export interface ShardCommandsArgs {
 /** Makes the commands of one job's attempts, and knows what each of its shards works on. */
 export interface ShardCommands {
   /** @throws GridError OBJECT_MISSING if the shard table is lost; AccessWithdrawn */
-  commandOf(lease: Lease): Promise<RunCommand>;
+  commandOf(lease: Lease): Promise<AttemptSpec>;
   /** Never rejects: an input that cannot be read is empty. */
   inputOf(index: number): Promise<ShardInput>;
   /** If an attempt failed on an object that is damaged in the store, deletes that object and returns true. Never rejects. */
@@ -63,7 +63,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
   return {
     async commandOf(lease) {
       const isMerge = isMergeShard(job().spec, lease.index);
-      const command = await runCommand(job(), lease, isMerge ? mergeInput.outputs : [], tools);
+      const command = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
       return withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command);
     },

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import { DeviceQueue, type QueueEntry } from './device-queue.ts';
@@ -91,7 +91,7 @@ export class HeldRoom {
   }
 
   /** What a new lease's command must say. An attempt that may have to wait for its slot can be reclaimed from now on. */
-  grant({ fence, job }: Pick<Attempt, 'fence' | 'job'>): Pick<RunCommand, 'fence' | 'job' | 'gpus' | 'slots'> {
+  grant({ fence, job }: Pick<Attempt, 'fence' | 'job'>): Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> {
     const held = this.#leases.get(fenceText(fence));
     const gpus = held?.claim?.gpus ?? [];
     if (held?.queue === undefined || held.queue.waiting.size === 0) return { fence, job, ...(gpus.length > 0 && { gpus: [...gpus] }) };

@@ -1,6 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import { resultTimeoutMs, type RunCommand } from '#contract/agent/agent-link.ts';
+import { resultTimeoutMs, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import { type Fence, fenceText } from '#contract/primitives.ts';
@@ -21,7 +21,7 @@ export interface ShardArgs {
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;
-  readonly commandsOf: (leases: readonly Lease[]) => Promise<readonly RunCommand[]>;
+  readonly commandsOf: (leases: readonly Lease[]) => Promise<readonly AttemptSpec[]>;
 }
 
 /** Drives the attempts of one job's shards; shard.state.ts describes their states. */

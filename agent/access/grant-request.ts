@@ -1,4 +1,4 @@
-import type { ProcessRequest } from '#agent/drivers/driver.ts';
+import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import type { AddressScope } from '#agent/network/address-scope.ts';
 import { OWN_ADDRESS, proxyVariables } from '#agent/network/proxy.ts';
 import type { Refusal } from '#agent/network/route.ts';
@@ -34,7 +34,7 @@ function explain(refusal: Refusal): string {
 }
 
 /** Adds the network and the secrets. The job's own variables override those of the network. */
-export function withGrant(request: ProcessRequest, grant: Grant): ProcessRequest {
+export function withGrant(request: PreparedProcess, grant: Grant): PreparedProcess {
   const { hosts, secrets, modelKey, gridUrl } = grant;
   const hasNetwork = hosts.length > 0 || modelKey !== undefined;
   const handlers = new Map(modelKey === undefined ? [] : [[OWN_ADDRESS, serveGridModels(gridUrl, modelKey)]]);

@@ -1,6 +1,6 @@
 import { realpath } from 'node:fs/promises';
 
-import type { DriverResult, JobRunner, ProcessRequest } from '#agent/drivers/driver.ts';
+import type { DriverResult, JobRunner, PreparedProcess } from '#agent/drivers/driver.ts';
 import { accessBlock, type AccessOffer, type AccessOrder, Credentials } from '#contract/agent/access-order.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -62,7 +62,7 @@ export async function openJobAccess(owner: OwnerAccess | undefined, context: Acc
   }
 
   /** @throws for a fault of the machine, so that the attempt moves to another one */
-  async function grant(request: ProcessRequest, order: AccessOrder, job: string, gridUrl: () => string): Promise<ProcessRequest> {
+  async function grant(request: PreparedProcess, order: AccessOrder, job: string, gridUrl: () => string): Promise<PreparedProcess> {
     // The owner's rules do not depend on the coordinator's placement.
     if (accessBlock({ ...order, hasSecrets: false }, offer, false) !== null) {
       throw new Error('the owner of this machine does not allow the job’s hosts or shared folders');

@@ -7,10 +7,10 @@ import { appendObject, hashFile } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import type { DriverResult, JobRunner, ProcessRequest, RunningProcess } from '#agent/drivers/driver.ts';
+import type { DriverResult, JobRunner, PreparedProcess, RunningProcess } from '#agent/drivers/driver.ts';
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
-import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { RESULT_LOG_BYTES } from '#contract/agent/attempt-report.ts';
 import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
 import { INLINE_LIMIT, fenceText, type Body } from '#contract/primitives.ts';
@@ -25,7 +25,7 @@ import { createAttemptReporter } from './attempt-reporter.ts';
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt } from './attempt.protocol.ts';
 import { createCheckpointUploader } from './checkpoint-uploader.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
-import { withProcessRequest } from './process-request.ts';
+import { withPreparedProcess } from './prepare-process.ts';
 import type { VoteSigner } from './vote-signer.ts';
 
 /** The maximum length of a failure reason, which is sent to the grid and shown to users. */
@@ -35,7 +35,7 @@ const REASON_LIMIT = 2_000;
 const LAST_STEPS_MS = 500;
 
 export interface AttemptArgs {
-  readonly command: RunCommand;
+  readonly command: AttemptSpec;
   /** The attempt fetches its files, and then waits for the message `start`. */
   readonly isQueued?: boolean;
   readonly owner: AttemptOwner;
@@ -53,7 +53,7 @@ export interface AttemptArgs {
 type Output = Pick<VoteMessage, 'output' | 'bytes'>;
 
 /** Whether the attempt's input and output can go through pipes, so that it needs no folder. A command's stdin must be a seekable file. */
-function needsNoFiles({ kind, input, inputList, framed, checkpoint, process }: RunCommand): boolean {
+function needsNoFiles({ kind, input, inputList, framed, checkpoint, process }: AttemptSpec): boolean {
   if (inputList !== undefined || framed || checkpoint !== undefined) return false;
   if (kind === 'wasm') return input.every(({ bytes, sha256 }) => bytes !== undefined && sha256Hex(bytes) === sha256);
   if (process?.argv === undefined || input.some(({ size }) => size > 0)) return false;
@@ -125,10 +125,10 @@ export const attemptActor = defineActor({
       }
       const { process: order, limits } = command;
       const place = { folder, outputPath, limits, bundles: args.bundles, environments: args.environments, transfer };
-      return order === undefined ? run(inputPath) : withProcessRequest(order, place, (request) => run(inputPath, request));
+      return order === undefined ? run(inputPath) : withPreparedProcess(order, place, (request) => run(inputPath, request));
     }
 
-    async function run(inputPath: string, process?: ProcessRequest): Promise<DriverResult> {
+    async function run(inputPath: string, process?: PreparedProcess): Promise<DriverResult> {
       const { kind, limits, kernel, gpus, checkpoint } = command;
       await turn.promise;
       abort.signal.throwIfAborted();

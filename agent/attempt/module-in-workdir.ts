@@ -1,7 +1,7 @@
 import { chmod, copyFile, mkdir } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { ProcessRequest } from '#agent/drivers/driver.ts';
+import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 /** The name of a module that is not among the job's files. */
@@ -12,10 +12,10 @@ const DEFAULT_NAME = '.corpgrid-program';
  * so it must lie beside its files. `folder` must not exist; it receives the copy.
  */
 export async function moduleInWorkdir(
-  request: ProcessRequest,
+  request: PreparedProcess,
   module: ObjectRef & { readonly file: string; readonly args: readonly string[] },
   folder: string,
-): Promise<ProcessRequest> {
+): Promise<PreparedProcess> {
   const shared = request.layers.filter(({ isOwn }) => !isOwn);
   if (request.argv !== undefined || shared.length === 0) return request;
   const { sha256, size, file, args } = module;

@@ -3,7 +3,7 @@ import { homedir } from 'node:os';
 import path from 'node:path';
 
 import { completeOutput, type Outcome } from '#agent/drivers/complete-output.ts';
-import type { Driver, DriverContext, DriverRequest } from '#agent/drivers/driver.ts';
+import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { oneLine } from '#agent/drivers/one-line.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
@@ -40,7 +40,7 @@ export function builderMachine(): Machine {
 
 /** Adds builds to the process driver, which runs their commands. A build's output is the archive of its environment. */
 export function withBuilds(driver: Required<Driver>, context: DriverContext, machine: () => Machine = builderMachine): Required<Driver> {
-  async function build(request: DriverRequest, { request: wanted, platform }: BuildOrder): Promise<Outcome> {
+  async function build(request: PreparedAttempt, { request: wanted, platform }: BuildOrder): Promise<Outcome> {
     const folder = await realpath(await mkdtemp(path.join(context.trialFolder, 'build-')));
     try {
       const workspace = await BuildWorkspace.create({ folder, request, platform, machine: machine(), run: (step) => driver.run(step) });

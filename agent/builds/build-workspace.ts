@@ -1,7 +1,7 @@
 import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { DriverRequest, DriverResult } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt, DriverResult } from '#agent/drivers/driver.ts';
 import type { Bind } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH, type EnvironmentPlatform } from '#contract/environments/built-environment.ts';
 
@@ -44,11 +44,11 @@ export interface Step {
 
 export interface BuildOptions {
   readonly folder: string;
-  readonly request: DriverRequest;
+  readonly request: PreparedAttempt;
   readonly platform: EnvironmentPlatform;
   readonly machine: Machine;
   /** The process driver. */
-  readonly run: (request: DriverRequest) => Promise<DriverResult>;
+  readonly run: (request: PreparedAttempt) => Promise<DriverResult>;
 }
 
 export class BuildWorkspace {

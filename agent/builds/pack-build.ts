@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-import type { DriverRequest, Place } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
 import { runConfined } from '#agent/drivers/run-confined.ts';
 import type { FolderToPack } from '#runtime/environments/pack-folder.ts';
 import type { ImageToPack } from '#runtime/environments/pack-image.ts';
@@ -25,7 +25,12 @@ function packagesAround(name: string): string {
  *
  * @throws BuildFailure
  */
-export async function packBuild(place: Place, request: DriverRequest, folder: string, options: FolderToPack | ImageToPack): Promise<void> {
+export async function packBuild(
+  place: Place,
+  request: PreparedAttempt,
+  folder: string,
+  options: FolderToPack | ImageToPack,
+): Promise<void> {
   const cwd = path.join(folder, 'pack');
   const file = path.join(cwd, 'options.json');
   await mkdir(cwd);

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { Body } from '#contract/primitives.ts';
 import type { Disk } from '#runtime/os/disk-space.ts';
 
@@ -12,7 +12,7 @@ const CHECK_BYTES = 64 * 1024 ** 2;
  * Returns a check to call before each input of an attempt is fetched, in order. It rejects if this input and the known later ones would
  * leave too little disk space for the machine's user.
  */
-export function inputRoom({ input }: Pick<RunCommand, 'input'>, readDisk: () => Promise<Disk>): (part: Body) => Promise<void> {
+export function inputRoom({ input }: Pick<AttemptSpec, 'input'>, readDisk: () => Promise<Disk>): (part: Body) => Promise<void> {
   let following = input.reduce((sum, { size }) => sum + size, 0);
   let unseen = following;
   return async ({ size }) => {

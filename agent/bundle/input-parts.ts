@@ -1,6 +1,6 @@
 import { open } from 'node:fs/promises';
 
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { readInputLine } from '#contract/jobs/input-list.ts';
 import type { Body } from '#contract/primitives.ts';
 
@@ -9,7 +9,7 @@ import type { Transfer } from './transfer.ts';
 
 /** The inputs of a command in their order. Those that are only listed are read from their list, which is kept in `file`. */
 export async function* inputParts(
-  { input, inputList }: Pick<RunCommand, 'input' | 'inputList'>,
+  { input, inputList }: Pick<AttemptSpec, 'input' | 'inputList'>,
   file: string,
   transfer: Transfer,
 ): AsyncGenerator<Body> {

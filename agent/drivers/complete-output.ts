@@ -2,7 +2,7 @@ import { lstat, rm, writeFile } from 'node:fs/promises';
 
 import { MIB } from '#contract/primitives.ts';
 
-import type { DriverRequest, DriverResult } from './driver.ts';
+import type { PreparedAttempt, DriverResult } from './driver.ts';
 import { outputReason } from './limit-reasons.ts';
 import { oneLine } from './one-line.ts';
 
@@ -14,7 +14,7 @@ export type Outcome = Extract<DriverResult, { ok: false }> | Omit<Extract<Driver
  * fault of the machine, such as a full disk or a process that cannot be started.
  */
 export async function completeOutput(
-  { input, outputPath, limits, signal }: Pick<DriverRequest, 'input' | 'outputPath' | 'limits' | 'signal'>,
+  { input, outputPath, limits, signal }: Pick<PreparedAttempt, 'input' | 'outputPath' | 'limits' | 'signal'>,
   run: () => Promise<Outcome>,
 ): Promise<DriverResult> {
   try {

@@ -26,7 +26,7 @@ export interface Driver {
    * Runs one attempt. The output is either complete or absent: an exceeded limit, a trap, a non-zero exit code and a crash are all
    * failures. Never rejects. When the promise resolves, no process of the attempt is left.
    */
-  run(request: DriverRequest): Promise<DriverResult>;
+  run(request: PreparedAttempt): Promise<DriverResult>;
   /** Ends what the driver keeps warm between attempts. An attempt that is still running leaves nothing warm afterwards. Never rejects. */
   close?(): Promise<void>;
 }
@@ -58,11 +58,11 @@ export interface DriverContext extends Place {
 
 /** Runs an attempt of any kind, with the guarantees of `Driver.run`. */
 export interface JobRunner {
-  run(request: DriverRequest & { kind: RunnableKind; access?: AccessOrder | undefined }): Promise<DriverResult>;
+  run(request: PreparedAttempt & { kind: RunnableKind; access?: AccessOrder | undefined }): Promise<DriverResult>;
 }
 
 /** One attempt. All paths are absolute; the caller owns the files. */
-export interface DriverRequest {
+export interface PreparedAttempt {
   /** The id of the job. A driver may keep a sandbox or a runner warm for further attempts of the same job, and for no other job. */
   job?: string | undefined;
   /** The module or the program. Empty if `process.argv` is given. */
@@ -84,7 +84,7 @@ export interface DriverRequest {
   /** The GPUs that placement reserved. Left out: an attempt that uses GPUs sees all of them. */
   gpus?: readonly GpuGrant[] | undefined;
   /** How a program runs. Left out: the module runs with an empty working directory and the default environment. */
-  process?: ProcessRequest | undefined;
+  process?: PreparedProcess | undefined;
   /** Receives what the attempt writes to stdout and stderr, within 250 ms and before `run` resolves, also if the attempt fails. */
   log?: ((stream: LogStream, bytes: Uint8Array) => void) | undefined;
   /** Ends the attempt at once. */
@@ -97,7 +97,7 @@ export interface DriverRequest {
 /** An installed environment. Its folder is never reused for another tree. */
 export type Environment = EnvironmentTree & Description;
 
-export interface ProcessRequest {
+export interface PreparedProcess {
   /** The command, in place of the module and `args`. A program name without a slash is looked up in the sandbox's PATH. */
   readonly argv?: readonly string[] | undefined;
   /** Added to the default environment, which it overrides. */

@@ -3,7 +3,7 @@ import { finished } from 'node:stream/promises';
 
 import { INLINE_LIMIT, MIB } from '#contract/primitives.ts';
 
-import type { DriverRequest } from './driver.ts';
+import type { PreparedAttempt } from './driver.ts';
 
 /** Writes an output that arrives through a pipe. If the attempt has no files, a small output stays in memory. */
 export class OutputWriter {
@@ -15,7 +15,7 @@ export class OutputWriter {
   #drained: PromiseWithResolvers<void> | undefined;
 
   /** @param failed called once if the file cannot be written */
-  constructor({ input, outputPath }: Pick<DriverRequest, 'input' | 'outputPath'>, failed: (error: Error) => void) {
+  constructor({ input, outputPath }: Pick<PreparedAttempt, 'input' | 'outputPath'>, failed: (error: Error) => void) {
     this.#path = outputPath;
     this.#failed = failed;
     this.#kept = input === undefined ? null : Buffer.alloc(0);

@@ -4,7 +4,7 @@ import { type ConfinedProgram, signalIn } from '#agent/sandbox/sandbox.ts';
 import { lowerSessionPriority } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
-import type { DriverRequest, Place } from './driver.ts';
+import type { PreparedAttempt, Place } from './driver.ts';
 import { memoryReason, timeReason } from './limit-reasons.ts';
 import { pausing } from './pausing.ts';
 
@@ -40,7 +40,7 @@ export interface Ended {
 export function runConfined(
   { host, sandbox }: Place,
   program: ConfinedProgram,
-  { limits, signal, started }: Pick<DriverRequest, 'limits' | 'signal' | 'started'>,
+  { limits, signal, started }: Pick<PreparedAttempt, 'limits' | 'signal' | 'started'>,
   began: (child: ChildProcess) => void = () => undefined,
 ): Promise<Ended> {
   const child = sandbox.spawn({ memoryMiB: limits.memoryMiB + RUNTIME_ALLOWANCE_MIB, ...program });

@@ -1,10 +1,10 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 
 /** For each slot of a job, this many queued attempts fetch their files ahead. */
 const PREPARED_PER_SLOT = 2;
 
 interface Queued {
-  readonly command: Pick<RunCommand, 'job' | 'fence' | 'slots'>;
+  readonly command: Pick<AttemptSpec, 'job' | 'fence' | 'slots'>;
 }
 
 interface OfJob<T> {

@@ -1,6 +1,6 @@
 import type { AttemptOwner, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts';
-import { type AgentHello, type CheckpointMessage, resultTimeoutMs, type RunCommand } from '#contract/agent/agent-link.ts';
+import { type AgentHello, type CheckpointMessage, resultTimeoutMs, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { isDiskFull, isWantedBack } from '#contract/agent/vitals.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
@@ -15,7 +15,7 @@ import type { AttemptName, Uplink } from './uplink.ts';
 export const PAUSED = 'its machine was paused by its owner';
 
 interface Held {
-  readonly command: RunCommand;
+  readonly command: AttemptSpec;
   /** Undefined while the attempt is too far back in the queue to fetch its files. */
   ref?: AttemptRef;
   /** Undefined until the attempt starts, and if the coordinator does not accept released attempts. */
@@ -90,7 +90,7 @@ export class SessionAttempts {
   }
 
   /** Why the command must be handed back; null if it is accepted. */
-  refusalOf({ through }: RunCommand): string | null {
+  refusalOf({ through }: AttemptSpec): string | null {
     const { vitals } = this.#parts.heartbeat;
     if (this.#parts.drain.on) return 'the machine is draining and accepts no new work';
     if (through === undefined) return null;
@@ -98,7 +98,7 @@ export class SessionAttempts {
     return isDiskFull(vitals) ? 'disk full: its machine takes no jobs' : null;
   }
 
-  add(command: RunCommand): void {
+  add(command: AttemptSpec): void {
     const held = { command };
     this.#held.set(fenceText(command.fence), held);
     this.#queue.add(held);

@@ -1,6 +1,6 @@
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
-import { commandsOf, type RunCommand, type ToAgent } from '#contract/agent/agent-link.ts';
+import { commandsOf, type AttemptSpec, type ToAgent } from '#contract/agent/agent-link.ts';
 import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -88,7 +88,7 @@ export class SessionCommands {
     }
   }
 
-  async #run(command: RunCommand): Promise<void> {
+  async #run(command: AttemptSpec): Promise<void> {
     const { uplink, attempts, results } = this.#parts;
     const { fence, partition, reports, codes, voteReports } = command;
     uplink.accepts = { reports, codes, voteReports };

@@ -1,6 +1,6 @@
 import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
-import type { AgentHello, FromAgent, RunCommand } from '#contract/agent/agent-link.ts';
+import type { AgentHello, FromAgent, AttemptSpec } from '#contract/agent/agent-link.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkClient } from '#runtime/link/client.ts';
 
@@ -10,13 +10,13 @@ import type { SessionContext } from './session.protocol.ts';
 /** Messages that may wait for room in the link's window. Reports are exempt. */
 const MAX_WAITING = 65_536;
 
-export type AttemptName = Pick<RunCommand, 'fence' | 'job' | 'shard'>;
+export type AttemptName = Pick<AttemptSpec, 'fence' | 'job' | 'shard'>;
 
 /** The agent's end of the link. It passes the link's events to the session, and knows which fields the coordinator accepts. */
 export class Uplink {
   isConnected = false;
   /** From the last command. */
-  accepts: Pick<RunCommand, 'reports' | 'codes' | 'voteReports'> = {};
+  accepts: Pick<AttemptSpec, 'reports' | 'codes' | 'voteReports'> = {};
   readonly link: LinkClient<FromAgent>;
   readonly #backlog = new Backlog<FromAgent>({ send: (message) => this.link.send(message), lane: laneOfReport, maxMessages: MAX_WAITING });
 

@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { processRequestOf } from '#agent/attempt/process-request.ts';
+import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
 import type { DriverResult, Layer } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
@@ -152,7 +152,7 @@ async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPa
       inputPath,
       outputPath,
       limits,
-      process: withLocalAccess(processRequestOf(order, layers, { outputPath, limits }), job.spec, grid),
+      process: withLocalAccess(preparedProcessOf(order, layers, { outputPath, limits }), job.spec, grid),
       log: (stream, bytes) => void (stream === 'stderr' || outputs !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
       signal,
     });

@@ -1,7 +1,7 @@
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { Driver, DriverContext, DriverRequest } from '#agent/drivers/driver.ts';
+import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { createProcessDriver } from '#agent/drivers/process/process-driver.ts';
 import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
 
@@ -40,7 +40,7 @@ export function runTrialCommand(context: DriverContext): Promise<Verdict> {
   return runTrial(createProcessDriver(context), context.trialFolder, request);
 }
 
-async function runTrial(driver: Required<Driver>, parent: string, request: Pick<DriverRequest, 'process'>): Promise<Verdict> {
+async function runTrial(driver: Required<Driver>, parent: string, request: Pick<PreparedAttempt, 'process'>): Promise<Verdict> {
   const folder = await mkdtemp(path.join(parent, 'job-'));
   const [modulePath, inputPath, outputPath] = [path.join(folder, 'module'), path.join(folder, 'input'), path.join(folder, 'output')];
   await Promise.all([writeFile(modulePath, MODULE), writeFile(inputPath, '')]);

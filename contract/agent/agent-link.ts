@@ -154,7 +154,7 @@ const CheckpointOrder = z.strictObject({
 });
 
 /** How a shard of `kind: process` runs, for agents with the feature `process-tree`. All placeholders are filled in. */
-const ProcessOrder = z.strictObject({
+const ProcessSpec = z.strictObject({
   /** The program and its arguments, in place of the module and `args`. The module then has no bytes; the vote signs its hash. */
   argv: z.array(z.string()).min(1).max(MAX_RUN_ARGUMENTS).optional(),
   env: z.record(z.string(), z.string()),
@@ -173,7 +173,7 @@ const ProcessOrder = z.strictObject({
   cores: z.number().positive(),
   gpus: z.number().int().nonnegative(),
 });
-export type ProcessOrder = z.infer<typeof ProcessOrder>;
+export type ProcessSpec = z.infer<typeof ProcessSpec>;
 
 /** The feature of an agent that confines an attempt to the GPUs in its command. */
 export const GPU_GRANTS = 'gpu-grants';
@@ -186,7 +186,7 @@ export type GpuGrant = z.infer<typeof GpuGrant>;
 export const QUEUES = 'queues';
 
 /** One execution of one shard. */
-export const RunCommand = z.strictObject({
+export const AttemptSpec = z.strictObject({
   type: z.literal('run'),
   partition: z.number().int().min(0).max(255),
   fence: Fence,
@@ -208,7 +208,7 @@ export const RunCommand = z.strictObject({
   kernel: KernelLaunch.optional(),
   /** For agents with the feature `gpu-grants`. Left out: the job reserves no GPU. */
   gpus: z.array(GpuGrant).min(1).max(64).optional(),
-  process: ProcessOrder.optional(),
+  process: ProcessSpec.optional(),
   checkpoint: CheckpointOrder.optional(),
   /** The coordinator accepts `attemptReport` messages, and `fault` in `attemptFailed`. For agents with the feature `attempt-reports`. */
   reports: z.literal(true).optional(),
@@ -227,7 +227,7 @@ export const RunCommand = z.strictObject({
    */
   through: z.array(Disturbance).max(2).optional(),
 });
-export type RunCommand = z.infer<typeof RunCommand>;
+export type AttemptSpec = z.infer<typeof AttemptSpec>;
 
 /**
  * How long the grid waits for an attempt's result before it leases the shard again, in milliseconds. It exceeds the module's time limit, to
@@ -251,22 +251,22 @@ const OF_SHARD = {
 } as const;
 
 /** Runs many shards of one job, with the shared fields sent once. For agents with the feature `batches`. */
-export const RunsCommand = z.strictObject({
-  ...RunCommand.omit(OF_SHARD).shape,
+export const AttemptSpecs = z.strictObject({
+  ...AttemptSpec.omit(OF_SHARD).shape,
   type: z.literal('runs'),
-  shards: z.array(RunCommand.pick(OF_SHARD)).max(4096),
+  shards: z.array(AttemptSpec.pick(OF_SHARD)).max(4096),
 });
-export type RunsCommand = z.infer<typeof RunsCommand>;
+export type AttemptSpecs = z.infer<typeof AttemptSpecs>;
 
 /** Packs commands that have the shared fields of `first`. */
-export function batchOf(first: RunCommand, commands: readonly RunCommand[]): RunsCommand {
-  const part = (command: RunCommand, isOfShard: boolean): unknown =>
+export function batchOf(first: AttemptSpec, commands: readonly AttemptSpec[]): AttemptSpecs {
+  const part = (command: AttemptSpec, isOfShard: boolean): unknown =>
     Object.fromEntries(Object.entries(command).filter(([name]) => name in OF_SHARD === isOfShard));
-  return { ...(part(first, false) as object), type: 'runs', shards: commands.map((command) => part(command, true)) } as RunsCommand;
+  return { ...(part(first, false) as object), type: 'runs', shards: commands.map((command) => part(command, true)) } as AttemptSpecs;
 }
 
 /** Expands a batch into single commands. */
-export function commandsOf({ type: _type, shards, ...shared }: RunsCommand): RunCommand[] {
+export function commandsOf({ type: _type, shards, ...shared }: AttemptSpecs): AttemptSpec[] {
   return shards.map((shard) => ({ ...shared, ...shard, type: 'run' }));
 }
 
@@ -302,8 +302,8 @@ export const MAX_GRACE_SECONDS = 86_400;
 
 /** Coordinator to agent. */
 export const ToAgent = z.discriminatedUnion('type', [
-  RunCommand,
-  RunsCommand,
+  AttemptSpec,
+  AttemptSpecs,
   z.strictObject({
     type: z.literal('stop'),
     partition: z.number().int().min(0).max(255),

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import type { DriverRequest } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
@@ -22,7 +22,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 interface Programs {
   /** Whether this machine has the tools that the driver needs. `npm test` reports the missing ones. */
   readonly canRun: boolean;
-  readonly request: Partial<DriverRequest>;
+  readonly request: Partial<PreparedAttempt>;
   /** Turns `INPUT` into `output`. */
   readonly working: string | Uint8Array;
   readonly output: string;
@@ -77,7 +77,7 @@ for (const driver of drivers) {
   const programs = PROGRAMS[driver.kind];
   const limits = { memoryMiB: 256, timeoutSeconds: 120, outputMiB: 1 };
 
-  async function requestFor(program: string | Uint8Array, more: Partial<DriverRequest> = {}): Promise<DriverRequest> {
+  async function requestFor(program: string | Uint8Array, more: Partial<PreparedAttempt> = {}): Promise<PreparedAttempt> {
     const folder = await temporaryFolder('driver');
     const paths = {
       modulePath: path.join(folder, 'module'),
@@ -90,7 +90,7 @@ for (const driver of drivers) {
   }
 
   /** Runs an attempt that must fail and leave neither an output nor a process. */
-  async function failureOf(request: DriverRequest): Promise<{ reason: string; machineFailed?: boolean | undefined }> {
+  async function failureOf(request: PreparedAttempt): Promise<{ reason: string; machineFailed?: boolean | undefined }> {
     const before = childrenOf(process.pid);
     const result = await driver.run(request);
     expect(existsSync(request.outputPath)).toBe(false);
@@ -102,6 +102,21 @@ for (const driver of drivers) {
     it('is healthy on this machine', async () => {
       expect(await driver.fingerprint()).toMatchObject({ state: 'healthy' });
     });
+
+    it.runIf(driver.kind !== 'kernel').each([1, 2_000])(
+      'needs a file only for a large output when its input is in memory: %i words',
+      async (count) => {
+        const words = Array.from({ length: count }, (_, n) => String(1_000 + n));
+        const isModule = driver.kind === 'wasm';
+        const expected = words.map((word) => (isModule ? `${word}\t1\n` : `${word}\n`)).join('');
+        const command = { argv: ['seq', '1000', String(999 + count)], env: {}, layers: [], okExitCodes: [0], cores: 1, gpus: 0 };
+        const more = isModule ? { input: Buffer.from(words.join(' ')) } : { input: Buffer.alloc(0), process: command };
+        const request = await requestFor(programs.working, { ...more, inputPath: 'missing' });
+        const result = await driver.run(request);
+        expect([result.ok && result.size, existsSync(request.outputPath)]).toEqual([expected.length, count > 1]);
+        expect(String(count > 1 ? readFileSync(request.outputPath) : result.ok && result.bytes)).toBe(expected);
+      },
+    );
 
     it('writes the output and reports its size', async () => {
       const request = await requestFor(programs.working);

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { ShardDetail } from '#contract/api/live.ts';
 import { paintAlone, submitPicture, untilOver, type Painted, type Picture } from '#tests/support/fault-job.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
@@ -25,7 +25,7 @@ describe('an agent that lies', () => {
   afterAll(() => endWithoutLeak(grid));
 
   /** A dishonest agent beside two honest ones, and its first lease of a new job. */
-  async function begin(name: string): Promise<{ liar: Liar; job: string; command: RunCommand; right: Uint8Array }> {
+  async function begin(name: string): Promise<{ liar: Liar; job: string; command: AttemptSpec; right: Uint8Array }> {
     const liar = await startLiar(grid, name);
     onTestFinished(() => liar.leave());
     await untilPresent(grid, [liar.device]);
@@ -108,7 +108,7 @@ describe('an agent that lies', () => {
     await expectRefused(liar, job, command, /^the signature is not valid/);
   });
 
-  async function expectRefused(liar: Liar, job: string, command: RunCommand, reason: RegExp): Promise<void> {
+  async function expectRefused(liar: Liar, job: string, command: AttemptSpec, reason: RegExp): Promise<void> {
     const settled = await liar.settled(command.fence);
     expect(settled).toMatchObject({ outcome: 'refused', reason: expect.stringMatching(reason) });
     const shards = await finish(liar, job);
@@ -147,8 +147,8 @@ describe('an agent that lies', () => {
     expect(attemptsOf(shards, victim.device).find((attempt) => attempt.fence.seq === victim.fence.seq)).toMatchObject({ state: 'voted' });
   });
 
-  async function leaseOfAnother(device: string, job: string): Promise<{ device: string; shard: number; fence: RunCommand['fence'] }> {
-    let found: { device: string; shard: number; fence: RunCommand['fence'] } | undefined;
+  async function leaseOfAnother(device: string, job: string): Promise<{ device: string; shard: number; fence: AttemptSpec['fence'] }> {
+    let found: { device: string; shard: number; fence: AttemptSpec['fence'] } | undefined;
     await waitUntil('an honest agent is running a shard', async () => {
       for (let shard = 0; shard < painted.tiles.length && found === undefined; shard++) {
         const { attempts } = await grid.client.shard(job, shard);

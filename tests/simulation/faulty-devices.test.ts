@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { verifyReceipt } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
@@ -15,7 +15,7 @@ const S3 = { endpoint: 'http://127.0.0.1:9', bucket: 'grid', region: 'us-east-1'
 /** Longer than any of these jobs takes, in virtual time. */
 const HORIZON_MS = 120_000;
 
-function rightOutput(command: RunCommand): Uint8Array {
+function rightOutput(command: AttemptSpec): Uint8Array {
   return new TextEncoder().encode(`the result of shard ${command.shard}`);
 }
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';
@@ -36,7 +36,7 @@ describe('a job with dependencies', () => {
       const why = grid.jobService.why(WORK, null, null);
       await advance(10);
       expect(await why).toMatchObject({ hold: 'needs', pending: 2 });
-      const commands: RunCommand[] = [];
+      const commands: AttemptSpec[] = [];
       await grid.addDevice('only', (command) => {
         commands.push(command);
         return { output: text(`shard ${command.shard} of ${command.job}`) };

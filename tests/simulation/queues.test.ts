@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
 
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { RECLAIMED } from '#store/history.ts';
 
@@ -8,7 +8,7 @@ import { calmGrid } from './worlds/calm-grid.ts';
 
 /** Leasing ahead, with the real coordinator and the real sessions of agents that have two slots each. All times are virtual. */
 
-async function gridOf(devices: number, durationMs: (command: RunCommand, device: number) => number, started = devices) {
+async function gridOf(devices: number, durationMs: (command: AttemptSpec, device: number) => number, started = devices) {
   const grid = await calmGrid(1, devices, durationMs);
   const { host, database, agents, starts } = grid;
   for (const agent of agents.slice(0, started)) agent.start();

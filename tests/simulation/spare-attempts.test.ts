@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
 
-import { resultTimeoutMs, type RunCommand } from '#contract/agent/agent-link.ts';
+import { resultTimeoutMs, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import type { Answer } from '#tests/support/simulated-device.ts';
 import { simulatedGrid } from '#tests/support/simulated-grid.ts';
@@ -13,7 +13,7 @@ it('does not blame a machine whose attempt was stopped because another was faste
   await withSystem(async (stage) => {
     const { host } = stage;
     const grid = await simulatedGrid(stage);
-    const given: { command: RunCommand; device: Parameters<Answer>[1] }[] = [];
+    const given: { command: AttemptSpec; device: Parameters<Answer>[1] }[] = [];
     const thinks: Answer = (command, device) => {
       given.push({ command, device });
       return null;
@@ -44,7 +44,7 @@ it('gives no machine a shard that was accepted while its lease was in flight', a
   await withSystem(async (stage) => {
     const { host } = stage;
     const grid = await simulatedGrid(stage);
-    const given: RunCommand[] = [];
+    const given: AttemptSpec[] = [];
     const first = await grid.addDevice('aa', (command) => {
       given.push(command);
       return command.job === JOB ? null : { output: new TextEncoder().encode('next') };

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { verifyReceipt } from '#contract/receipts/receipt.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -18,7 +18,7 @@ const MANY = 2_050;
 const WINDOW_MS = 5_000;
 
 const encoder = new TextEncoder();
-const honest: Answer = ({ shard }: RunCommand) => ({ output: encoder.encode(`the result of shard ${shard}`) });
+const honest: Answer = ({ shard }: AttemptSpec) => ({ output: encoder.encode(`the result of shard ${shard}`) });
 
 async function play(scene: (stage: Stage, grid: SimulatedGrid) => Promise<void>): Promise<void> {
   await withSystem(async (stage) => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { REFUSALS_KEPT } from '#actors/quorum/refusal-quota.ts';
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { type KeyList, keyListBytes } from '#contract/receipts/former-keys.ts';
 import { verifyReceipt } from '#contract/receipts/receipt.ts';
@@ -20,7 +20,7 @@ const HORIZON_MS = 300_000;
 const TRUST = { trust: { maxError: 1e-3 } } as const;
 
 const encoder = new TextEncoder();
-const rightOutput = ({ shard, framed }: RunCommand): Uint8Array => encoder.encode(framed ? 'merged' : `the result of shard ${shard}`);
+const rightOutput = ({ shard, framed }: AttemptSpec): Uint8Array => encoder.encode(framed ? 'merged' : `the result of shard ${shard}`);
 const honest: Answer = (command) => ({ output: rightOutput(command) });
 const together: Answer = (command) => ({ output: encoder.encode(`the lie about shard ${command.shard}`) });
 

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { WebSocket } from 'ws';
 
 import { enrol } from '#agent/session/enrol.ts';
-import { type FromAgent, type RunCommand, ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
+import { type FromAgent, type AttemptSpec, ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { type Fence, fenceText, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
@@ -31,9 +31,9 @@ export interface Settlement {
 export interface Liar {
   readonly device: string;
   /** Waits for and removes the oldest command for the job. */
-  command(job: string): Promise<RunCommand>;
+  command(job: string): Promise<AttemptSpec>;
   /** A vote for these bytes, signed with the device's key. With the right bytes, it equals an honest vote. */
-  voteFor(command: RunCommand, bytes: Uint8Array): VoteMessage;
+  voteFor(command: AttemptSpec, bytes: Uint8Array): VoteMessage;
   send(message: FromAgent): void;
   /** Waits for the coordinator's response to the n-th vote under this fence, counted from 1. */
   settled(fence: Fence, nth?: number): Promise<Settlement>;
@@ -56,7 +56,7 @@ export async function startLiar(grid: Grid, name: string): Promise<Liar> {
   const address = new URL('/agent', grid.url);
   address.protocol = 'ws:';
   const capabilities = plainCapabilities();
-  const commands: RunCommand[] = [];
+  const commands: AttemptSpec[] = [];
   const settlements: Settlement[] = [];
   const leaves = new Map<string, SignedRequest>();
   let beat: NodeJS.Timeout;
@@ -90,7 +90,7 @@ export async function startLiar(grid: Grid, name: string): Promise<Liar> {
   return {
     device: membership.device,
     async command(job) {
-      const wanted = (command: RunCommand): boolean => command.job === job;
+      const wanted = (command: AttemptSpec): boolean => command.job === job;
       await waitUntil(`${name} has a command`, () => commands.some(wanted));
       const [command] = commands.splice(commands.findIndex(wanted), 1);
       if (command === undefined) throw new Error('the command has disappeared');

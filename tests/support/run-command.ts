@@ -1,7 +1,7 @@
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import type { Driver, DriverRequest, DriverResult, Layer, ProcessRequest } from '#agent/drivers/driver.ts';
+import type { Driver, PreparedAttempt, DriverResult, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
 import { type Entry, sortEntries } from '#runtime/files/file-set.ts';
 
@@ -9,12 +9,12 @@ const LIMITS = { memoryMiB: 256, timeoutSeconds: 50, outputMiB: 1 };
 const MAX_LOG_LENGTH = 1024 * 1024;
 
 /** One attempt for the process driver: shell text, a list of arguments, or the text of a module. */
-export interface Command extends Partial<Omit<DriverRequest, 'limits' | 'process'>> {
+export interface Command extends Partial<Omit<PreparedAttempt, 'limits' | 'process'>> {
   readonly run?: string | readonly string[];
   readonly module?: string;
   readonly input?: string;
   readonly limits?: Partial<Limits>;
-  readonly process?: Partial<ProcessRequest>;
+  readonly process?: Partial<PreparedProcess>;
 }
 
 export interface Finished {

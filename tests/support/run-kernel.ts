@@ -1,12 +1,12 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import type { Driver, DriverRequest, DriverResult } from '#agent/drivers/driver.ts';
+import type { Driver, PreparedAttempt, DriverResult } from '#agent/drivers/driver.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 
 import { temporaryFolder } from './temporary-folder.ts';
 
-export interface KernelAttempt extends Partial<Omit<DriverRequest, 'kernel' | 'checkpoints'>> {
+export interface KernelAttempt extends Partial<Omit<PreparedAttempt, 'kernel' | 'checkpoints'>> {
   readonly input?: Uint8Array;
   readonly kernel?: Partial<KernelLaunch>;
   /** Without `everyMs`, a checkpoint follows every batch of steps. */

@@ -10,7 +10,7 @@ import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
-import type { ToAgent, Capabilities, FromAgent, RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { ToAgent, Capabilities, FromAgent, AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -73,7 +73,7 @@ export interface AgentWorld {
   readonly serverKey: string;
   readonly address: () => string;
   readonly attempt: Omit<AttemptWorld, 'onObeyed' | 'files'>;
-  readonly onObeyed: (agent: SimulatedAgent, command: RunCommand) => void;
+  readonly onObeyed: (agent: SimulatedAgent, command: AttemptSpec) => void;
   /** Called when the grid has accepted this vote as durable, or refused it. The agent then no longer resends it on its own. */
   readonly onSettled: (agent: SimulatedAgent, vote: VoteMessage, isAccepted: boolean) => void;
   /** The agent sends an acknowledged vote again. */
@@ -177,7 +177,7 @@ export class SimulatedAgent {
   }
 
   /** Delivers a command that was delayed for a long time. */
-  hears(command: RunCommand): void {
+  hears(command: AttemptSpec): void {
     this.#life?.session.message({ message: command, consumed: () => undefined });
   }
 

@@ -1,6 +1,6 @@
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
-import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, INLINE_LIMIT, type Fence, type ObjectRef, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
@@ -8,15 +8,15 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 
 export interface AttemptWorld {
   /** Returns the command's output on this machine, or the reason for its failure. */
-  readonly compute: (command: RunCommand) => Uint8Array | { readonly fails: string };
+  readonly compute: (command: AttemptSpec) => Uint8Array | { readonly fails: string };
   /** The attempt's duration in milliseconds. */
-  readonly durationMs: (command: RunCommand) => number;
+  readonly durationMs: (command: AttemptSpec) => number;
   /** Performs an upload that the grid has signed. Rejects if the object store is full, and the work is then lost. */
   readonly upload: (bytes: Uint8Array, put: SignedRequest) => Promise<void>;
   /** Holds each output until its vote is on the disk. */
   readonly files: Map<string, Uint8Array>;
   /** Called for each command that the agent starts to run. */
-  readonly onObeyed: (command: RunCommand) => void;
+  readonly onObeyed: (command: AttemptSpec) => void;
 }
 
 /** The checkpoint that an attempt makes halfway. Its bytes are unique to the attempt. */

@@ -1,7 +1,7 @@
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
 import { holdSession } from '#actors/device/held-session.ts';
 import { inBatches } from '#agent/session/vote-batches.ts';
-import { commandsOf, type FromAgent, type RunCommand, type ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
+import { commandsOf, type FromAgent, type AttemptSpec, type ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
 import { fenceText } from '#contract/primitives.ts';
@@ -16,7 +16,7 @@ import type { LinkSession } from '#runtime/link/session.ts';
 
 /** A simulated device's result for a command. Null: it never responds. */
 export type Answer = (
-  command: RunCommand,
+  command: AttemptSpec,
   device: SimulatedDevice,
 ) => { output: Uint8Array; spoil?: (vote: VoteMessage) => VoteMessage } | 'fails' | null;
 
@@ -61,7 +61,7 @@ function helloOf(
     models: [];
     features: string[];
   },
-  held: RunCommand['fence'][],
+  held: AttemptSpec['fence'][],
 ) {
   return { capabilities, vitals: VITALS, held, epochs: {} };
 }
@@ -81,11 +81,11 @@ export class SimulatedDevice {
   readonly #own: OwnCapabilities;
   readonly #devices: DevicesRef;
   readonly #unsettled = new Map<string, VoteMessage>();
-  readonly #running = new Map<string, RunCommand>();
+  readonly #running = new Map<string, AttemptSpec>();
   #link: { toGrid(message: FromAgent): void; cut(reason: string): void } | null = null;
   #generation = 0;
   /** Finished attempts that wait to be signed as one batch. */
-  #gathering: { readonly command: RunCommand; readonly output: Uint8Array }[] = [];
+  #gathering: { readonly command: AttemptSpec; readonly output: Uint8Array }[] = [];
 
   constructor(options: { id: string; key: KeyPair; host: Host; devices: DevicesRef; answer: Answer; own: OwnCapabilities }) {
     this.id = options.id;
@@ -153,7 +153,7 @@ export class SimulatedDevice {
     this.#link?.toGrid(message);
   }
 
-  vote(command: RunCommand, output: Uint8Array): VoteMessage {
+  vote(command: AttemptSpec, output: Uint8Array): VoteMessage {
     const ref = { sha256: sha256Hex(output), size: output.length };
     const { job, shard, fence } = command;
     const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output: ref };
@@ -201,7 +201,7 @@ export class SimulatedDevice {
     this.send(vote);
   }
 
-  #run(command: RunCommand): void {
+  #run(command: AttemptSpec): void {
     const key = fenceText(command.fence);
     this.#running.set(key, command);
     this.#host.scheduler.after(10 + this.#host.random() * 200, () => {

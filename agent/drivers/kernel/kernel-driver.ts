@@ -1,5 +1,5 @@
 import { completeOutput } from '#agent/drivers/complete-output.ts';
-import type { Driver, DriverContext, DriverRequest } from '#agent/drivers/driver.ts';
+import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { languagesOf } from '#contract/jobs/gpu-kernel.ts';
 import { KERNELS_2, languageFeature } from '#contract/jobs/kernel-needs.ts';
 import { backendOf, isNative, KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
@@ -25,7 +25,7 @@ export function createKernelDriver(context: DriverContext): Driver {
   const available = (): KernelLanguage[] => KernelLanguage.options.filter((language) => !reasons.has(language));
 
   /** The vendor's own back end comes first. */
-  function chooseLanguage({ kernel, gpus: [grant] = [] }: DriverRequest): KernelLanguage | undefined {
+  function chooseLanguage({ kernel, gpus: [grant] = [] }: PreparedAttempt): KernelLanguage | undefined {
     const gpu = grant && gpus?.each?.[grant.index];
     const possible = languagesOf(kernel).filter((language) => !reasons.has(language) && (gpu === undefined || runsOn(language, gpu)));
     return possible.find(isNative) ?? possible[0];

@@ -5,7 +5,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { z } from 'zod';
 
 import { parseLine, parseVerdict, type Verdict, verdictOfExit } from '#agent/drivers/child-verdict.ts';
-import type { DriverRequest, Place } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
 import { memoryReason, timeReason } from '#agent/drivers/limit-reasons.ts';
 import { type Ended, runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
 import { engineFolder } from '#agent/engines/engines.ts';
@@ -46,7 +46,7 @@ const SOURCES = [
 export const WEBGPU = path.join(engineFolder('webgpu'), 'node_modules', 'webgpu');
 export const WEBGPU_URL = pathToFileURL(path.join(WEBGPU, 'index.js')).href;
 
-export interface KernelProcess extends Pick<DriverRequest, 'limits' | 'signal' | 'started'> {
+export interface KernelProcess extends Pick<PreparedAttempt, 'limits' | 'signal' | 'started'> {
   readonly backend: KernelBackend;
   readonly gpus: GpuAccess;
   /** Left out: the process lists the back end's devices. */

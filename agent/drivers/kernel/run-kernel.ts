@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 
 import type { Outcome } from '#agent/drivers/complete-output.ts';
-import type { DriverRequest, Place } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
 import { grantedAccess, grantedName, type MachineGpus } from '#agent/sandbox/gpu-access.ts';
 import { type KernelLaunch, namedBufferBytes } from '#contract/jobs/gpu-kernel.ts';
 import { backendOf, type KernelLanguage } from '#contract/jobs/kernel-sources.ts';
@@ -18,7 +18,7 @@ export interface KernelPlace extends Place {
   readonly gpus: MachineGpus;
 }
 
-type KernelAttempt = DriverRequest & { readonly kernel: KernelLaunch };
+type KernelAttempt = PreparedAttempt & { readonly kernel: KernelLaunch };
 
 /** Runs one attempt with the module's source in this language, on the first GPU that the attempt was granted. */
 export async function runKernel(place: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<Outcome> {

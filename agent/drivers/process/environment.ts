@@ -1,7 +1,7 @@
 import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 
-import type { DriverRequest, Environment } from '../driver.ts';
+import type { PreparedAttempt, Environment } from '../driver.ts';
 import { runtimeSettings, withSettings } from './runtime-settings.ts';
 
 /** Docker's default. */
@@ -17,7 +17,7 @@ function variablesOf({ layout, variables }: Environment, tree: ProcessTree, gpus
 
 export function environmentOf(
   tree: ProcessTree,
-  { process, checkpoints, limits }: DriverRequest,
+  { process, checkpoints, limits }: PreparedAttempt,
   gpus: GpuAccess | undefined,
 ): Record<string, string> {
   const settings = {

@@ -4,7 +4,7 @@ import { FileSetError } from '#runtime/files/file-set.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { completeOutput, type Outcome } from '../complete-output.ts';
-import type { Driver, DriverContext, DriverRequest, Fingerprint } from '../driver.ts';
+import type { Driver, DriverContext, PreparedAttempt, Fingerprint } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
 import { type CheckpointStore, liveFolder, openCheckpointStore } from './checkpoint-set.ts';
 import { commandOf } from './command.ts';
@@ -23,7 +23,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     ? { state: 'healthy', features: layouts.map((layout) => LAYOUT_FEATURES[layout]) }
     : { state: 'undetected', reason: 'this machine has no sandbox for native programs' };
 
-  async function runInSandbox(request: DriverRequest, store?: CheckpointStore): Promise<Outcome> {
+  async function runInSandbox(request: PreparedAttempt, store?: CheckpointStore): Promise<Outcome> {
     const gpus = (request.process?.gpus ?? 0) > 0 ? context.gpus && grantedAccess(context.gpus, request.gpus) : undefined;
     if (gpus === null) return { ok: false, reason: 'this machine does not let jobs use its GPUs', machineFailed: true };
     const needs = { request, limits: programLimits(request.limits), gpus, checkpointFolder: store?.directory };
@@ -39,7 +39,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     }
   }
 
-  async function run(request: DriverRequest): Promise<Outcome> {
+  async function run(request: PreparedAttempt): Promise<Outcome> {
     const { checkpoints, limits, process } = request;
     const { argv } = commandOf(request);
     if (argv.length === 0) return { ok: false, reason: 'the job’s environment has no entrypoint and no command: give the command to run' };

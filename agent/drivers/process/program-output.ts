@@ -3,7 +3,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { MIB } from '#contract/primitives.ts';
 
-import type { DriverRequest } from '../driver.ts';
+import type { PreparedAttempt } from '../driver.ts';
 import { OutputWriter } from '../output-writer.ts';
 import type { Cause } from './failure-reasons.ts';
 import { createMasker, maskText } from './mask-secrets.ts';
@@ -39,7 +39,7 @@ export interface ProgramOutput {
   close(): Promise<void>;
 }
 
-export function createProgramOutput(request: DriverRequest, limits: ProgramLimits, end: (cause: Cause) => void): ProgramOutput {
+export function createProgramOutput(request: PreparedAttempt, limits: ProgramLimits, end: (cause: Cause) => void): ProgramOutput {
   const { process, outputPath, log } = request;
   const pipeMode = process?.argv === undefined ? 'file' : 'result';
   const mode = process?.collect === undefined ? pipeMode : 'log';

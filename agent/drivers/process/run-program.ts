@@ -6,7 +6,7 @@ import type { CommandEnd } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Outcome } from '../complete-output.ts';
-import type { DriverHost, DriverRequest } from '../driver.ts';
+import type { DriverHost, PreparedAttempt } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
 import { createTimeLimit } from '../time-limit.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
@@ -76,7 +76,7 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
   return problem === null ? { ok: true, ...measured, ...(bytes && { bytes }) } : failed(problem);
 }
 
-function isSuccess(end: CommandEnd, { process }: DriverRequest): boolean {
+function isSuccess(end: CommandEnd, { process }: PreparedAttempt): boolean {
   return end.kind === 'exit' && end.code !== null && (process?.okExitCodes ?? [0]).includes(end.code);
 }
 
@@ -146,7 +146,7 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree, shared }: Lease, { process, outputPath }: DriverRequest): Promise<string | null> {
+async function collect({ tree, shared }: Lease, { process, outputPath }: PreparedAttempt): Promise<string | null> {
   if (process?.collect === undefined) return null;
   await rm(outputPath);
   try {

@@ -6,7 +6,7 @@ import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
-import type { DriverContext, DriverRequest } from '../driver.ts';
+import type { DriverContext, PreparedAttempt } from '../driver.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import { canAdd, planLayers, setFileTimes, type WorkPlan } from './working-directory.ts';
@@ -18,7 +18,7 @@ const IDLE_MS = 3000;
 const MAX_IDLE = Math.max(8, 2 * availableParallelism());
 
 export interface SandboxNeeds {
-  readonly request: DriverRequest;
+  readonly request: PreparedAttempt;
   readonly limits: ProgramLimits;
   readonly gpus: GpuAccess | undefined;
   readonly checkpointFolder: string | undefined;

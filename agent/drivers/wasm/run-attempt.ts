@@ -4,7 +4,7 @@ import { z } from 'zod';
 
 import { parseLine, parseVerdict, type Verdict, verdictOfExit } from '../child-verdict.ts';
 import type { Outcome } from '../complete-output.ts';
-import type { DriverHost, DriverRequest } from '../driver.ts';
+import type { DriverHost, PreparedAttempt } from '../driver.ts';
 import { outputReason, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { OutputWriter } from '../output-writer.ts';
@@ -23,7 +23,7 @@ const INVALID: Verdict = { ok: false, reason: 'the WASM runner sent an invalid m
  *
  * @param frames the attempt's `input` and `request` frames
  */
-export async function runAttempt(host: DriverHost, runner: Runner, request: DriverRequest, frames: Buffer): Promise<Outcome> {
+export async function runAttempt(host: DriverHost, runner: Runner, request: PreparedAttempt, frames: Buffer): Promise<Outcome> {
   const { limits, signal, checkpoints, log } = request;
   const { child } = runner;
   const decided = Promise.withResolvers<void>();

@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 
 import { completeOutput, type Outcome } from '../complete-output.ts';
-import type { Driver, DriverRequest, Place } from '../driver.ts';
+import type { Driver, PreparedAttempt, Place } from '../driver.ts';
 import { type AttemptRequest, encodeFrame, FRAME } from './attempt-protocol.ts';
 import { CHILD, childCommand } from './child-command.ts';
 import { runAttempt } from './run-attempt.ts';
@@ -38,7 +38,7 @@ export function createWasmDriver(place: Place): Required<Driver> {
   };
 }
 
-async function runModule(place: Place, pool: RunnerPool, request: DriverRequest): Promise<Outcome> {
+async function runModule(place: Place, pool: RunnerPool, request: PreparedAttempt): Promise<Outcome> {
   const { job, modulePath, limits } = request;
   const input = request.input ?? (request.checkpoints === undefined ? await readSmallInput(request.inputPath) : null);
   const attempt = input === null ? attemptWithFiles(request) : { args: request.args };
@@ -66,7 +66,7 @@ async function readSmallInput(inputPath: string): Promise<Buffer | null> {
   return size === 0 ? Buffer.alloc(0) : readFile(inputPath);
 }
 
-function attemptWithFiles({ args, inputPath, outputPath, limits, checkpoints }: DriverRequest): AttemptRequest {
+function attemptWithFiles({ args, inputPath, outputPath, limits, checkpoints }: PreparedAttempt): AttemptRequest {
   if (checkpoints === undefined) return { args, inputPath };
   const { everyMs, folder, module, inputDigest, from } = checkpoints;
   const order = { everyMs, folder, module, inputDigest, outputPath, outputMiB: limits.outputMiB, ...(from !== undefined && { from }) };

@@ -1,5 +1,5 @@
 import { withGrant } from '#agent/access/grant-request.ts';
-import type { ProcessRequest } from '#agent/drivers/driver.ts';
+import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import type { GridOptions } from '#bin/commands/settings.ts';
 import { type AccessFields, hasAccess } from '#contract/jobs/job-access.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -13,7 +13,7 @@ import { checkGridUrls } from '#sdk/client/grid-client.ts';
  *
  * @throws GridError BAD_CONFIGURATION
  */
-export function withLocalAccess(request: ProcessRequest, spec: AccessFields, options: GridOptions): ProcessRequest {
+export function withLocalAccess(request: PreparedProcess, spec: AccessFields, options: GridOptions): PreparedProcess {
   if (!hasAccess(spec)) return request;
   const refuse = (message: string, fix: string): GridError => new GridError('BAD_CONFIGURATION', message, { path: '--local', fix });
   if (process.platform !== 'linux') throw refuse('a network, shared folders and secrets need Linux', 'run the command on the grid instead');

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -22,7 +22,7 @@ const ADDRESS = 'grid-1';
 export async function calmGrid(
   seed: number,
   devices: number,
-  durationMs: (command: RunCommand, device: number, random: () => number) => number,
+  durationMs: (command: AttemptSpec, device: number, random: () => number) => number,
 ) {
   const host = virtualHost(seed, { isolated: true });
   const random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(host.random() * 256));
@@ -68,7 +68,7 @@ export async function calmGrid(
       serverKey: key.publicKey,
       address: () => ADDRESS,
       attempt: {
-        compute: ({ job, shard }: RunCommand) => outputOf(job, shard),
+        compute: ({ job, shard }: AttemptSpec) => outputOf(job, shard),
         durationMs: (command) => durationMs(command, n, () => host.random()),
         upload: () => Promise.reject(new Error('this scenario has no large objects')),
       },

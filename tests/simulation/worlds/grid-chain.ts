@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { partitionOf } from '#store/partition.ts';
@@ -127,8 +127,8 @@ export function scheduleRepeats({ host, network }: Grid, seed: number, healedAt:
  * Messages of a former owner may be delayed for long. Whenever a partition changes owner, an agent that knows the new one also receives a
  * command of the former one, and must not obey it.
  */
-export function lateCommands(): (agent: SimulatedAgent, obeyed: RunCommand) => void {
-  const last = new Map<number, RunCommand>();
+export function lateCommands(): (agent: SimulatedAgent, obeyed: AttemptSpec) => void {
+  const last = new Map<number, AttemptSpec>();
   return (agent, obeyed) => {
     const before = last.get(obeyed.partition);
     last.set(obeyed.partition, obeyed);

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { System } from '#runtime/actor/system.ts';
@@ -151,7 +151,7 @@ export class GridPromises {
       this.#violations.add(`${coordinator} relies on a lease that expired ${(now - node.leaseUntil).toFixed(0)} ms ago`);
   }
 
-  obeyed(agent: string, { partition, fence }: RunCommand): void {
+  obeyed(agent: string, { partition, fence }: AttemptSpec): void {
     const key = `${agent} ${partition}`;
     this.#started.add(`${agent} ${fenceText(fence)}`);
     const highest = this.#obeyed.get(key) ?? -1;

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
@@ -50,7 +50,7 @@ export function rightOutput(jobs: readonly PlannedJob[], id: string, index: numb
 }
 
 /** The output of an honest machine for a command. The merge shard needs the outputs of all other shards. */
-export function compute(jobs: readonly PlannedJob[], command: RunCommand): Uint8Array | { fails: string } {
+export function compute(jobs: readonly PlannedJob[], command: AttemptSpec): Uint8Array | { fails: string } {
   const job = jobs.find(({ id }) => id === command.job);
   if (job === undefined) return { fails: 'this job is not in the plan' };
   const maps = mapShardCount(job.spec);

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { maxErrorOf, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 import { fenceText } from '#contract/primitives.ts';
@@ -85,7 +85,7 @@ export class SealPromises {
     for (const id of this.#sealed.keys()) if (!this.#database.tables.manifests.has(id)) this.#sealed.delete(id);
   }
 
-  obeyed(device: string, { job, shard, fence, checkpoint }: RunCommand): void {
+  obeyed(device: string, { job, shard, fence, checkpoint }: AttemptSpec): void {
     if (checkpoint === undefined) return;
     this.#checkpoints.set(sha256Hex(checkpointOf(fence)), { job, shard, device });
     if (checkpoint.from === undefined) return;

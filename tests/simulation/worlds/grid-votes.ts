@@ -1,4 +1,4 @@
-import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { MemoryDatabase } from '#store/memory/memory-store.ts';
 import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '#store/shard-rules.ts';
@@ -48,7 +48,7 @@ export class VotePromises {
     if (one?.state === 'lost') one.state = 'again';
   }
 
-  obeyed(device: string, { job, shard }: RunCommand): void {
+  obeyed(device: string, { job, shard }: AttemptSpec): void {
     if (this.#failedOverAt === -Infinity || this.#now() - this.#failedOverAt < STALE_MS) return;
     for (const one of this.#votes.values()) {
       if (one.state !== 'lost' || one.device !== device || one.vote.job !== job || one.vote.shard !== shard) continue;

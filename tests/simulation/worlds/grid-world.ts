@@ -1,4 +1,4 @@
-import type { RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { maxErrorOf } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
@@ -193,7 +193,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
       // Like a DNS name that resolves to all coordinators.
       address: () => addresses[Math.floor(host.random() * addresses.length)] ?? 'nowhere',
       attempt: {
-        compute: (command: RunCommand) =>
+        compute: (command: AttemptSpec) =>
           lies && index === 0 ? new TextEncoder().encode(`a lie ${host.random()}`) : compute(jobs, command),
         durationMs: () => work.durationMs(host.random()),
         async upload(bytes) {

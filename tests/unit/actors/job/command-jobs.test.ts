@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
 
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, type Fault } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
@@ -19,7 +19,7 @@ const RELEASED = { kinds: ['process' as const], features: ['batches'] };
 
 const says = (text: string): ReturnType<Answer> => ({ output: Buffer.from(text) });
 
-function fails({ fence, job, shard }: RunCommand, device: SimulatedDevice, fault: Fault = 'program'): null {
+function fails({ fence, job, shard }: AttemptSpec, device: SimulatedDevice, fault: Fault = 'program'): null {
   device.send({ type: 'attemptFailed', fence, job, shard, reason: `${fault} fault`, fault });
   return null;
 }
@@ -178,7 +178,7 @@ scenario('a fault of the machine does not use up the only attempt', async (grid)
 });
 
 scenario('a released agent gets no command, and gets a released job in the form that it knows', async (grid, stage) => {
-  const commands: RunCommand[] = [];
+  const commands: AttemptSpec[] = [];
   await grid.addDevice('old', (command) => (commands.push(command), says('ok')), RELEASED);
   expect(await grid.run({ run: 'work' }, 3_000)).toMatchObject({ state: 'running', counts: { pending: 1 } });
   expect((await grid.asked(grid.jobService.why(JOB, null, null))).text).toContain('too old');
@@ -234,12 +234,12 @@ scenario('the coordinator refuses outputs with unsafe names', async (grid, stage
 });
 
 scenario('logs and progress arrive while a shard runs, from its own device only, and after it was cancelled', async (grid, stage) => {
-  const commands: RunCommand[] = [];
+  const commands: AttemptSpec[] = [];
   const device = await grid.addDevice('only', (command) => (commands.push(command), null), CURRENT);
   await grid.run({ run: 'work', shards: { count: 2 } }, 2_000);
   const outsider = await grid.addDevice('other', () => null, CURRENT);
   await stage.host.advance(100);
-  const [{ fence, shard }] = commands as [RunCommand];
+  const [{ fence, shard }] = commands as [AttemptSpec];
   const log = (offset: number, text: string) => ({
     type: 'attemptReport' as const,
     fence,

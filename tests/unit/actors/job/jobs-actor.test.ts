@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { partitionOf } from '#store/partition.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';
@@ -41,7 +41,7 @@ async function forget(stage: Stage, { store, refs, epochs }: SimulatedGrid): Pro
 it('a vote for a reopened job counts', async () => {
   await withSystem(async (stage) => {
     const grid = await simulatedGrid(stage);
-    const commands: RunCommand[] = [];
+    const commands: AttemptSpec[] = [];
     const device = await grid.addDevice('only', (command) => {
       commands.push(command);
       return null;

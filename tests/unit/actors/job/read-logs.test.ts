@@ -9,8 +9,21 @@ const large = Buffer.from(`${'x'.repeat(100_000)}end`);
 
 /** Each shard's stdout is its output. */
 function pageOf(outputs: readonly Buffer[]) {
-  const rows = outputs.map((_, index) => ({ id: index + 1, index, attempt: index, device: 'a', stream: 'stdout', offset: 0, bytes: Buffer.alloc(0) }));
-  const votes = outputs.map((bytes, seq) => ({ fence: { seq }, refusal: null, output: objects.keep(bytes), bytes: bytes === large ? null : bytes }));
+  const rows = outputs.map((_, index) => ({
+    id: index + 1,
+    index,
+    attempt: index,
+    device: 'a',
+    stream: 'stdout',
+    offset: 0,
+    bytes: Buffer.alloc(0),
+  }));
+  const votes = outputs.map((bytes, seq) => ({
+    fence: { seq },
+    refusal: null,
+    output: objects.keep(bytes),
+    bytes: bytes === large ? null : bytes,
+  }));
   const store = { readLogs: async () => rows, votesOf: async () => votes };
   const request = { index: null, streams: ['stdout'], order: 'arrival', after: '' } as const;
   return readLogs({ store, objects } as never, { id: 'job', spec: { kind: 'process' } } as never, request);

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { whyNotReused } from '#actors/job/explain-reuse.ts';
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
@@ -20,7 +20,7 @@ const specOf = (fields: object) =>
 async function sceneOf(stage: Stage) {
   const grid = await simulatedGrid(stage);
   const { jobService } = grid;
-  const commands: RunCommand[] = [];
+  const commands: AttemptSpec[] = [];
   const broken = new Set<string>();
   const addDevice = (name: string) =>
     grid.addDevice(

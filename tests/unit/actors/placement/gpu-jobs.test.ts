@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { commandFor } from '#actors/device/agent-features.ts';
 import { charge } from '#actors/placement/fleet-node.ts';
 import { roomBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 
 import { stateOf, candidate, job, leasesOf, node } from './scene.ts';
 
@@ -63,7 +63,7 @@ describe('a job that reserves a whole GPU', () => {
     const shards = [candidate('j')];
     const leases = leasesOf(shards, state.place(shards, { at: 0, random: () => 0, limit: 10 }));
     state.settle(leases);
-    const command = state.held.grant(leases[0]) as RunCommand;
+    const command = state.held.grant(leases[0]) as AttemptSpec;
     expect(commandFor(command, new Set(['gpu-grants'])).gpus).toEqual([{ index: 0, memoryMiB: 24 * 1024 }]);
     expect(commandFor(command, new Set())).not.toHaveProperty('gpus');
   });

@@ -1,7 +1,7 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 
 /** A command without input, as the grid sends it, with the test's overrides. */
-export function attemptCommand(about: Pick<RunCommand, 'module'> & Partial<RunCommand>): RunCommand {
+export function attemptCommand(about: Pick<AttemptSpec, 'module'> & Partial<AttemptSpec>): AttemptSpec {
   return {
     type: 'run',
     partition: 3,

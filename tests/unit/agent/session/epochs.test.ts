@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 
-import type { RunCommand, ToAgent } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
 import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
 
 import { fence, openScene, run, type Scene } from './scene.ts';
 
-const runAt = (epoch: number, seq: number): RunCommand => ({ ...run(seq), fence: { epoch, seq } });
+const runAt = (epoch: number, seq: number): AttemptSpec => ({ ...run(seq), fence: { epoch, seq } });
 const stopFrom = (epoch: number, seq: number): ToAgent => ({ type: 'stop', partition: 3, fence: fence(seq), epoch, reason: 'cancelled' });
 const running = async ({ session }: Scene): Promise<number> => (await session.report(undefined, { timeoutMs: 5_000 })).running;
 

@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
 
 import type { OnlyReport } from '#agent/attempt/attempt.protocol.ts';
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 
 import { fence, openScene, run, vote } from './scene.ts';
 
-const queued = (seq: number, slots = 1): RunCommand => ({ ...run(seq), slots, through: [] });
+const queued = (seq: number, slots = 1): AttemptSpec => ({ ...run(seq), slots, through: [] });
 
 async function withQueue(count: number) {
   const scene = await openScene();

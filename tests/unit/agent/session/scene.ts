@@ -11,7 +11,7 @@ import type { LinkEvents, SessionArgs } from '#agent/session/session-args.ts';
 import { sessionActor } from '#agent/session/session.actor.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
-import type { AgentHello, FromAgent, RunCommand, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { AgentHello, FromAgent, AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -197,7 +197,7 @@ export async function openScene({
 
 export const fence = (seq: number): { epoch: number; seq: number } => ({ epoch: 1, seq });
 
-export function run(seq: number): RunCommand {
+export function run(seq: number): AttemptSpec {
   return {
     type: 'run',
     partition: 3,

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 
 import { describe, expect, it } from 'vitest';
 
-import type { DriverRequest } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt } from '#agent/drivers/driver.ts';
 import type { KernelRequest } from '#agent/drivers/kernel/child/protocol.ts';
 import { createKernelDriver } from '#agent/drivers/kernel/kernel-driver.ts';
 import { MAIN, WEBGPU_URL } from '#agent/drivers/kernel/kernel-process.ts';
@@ -87,7 +87,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     ],
   ])('logs %s of the compiler as stderr', async (_what, body, expected, resultType) => {
     const logged = { stdout: '', stderr: '' };
-    const log: DriverRequest['log'] = (stream, bytes) => void (logged[stream] += Buffer.from(bytes).toString());
+    const log: PreparedAttempt['log'] = (stream, bytes) => void (logged[stream] += Buffer.from(bytes).toString());
     expect(await run(`@compute @workgroup_size(1)\nfn main() { ${body} }`, { log })).toBeTypeOf(resultType as 'string');
     expect(logged).toEqual({ stdout: '', stderr: expected });
   });

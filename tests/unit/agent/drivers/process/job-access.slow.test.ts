@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import type { ProcessRequest } from '#agent/drivers/driver.ts';
+import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import { proxyVariables } from '#agent/network/proxy.ts';
 import { commandDriver } from '#tests/support/command-driver.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
@@ -21,7 +21,7 @@ describe('a command with a network', () => {
   });
   afterAll(() => void server.close());
 
-  const allowing = (allowed: string | null): Partial<ProcessRequest> => ({
+  const allowing = (allowed: string | null): Partial<PreparedProcess> => ({
     env: proxyVariables([target]),
     network: { scopeFor: (each) => (each === allowed ? 'local' : null), explain: (refusal) => `refused ${refusal.target}` },
   });

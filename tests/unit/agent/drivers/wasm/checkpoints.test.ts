@@ -15,7 +15,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import type { DriverCheckpoints, DriverRequest } from '#agent/drivers/driver.ts';
+import type { DriverCheckpoints, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { readCheckpoint, writeCheckpoint } from '#agent/drivers/wasm/checkpoint-file.ts';
 import { checkpointsOf } from '#agent/drivers/wasm/checkpoints.ts';
 import { fileSource } from '#agent/drivers/wasm/standard-streams.ts';
@@ -72,7 +72,7 @@ async function walk(more: Partial<DriverCheckpoints> = {}, steps = '5', limits =
     made: (file: string, at: number) => void made.push({ file, steps: at }),
     ...more,
   };
-  const request: DriverRequest = {
+  const request: PreparedAttempt = {
     modulePath,
     inputPath,
     outputPath,

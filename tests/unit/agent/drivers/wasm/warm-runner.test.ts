@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import type { DriverRequest, DriverResult, RunningProcess } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt, DriverResult, RunningProcess } from '#agent/drivers/driver.ts';
 import { IDLE_MS } from '#agent/drivers/wasm/runner-pool.ts';
 import { createWasmDriver, MAX_PIPED_INPUT_BYTES } from '#agent/drivers/wasm/wasm-driver.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
@@ -46,7 +46,7 @@ interface Attempt {
 interface Scene {
   /** The ids of the runner processes, in the order of their start. */
   readonly pids: readonly number[];
-  start(more?: Partial<DriverRequest>, input?: string): Attempt;
+  start(more?: Partial<PreparedAttempt>, input?: string): Attempt;
   /** Fires the pending timers of this duration. The driver's timers never fire by themselves. */
   expire(ms: number): void;
   close(): Promise<void>;
@@ -78,7 +78,7 @@ async function scene(module: Uint8Array, sandbox: Sandbox = best): Promise<Scene
       const [inputPath, outputPath] = [path.join(folder, `input${count}`), path.join(folder, `output${count++}`)];
       writeFileSync(inputPath, input);
       const logs = { stdout: '', stderr: '' };
-      const log: DriverRequest['log'] = (stream, bytes) => void (logs[stream] += Buffer.from(bytes).toString());
+      const log: PreparedAttempt['log'] = (stream, bytes) => void (logs[stream] += Buffer.from(bytes).toString());
       const { signal } = new AbortController();
       const result = driver.run({ job: 'one', modulePath, inputPath, outputPath, args: [], limits: LIMITS, signal, log, ...more });
       return { result, logs, output: () => readFileSync(outputPath) };

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 
-import type { DriverHost, DriverRequest } from '#agent/drivers/driver.ts';
+import type { DriverHost, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
@@ -31,8 +31,8 @@ const SPINNER = buildModule({ imports: [fd_write], memory: [1, 0, 2], start: [..
 
 async function requestFor(
   module: Uint8Array,
-  { input = '', ...more }: Partial<DriverRequest> & { input?: string } = {},
-): Promise<DriverRequest> {
+  { input = '', ...more }: Partial<PreparedAttempt> & { input?: string } = {},
+): Promise<PreparedAttempt> {
   const folder = await temporaryFolder('driver');
   const [modulePath, inputPath, outputPath] = ['module', 'input', 'output'].map((name) => path.join(folder, name)) as [
     string,
@@ -54,7 +54,7 @@ afterEach(async () => {
 describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
   const driver = createWasmDriver({ host: realHost(), sandbox });
 
-  async function reasonOf(request: DriverRequest, by = driver): Promise<string> {
+  async function reasonOf(request: PreparedAttempt, by = driver): Promise<string> {
     const result = await by.run(request);
     expect(existsSync(request.outputPath)).toBe(false);
     return result.ok ? 'it succeeded' : result.reason;

@@ -5,10 +5,10 @@ import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cac
 import { requireRoom } from '#agent/bundle/disk-room.ts';
 import { downloadTo } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import type { Layer, ProcessRequest } from '#agent/drivers/driver.ts';
+import type { Layer, PreparedProcess } from '#agent/drivers/driver.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
-import type { ProcessOrder } from '#contract/agent/agent-link.ts';
+import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
@@ -26,11 +26,11 @@ export interface ProcessPlace {
   readonly transfer: Transfer;
 }
 
-/** Fetches the files of a process order and calls `run` with the driver's request. What it uses stays cached until it has settled. */
-export async function withProcessRequest<T>(
-  order: ProcessOrder,
+/** Fetches the files of a process spec and calls `run` with the driver's request. What it uses stays cached until it has settled. */
+export async function withPreparedProcess<T>(
+  order: ProcessSpec,
   place: ProcessPlace,
-  run: (request: ProcessRequest) => Promise<T>,
+  run: (request: PreparedProcess) => Promise<T>,
 ): Promise<T> {
   const bodies = order.bundles.map(({ body }) => body);
   return place.bundles.with(bodies, place.transfer, async (trees) => {
@@ -39,7 +39,7 @@ export async function withProcessRequest<T>(
       ...trees.map((tree, n) => ({ ...tree, readOnly: order.bundles[n]?.readOnly === true, isOwn: false })),
       ...(own === null ? [] : [{ ...own, readOnly: false, isOwn: true }]),
     ];
-    const request = processRequestOf(order, layers, place);
+    const request = preparedProcessOf(order, layers, place);
     if (order.environment === undefined) return run(request);
     const archive = remoteArchive(order.environment.archive, place.transfer);
     const wanted = { ...order.environment, archive, signal: place.transfer.signal };
@@ -47,17 +47,17 @@ export async function withProcessRequest<T>(
   });
 }
 
-export function processRequestOf(
-  { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessOrder, 'bundles'>,
+export function preparedProcessOf(
+  { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
   layers: readonly Layer[],
   { outputPath, limits }: Pick<ProcessPlace, 'outputPath' | 'limits'>,
-): ProcessRequest {
+): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
   const collect = patterns && ((workdir: string) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath }));
   return { argv, env, layers, okExitCodes, cores, gpus, build, collect };
 }
 
-async function ownTree({ file, fileSet }: ProcessOrder, { folder, transfer }: ProcessPlace): Promise<Tree | null> {
+async function ownTree({ file, fileSet }: ProcessSpec, { folder, transfer }: ProcessPlace): Promise<Tree | null> {
   const target = path.join(folder, 'files');
   if (fileSet !== undefined) return fetchTree(fileSet, target, transfer);
   if (file === undefined) return null;

@@ -1,4 +1,4 @@
-import type { RunCommand } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { Disturbance } from '#contract/agent/vitals.ts';
 import type { KernelLaunch, KernelSettings } from '#contract/jobs/gpu-kernel.ts';
 import { inputLine } from '#contract/jobs/input-list.ts';
@@ -13,7 +13,7 @@ import type { JobRow } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
 import { programOf, settingsOf } from '#store/program.ts';
 
-import { type Address, inlineBody, processOrderOf, rowBody } from './process-order.ts';
+import { type Address, inlineBody, processSpecOf, rowBody } from './process-spec.ts';
 
 /** Long enough for an agent that was offline over a weekend. A long validity is safe, because the agent checks the object's hash. */
 const URL_TTL_SECONDS = 72 * 3600;
@@ -60,7 +60,7 @@ const ADDRESS_BYTES = 1_024;
 /** Inputs of a merge shard that are read and signed at once. */
 const PORTION = 500;
 
-type Input = Pick<RunCommand, 'input' | 'inputList'>;
+type Input = Pick<AttemptSpec, 'input' | 'inputList'>;
 
 /** What a merge shard reads: the outputs of all others, in a list when they are too many for a message. */
 async function mergedInput(outputs: readonly ObjectRef[], tools: CommandTools): Promise<Input> {
@@ -136,7 +136,7 @@ function throughOf({ constraints }: JobSpec): Disturbance[] {
   return [...(constraints?.owner === 'any' ? (['owner'] as const) : []), ...(constraints?.power === 'any' ? (['battery'] as const) : [])];
 }
 
-/** The standard input of a map shard. An input that goes into the working directory is part of the process order instead. */
+/** The standard input of a map shard. An input that goes into the working directory is part of the process spec instead. */
 async function ownInput(spec: JobSpec, index: number, row: TableRow | null, address: Address, objects: Objects): Promise<Input> {
   const { shards } = spec;
   if (row?.text !== undefined) return { input: [inlineBody(Buffer.from(row.text))] };
@@ -160,7 +160,7 @@ function mergeLaunch(launch: KernelLaunch, settings: KernelSettings = launch): K
 }
 
 /** The command that carries out one lease. `outputs` are those of the map shards, needed for the merge shard only. */
-export async function runCommand(job: JobRow, lease: Lease, outputs: readonly ObjectRef[], tools: CommandTools): Promise<RunCommand> {
+export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly ObjectRef[], tools: CommandTools): Promise<AttemptSpec> {
   const { spec } = job;
   const { index } = lease;
   const isMerge = isMergeShard(spec, index);
@@ -186,7 +186,7 @@ export async function runCommand(job: JobRow, lease: Lease, outputs: readonly Ob
     inputDigest: digest,
     limits: spec.limits,
     ...(spec.kernel && { kernel: isMerge ? mergeLaunch(spec.kernel, spec.merge?.kernel) : spec.kernel }),
-    ...(spec.kind === 'process' && { process: await processOrderOf(template, index, row, address, job.tenant) }),
+    ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, address, job.tenant) }),
     through: throughOf(spec),
   };
 }

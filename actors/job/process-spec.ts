@@ -1,4 +1,4 @@
-import type { ProcessOrder } from '#contract/agent/agent-link.ts';
+import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
@@ -23,16 +23,16 @@ export async function rowBody(spec: JobSpec, { data }: TableRow, address: Addres
 }
 
 /** How one map shard of a process job runs. `row` is its row if the job has a table. */
-export async function processOrderOf(
+export async function processSpecOf(
   spec: JobSpec,
   index: number,
   row: TableRow | null,
   address: Address,
   tenant: string,
-): Promise<ProcessOrder> {
+): Promise<ProcessSpec> {
   const { shards, bundles = [], builtEnvironment: built, okExitCodes = [0], resources = {} } = spec;
   const { argv, env, outputs } = shardCommandOf(spec, index, row);
-  const order: ProcessOrder = {
+  const order: ProcessSpec = {
     ...(spec.run !== undefined && { argv }),
     env,
     bundles: await Promise.all(bundles.map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),

@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { rememberSigned, runCommand } from '#actors/job/run-command.ts';
+import { rememberSigned, attemptSpecOf } from '#actors/job/attempt-spec.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
@@ -30,7 +30,7 @@ it('a merge of thousands of outputs fits into a message, and its agent reads the
   const all = Array.from({ length: SHARDS }, (_, index) => bytesOf(index));
   const outputs = all.map((bytes) => ({ sha256: sha256Hex(bytes), size: bytes.length }));
   const now = (): number => 0;
-  const command = await runCommand(job, lease, outputs, {
+  const command = await attemptSpecOf(job, lease, outputs, {
     objects,
     shared: rememberSigned(now),
     mergedInputs: rememberSigned(now),
