@@ -1,0 +1,71 @@
+import { randomBytes, randomUUID } from 'node:crypto';
+import path from 'node:path';
+
+import { createDeviceService } from '#actors/device/device-service.ts';
+import { createJobService } from '#actors/job/job-service.ts';
+import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
+import { createGateway } from '#gateway/gateway.ts';
+
+import { watchDataDisk } from './data-disk.ts';
+import { guardJobService } from './guard-job-service.ts';
+import { WaitMonitor, withWaits } from './job-waits/wait-monitor.ts';
+import type { Storage } from './open-storage.ts';
+import type { Actors } from './start-actors.ts';
+import type { Startup } from './startup.ts';
+
+/** Creates the gateway and the services behind its routes. It does not listen yet. */
+export async function openGateway(startup: Startup, { database, serveObject, tls }: Storage, actors: Actors) {
+  const { dataFolder, host, log, shutdown } = startup;
+  const { services, cluster, grid, forGateway } = actors;
+  const { store } = services;
+  const { allJobs, allPlacement, allFeed } = grid;
+  const stored = createJobService({ services, jobs: allJobs, placement: allPlacement, feed: allFeed, clock: host.clock });
+  const diskFull = watchDataDisk({ dataFolder, hasDatabase: database.kind === 'embedded', hasObjects: startup.s3 === null });
+  const waits = new WaitMonitor({
+    store,
+    log,
+    host,
+    diskFull,
+    jobs: stored,
+    placement: allPlacement,
+    onChange: (job) => gateway.audience.jobChanged(job),
+  });
+  shutdown.add('wait monitor', () => waits.stop());
+  // Each layer adds one thing: why a job waits, the notes of receipts, and the admission of new jobs.
+  const jobs = guardJobService(withSameOwnerNotes(withWaits(stored, waits), store), { host, epochs: cluster.epochs, diskFull });
+  const gateway = await createGateway({
+    ...forGateway,
+    services,
+    host,
+    placement: grid.placement,
+    jobs,
+    diskFull,
+    devices: grid.devices,
+    deviceService: createDeviceService({ store, devices: grid.allDevices, placement: allPlacement, clock: host.clock }),
+    tenants: grid.tenants,
+    knownKeys: grid.knownKeys,
+    models: grid.allModels,
+    foundModels: grid.foundModels,
+    usageLog: grid.usageLog,
+    lives: (id) => cluster.answers(id),
+    serveObject,
+    acceptPeer: (socket) => cluster.accept(socket),
+    tls,
+    oidc: startup.oidc,
+    uiFolder: startup.uiFolder,
+    packagesFolder: path.join(dataFolder, 'packages'),
+    allowedOrigins: startup.allowedOrigins ?? [],
+    keepAnswersMs: startup.keepAnswersMs ?? 0,
+    version: startup.version,
+    randomId: randomUUID,
+    randomBytes: (length) => randomBytes(length),
+  });
+  shutdown.add('gateway', () => gateway.close());
+  const reload = (): void => {
+    grid.jobs.reload();
+    stored.reload();
+  };
+  shutdown.add('database watch', database.onBack(reload));
+  waits.start();
+  return { gateway, audience: waits.observing(gateway.audience) };
+}

@@ -1,0 +1,63 @@
+import path from 'node:path';
+
+import { MODEL_LIMIT } from '#contract/primitives.ts';
+import { CLUSTER_TIMEOUT_MS, connectionName, createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
+import { createLedger } from '#runtime/database/ledger.ts';
+import { openDatabase } from '#runtime/database/open-database.ts';
+import { migrate, openOrm } from '#runtime/database/orm.ts';
+import { shareKey } from '#runtime/identity/keys.ts';
+import type { Change, Outcome } from '#store/changes.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
+import { trackStore } from '#store/tracked-store.ts';
+
+import { openObjects } from './open-objects.ts';
+import { openPresence } from './open-presence.ts';
+import { DATABASE_TRIES, createRetrying } from './outage-retry.ts';
+import type { Startup } from './startup.ts';
+import { openTls } from './tls.ts';
+
+const LEDGER_BATCH = 500;
+const LEDGER_DELAY_MS = 10;
+
+export type Storage = Awaited<ReturnType<typeof openStorage>>;
+
+/** Opens what outlives a coordinator: the database, the keys, the objects and the presence store. */
+export async function openStorage(startup: Startup) {
+  const { coordinatorId, dataFolder, host, log, shutdown } = startup;
+  const database = await openDatabase({ dataFolder, url: startup.databaseUrl, writable: true, log });
+  shutdown.add('database', () => database.close());
+  const connection = { url: database.url, log, applicationName: connectionName(coordinatorId) };
+  const orm = await openOrm({ ...connection, entities, migrations, onLost: (callback) => database.onLost(callback) });
+  shutdown.add('orm', () => orm.close());
+  await migrate(orm, { log, host });
+  const { store, idle } = trackStore(createPostgresStore(orm));
+  shutdown.add('store', idle);
+  // All coordinators share one grid key, which agents and receipts rely on.
+  let seed: Uint8Array = new Uint8Array();
+  const key = await shareKey(path.join(dataFolder, 'keys'), 'grid', async (offered) => (seed = await store.gridKeySeed(offered)));
+  const tls = await openTls(startup, seed, host.clock.wall());
+  // A separate connection pool, so that a lease renewal never waits behind other queries.
+  const leases = await openOrm({ ...connection, entities: [], migrations: [], poolSize: 2, timeoutMs: CLUSTER_TIMEOUT_MS });
+  shutdown.add('lease connections', () => leases.close());
+  const membership = trackStore(createPostgresClusterStore(leases.em.fork().getKysely<unknown>()));
+  shutdown.add('leases', membership.idle);
+  const ledger = createLedger<Change, Outcome>({
+    host,
+    commit: (batch) => store.commit(batch),
+    maxBatch: LEDGER_BATCH,
+    maxDelayMs: LEDGER_DELAY_MS,
+    attempts: DATABASE_TRIES,
+  });
+  shutdown.add('ledger', () => ledger.close());
+  const { objects, serve, close } = await openObjects({ s3: startup.s3, dataFolder, store, maxSize: MODEL_LIMIT, clock: host.clock, log });
+  shutdown.add('objects', close);
+  const presence = await openPresence({ redisUrl: startup.redisUrl, store, host, log, coordinator: coordinatorId });
+  shutdown.add('presence', () => presence.close());
+  const over = new AbortController();
+  shutdown.add('database retries', () => over.abort());
+  const retrying = createRetrying({ host, log, over: over.signal });
+  const services = { store, ledger, objects, presence, key, log, retrying };
+  return { services, database, tls, membership: membership.store, serveObject: serve };
+}

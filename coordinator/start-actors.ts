@@ -1,0 +1,182 @@
+import { randomBytes, randomUUID } from 'node:crypto';
+import path from 'node:path';
+
+import { answersActor } from '#actors/audit/answers.actor.ts';
+import type { Audience } from '#actors/feed/feed.actor.ts';
+import type { GenerationArgs } from '#actors/generation/generation-args.ts';
+import { generationActor } from '#actors/generation/generation.actor.ts';
+import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import { revivedGenerationActor } from '#actors/generation/revived-generation.actor.ts';
+import { openUsageJournal } from '#actors/generation/usage-journal.ts';
+import { historyActor } from '#actors/history/history.actor.ts';
+import { freeBytesOf } from '#actors/model-download/disk-space.ts';
+import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
+import { auditCoin } from '#actors/quorum/audit-coin.ts';
+import { retentionActor } from '#actors/retention/retention.actor.ts';
+import type { Services } from '#actors/services.ts';
+import { statusOf } from '#contract/api/device-status.ts';
+import type { GatewayArgs } from '#gateway/context.ts';
+import type { Gateway } from '#gateway/gateway.ts';
+import { createSystem, type System } from '#runtime/actor/system.ts';
+import { sliceHost, type SlicedHost } from '#runtime/cluster/slices.ts';
+import { tracingOfProcess } from '#runtime/observe/tracing.ts';
+
+import { spawnGrid, type GridRefs } from './grid.ts';
+import { dialWebSocket, joinCluster } from './join-cluster.ts';
+import { openNodePresence } from './open-presence.ts';
+import { openSecrets } from './open-secrets.ts';
+import type { Storage } from './open-storage.ts';
+import { createRecentCrashes } from './recent-crashes.ts';
+import type { Startup } from './startup.ts';
+import { pinPeer } from './tls.ts';
+
+/** What the actors need of the gateway. */
+export interface GatewayHooks extends Pick<Gateway, 'audience' | 'revive'> {
+  /** Where other coordinators reach this one, once it listens. */
+  address(): string;
+}
+
+export type Actors = Awaited<ReturnType<typeof startActors>>;
+
+/**
+ * Starts the actors, as a node of the cluster that has not joined yet.
+ *
+ * @param gateway returns undefined until the gateway exists, which needs the actors first. Live updates are discarded until then.
+ */
+export async function startActors(startup: Startup, storage: Storage, gateway: () => GatewayHooks | undefined) {
+  const { coordinatorId, dataFolder, host, log, shutdown } = startup;
+  const { membership, tls } = storage;
+  const slices = sliceHost(host);
+  const { system, crashes } = startSystem(startup, slices);
+  const nodes = await openNodePresence(startup.redisUrl, { host, id: coordinatorId });
+  shutdown.add('presence of coordinators', () => nodes?.close());
+  const joined = joinCluster({
+    id: coordinatorId,
+    ...(nodes && { isAbsent: (node) => nodes.isAbsent(node) }),
+    address: () => gateway()?.address() ?? '',
+    host,
+    slices,
+    system,
+    store: membership,
+    log,
+    jobs: () => grid.jobs,
+    dial(peer, onRefused) {
+      pinPeer(peer, startup.tls, tls);
+      return dialWebSocket(peer, onRefused);
+    },
+  });
+  const { cluster } = joined;
+  const hasPeers = async (): Promise<boolean> => (await membership.nodes()).some(({ id }) => id !== coordinatorId);
+  const secrets = await openSecrets({ dataFolder, given: startup.secretsKey, store: storage.services.store, hasPeers, log });
+  const services: Services = { ...storage.services, secrets, epochs: cluster.epochs };
+
+  const audience: Audience = {
+    job: (delta) => gateway()?.audience.job(delta),
+    jobChanged: (summary) => gateway()?.audience.jobChanged(summary),
+    jobsGone: (ids) => gateway()?.audience.jobsGone(ids),
+    device(device) {
+      gateway()?.audience.device(device);
+      history.deviceStatus({ device: device.id, status: statusOf(device) });
+    },
+  };
+  const grid = spawnGrid(system, {
+    services,
+    audience,
+    revive: (found) => gateway()?.revive(found) ?? null,
+    usageJournal: openUsageJournal(path.join(dataFolder, 'usage'), coordinatorId),
+    randomBytes: (length) => randomBytes(length),
+    peers: { ...joined, owned: cluster.owned, publish: (name, ref, protocol) => cluster.actors.publish(name, ref, protocol) },
+  });
+  const { history, ...background } = spawnBackground(startup, system, services, grid);
+  const generations = spawnGenerations(startup, system, services, grid);
+  services.presence.onDue((due) => void grid.devices.due(due));
+  return { services, cluster, grid, forGateway: { ...background, ...generations, actors: system, recentCrashes: crashes.list } };
+}
+
+function startSystem({ log, shutdown, onFailed }: Startup, slices: SlicedHost) {
+  const tracing = tracingOfProcess();
+  if (tracing !== undefined) shutdown.add('tracing', () => tracing.close());
+  const crashes = createRecentCrashes();
+  const system = createSystem({
+    name: 'coordinator',
+    host: slices.host,
+    ...(tracing && { tracing }),
+    onCrash(crash) {
+      log.error({ ...crash }, 'actor crashed');
+      crashes.add(crash);
+    },
+    onGaveUp: onFailed,
+    onSlow: (report) => log.warn({ ...report }, 'an actor blocked the event loop'),
+    onDeadLetter: (letter) => log.debug({ ...letter }, 'dead letter'),
+  });
+  shutdown.add('actors', () => system.shutdown());
+  return { system, crashes };
+}
+
+/** The actors that download models, delete old data and record history. */
+function spawnBackground(startup: Startup, system: System, services: Services, { allModels, allFeed, allPlacement, devices }: GridRefs) {
+  const { coordinatorId, dataFolder, host, log } = startup;
+  const modelDownloads = system.spawn({
+    // A released name: `corpgrid actors` addresses the actor by it.
+    id: 'hub',
+    actor: modelDownloadActor,
+    restart: 'permanent',
+    args: {
+      services,
+      host,
+      folder: path.join(dataFolder, 'downloads'),
+      freeBytes: () => freeBytesOf(dataFolder),
+      hubUrl: startup.modelHubUrl,
+      hubToken: startup.modelHubToken,
+      converter: startup.modelConverter,
+      randomId: randomUUID,
+      models: () => allModels,
+    },
+  });
+  const retention = system.spawn({
+    // A released name: `corpgrid actors` addresses the actor by it.
+    id: 'keeper',
+    actor: retentionActor,
+    restart: 'permanent',
+    args: { services, holder: coordinatorId, keepMs: startup.keepMs, keepEventsMs: startup.keepEventsMs, feed: allFeed },
+  });
+  const history = system.spawn({
+    id: 'history',
+    actor: historyActor,
+    restart: 'permanent',
+    args: { store: services.store, log, placement: allPlacement, devices, stagger: Math.random() },
+  });
+  return { modelDownloads, retention, history };
+}
+
+/** The actor that audits completions, and the functions that start a generation or take one over. */
+function spawnGenerations({ coordinatorId, auditShare }: Startup, system: System, services: Services, { usageLog, models }: GridRefs) {
+  const spawnGeneration = (args: Omit<GenerationArgs, 'services' | 'usageLog' | 'attemptId'>): GenerationRef =>
+    system.spawn({
+      id: `generation-${args.generation}`,
+      actor: generationActor,
+      restart: 'temporary',
+      args: { ...args, services, usageLog, coordinator: coordinatorId, attemptId: randomUUID },
+    });
+  const answers = system.spawn({
+    id: 'answers',
+    actor: answersActor,
+    restart: 'permanent',
+    args: {
+      services,
+      auditShare: auditShare,
+      coin: auditCoin,
+      randomId: randomUUID,
+      // An auditor's own generation gets no receipt.
+      generate: (args) => spawnGeneration({ ...args, answers: null }),
+    },
+  });
+  const generate: GatewayArgs['generate'] = (args) => spawnGeneration({ ...args, answers });
+  const revive: GatewayArgs['revive'] = (args) =>
+    system.spawn({
+      actor: revivedGenerationActor,
+      restart: 'temporary',
+      args: { ...args, services, usageLog, answers, localModels: models, coordinator: coordinatorId, attemptId: randomUUID },
+    });
+  return { answers, generate, revive };
+}
