@@ -10,6 +10,7 @@ import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { requireRoom } from './disk-room.ts';
+import { evictUntilFits } from './evict.ts';
 import { downloadTo } from './fetch-object.ts';
 import type { Transfer } from './transfer.ts';
 
@@ -28,6 +29,7 @@ export interface BundleCacheOptions {
 }
 
 interface Cached {
+  readonly name: string;
   readonly size: number;
   usedAt: number;
   users: number;
@@ -72,14 +74,14 @@ export class BundleCache {
     }));
     const held = bodies.map((body) => {
       const name = `${body.sha256}-${body.size}`;
-      const cached = this.#cached.get(name) ?? { size: body.size, usedAt: 0, users: 0, tree: null };
+      const cached = this.#cached.get(name) ?? { name, size: body.size, usedAt: 0, users: 0, tree: null };
       this.#cached.set(name, cached);
       cached.users += 1;
-      return { name, body, cached };
+      return { body, cached };
     });
     try {
       const trees: Tree[] = [];
-      for (const { name, body, cached } of held) trees.push(await this.#treeOf(name, body, cached, transfer));
+      for (const { body, cached } of held) trees.push(await this.#treeOf(body, cached, transfer));
       return await use(trees);
     } finally {
       for (const { cached } of held) cached.users -= 1;
@@ -92,26 +94,27 @@ export class BundleCache {
     for (const name of await readdir(folder)) {
       const [, size] = NAME.exec(name) ?? [];
       if (size === undefined) await rm(path.join(folder, name), { recursive: true, force: true });
-      else this.#cached.set(name, { size: Number(size), usedAt: (await stat(path.join(folder, name))).mtimeMs, users: 0, tree: null });
+      else
+        this.#cached.set(name, { name, size: Number(size), usedAt: (await stat(path.join(folder, name))).mtimeMs, users: 0, tree: null });
     }
   }
 
-  async #treeOf(name: string, body: Body, cached: Cached, transfer: Transfer): Promise<Tree> {
+  async #treeOf(body: Body, cached: Cached, transfer: Transfer): Promise<Tree> {
     // Another attempt's download ends when that attempt is stopped. This one then starts its own.
     for (let shared = cached.tree; shared !== null; shared = cached.tree) {
       const tree = await shared.catch(() => null);
-      if (tree !== null) return this.#touch(name, cached, tree);
+      if (tree !== null) return this.#touch(cached, tree);
       if (cached.tree === shared) cached.tree = null;
     }
-    cached.tree = this.#load(name, body, transfer);
-    return this.#touch(name, cached, await cached.tree);
+    cached.tree = this.#load(cached.name, body, transfer);
+    return this.#touch(cached, await cached.tree);
   }
 
-  async #touch(name: string, cached: Cached, tree: Tree): Promise<Tree> {
+  async #touch(cached: Cached, tree: Tree): Promise<Tree> {
     const now = this.#options.now();
     if (Math.abs(now - cached.usedAt) < TOUCH_EVERY_MS) return tree;
     cached.usedAt = now;
-    await utimes(path.join(this.#options.folder, name), new Date(now), new Date(now));
+    await utimes(path.join(this.#options.folder, cached.name), new Date(now), new Date(now));
     return tree;
   }
 
@@ -119,7 +122,11 @@ export class BundleCache {
     const place = path.join(this.#options.folder, name);
     const kept = await verifiedTree(place, body.sha256).catch(() => null);
     if (kept !== null) return kept;
-    await this.#makeRoom();
+    await evictUntilFits({
+      idle: () => [...this.#cached.values()].filter(({ users }) => users === 0),
+      fits: () => [...this.#cached.values()].reduce((sum, { size }) => sum + size, 0) <= this.#options.maxBytes,
+      evict: (cached) => this.#evict(cached),
+    });
     await rm(place, { recursive: true, force: true });
     await mkdir(place, { mode: 0o755 });
     try {
@@ -132,21 +139,15 @@ export class BundleCache {
     }
   }
 
-  async #makeRoom(): Promise<void> {
-    const { folder, maxBytes } = this.#options;
-    let total = [...this.#cached.values()].reduce((sum, { size }) => sum + size, 0);
-    for (const [name, cached] of [...this.#cached].sort(([, a], [, b]) => a.usedAt - b.usedAt)) {
-      if (total <= maxBytes) return;
-      if (cached.users > 0 || this.#cached.get(name) !== cached) continue;
-      total -= cached.size;
-      // The bundle counts as loading until its folder is renamed, so an attempt that needs it now waits and then downloads it again.
-      const discarded = path.join(folder, `discarded-${(this.#discarded += 1)}`);
-      const moved = rename(path.join(folder, name), discarded).catch(() => {});
-      cached.tree = moved.then(() => Promise.reject(new Error('the bundle was evicted')));
-      await cached.tree.catch(() => {});
-      if (cached.users === 0) this.#cached.delete(name);
-      await rm(discarded, { recursive: true, force: true });
-    }
+  async #evict(cached: Cached): Promise<void> {
+    const { folder } = this.#options;
+    // The bundle counts as loading until its folder is renamed, so an attempt that needs it now waits and then downloads it again.
+    const discarded = path.join(folder, `discarded-${(this.#discarded += 1)}`);
+    const moved = rename(path.join(folder, cached.name), discarded).catch(() => {});
+    cached.tree = moved.then(() => Promise.reject(new Error('the bundle was evicted')));
+    await cached.tree.catch(() => {});
+    if (cached.users === 0) this.#cached.delete(cached.name);
+    await rm(discarded, { recursive: true, force: true });
   }
 }
 

@@ -4,6 +4,7 @@ import path from 'node:path';
 import type { Body } from '#contract/primitives.ts';
 import { rename } from '#runtime/os/rename.ts';
 
+import { evictUntilFits } from './evict.ts';
 import { appendObject, hashFile } from './fetch-object.ts';
 import type { Transfer } from './transfer.ts';
 
@@ -18,6 +19,11 @@ export interface ObjectCache {
 const MAX_BYTES = 1024 ** 3;
 /** A file that was used this recently is not evicted, because its attempt may not have opened it yet. */
 const HELD_MS = 600_000;
+/** For this long, attempts share one hash of a file whose size and times stay the same. */
+const SHARED_CHECK_MS = 1_000;
+
+/** The recent checks, by path. `version` is null if the file was missing or damaged. */
+const checks = new Map<string, { readonly at: number; readonly version: Promise<string | null> }>();
 
 /**
  * The path of a verified copy in the cache. A cached file is hashed again before use, in case it was corrupted or edited. The least
@@ -26,15 +32,7 @@ const HELD_MS = 600_000;
 export async function cachedObject(body: Body, cache: ObjectCache, transfer: Transfer): Promise<string> {
   const file = path.join(cache.folder, body.sha256);
   const now = new Date(cache.now());
-  // Touch the file first, so that it is not evicted meanwhile. This fails if it does not exist.
-  const isThere = await utimes(file, now, now).then(
-    () => true,
-    () => false,
-  );
-  if (isThere) {
-    if ((await hashFile(file)) === body.sha256) return file;
-    await rm(file, { force: true });
-  }
+  if (await isIntact(file, body.sha256, now)) return file;
   await makeRoom(body.size, cache);
   // Two attempts may fetch the same module at once: each writes its own file, the last rename wins with equal bytes.
   const temporary = `${file}.${process.hrtime.bigint()}`;
@@ -52,6 +50,32 @@ export async function cachedObject(body: Body, cache: ObjectCache, transfer: Tra
   return file;
 }
 
+async function isIntact(file: string, sha256: string, now: Date): Promise<boolean> {
+  for (const [known, { at }] of checks) if (Math.abs(now.getTime() - at) >= SHARED_CHECK_MS) checks.delete(known);
+  const shared = checks.get(file);
+  const checked = shared === undefined ? null : await shared.version.catch(() => null);
+  if (checked !== null && checked === (await versionOf(file).catch(() => null))) return true;
+  const version = verifiedVersion(file, sha256, now);
+  checks.set(file, { at: now.getTime(), version });
+  return (await version) !== null;
+}
+
+/** Deletes a damaged file. */
+async function verifiedVersion(file: string, sha256: string, now: Date): Promise<string | null> {
+  // Touch the file first, so that it is not evicted meanwhile. This fails if it does not exist.
+  const version = await utimes(file, now, now)
+    .then(() => versionOf(file))
+    .catch(() => null);
+  if (version === null || (await hashFile(file)) === sha256) return version;
+  await rm(file, { force: true });
+  return null;
+}
+
+async function versionOf(file: string): Promise<string> {
+  const { ino, size, mtimeMs, ctimeMs } = await stat(file);
+  return `${ino}:${size}:${mtimeMs}:${ctimeMs}`;
+}
+
 /** Evicts old files, including partial ones from a crashed process. */
 async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: ObjectCache): Promise<void> {
   const files: { readonly file: string; readonly size: number; readonly usedAt: number }[] = [];
@@ -62,13 +86,15 @@ async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: Ob
     if (found !== null) files.push({ file, size: found.size, usedAt: found.mtimeMs });
   }
   let taken = files.reduce((sum, { size }) => sum + size, bytes);
-  for (const { file, size, usedAt } of files.sort((a, b) => a.usedAt - b.usedAt)) {
-    if (taken <= maxBytes) return;
+  await evictUntilFits({
     // The clock may have been set back in the meantime.
-    if (Math.abs(now() - usedAt) < HELD_MS) continue;
-    // Another attempt may have started to use it since.
-    if ((await stat(file).catch(() => null))?.mtimeMs !== usedAt) continue;
-    await rm(file, { force: true });
-    taken -= size;
-  }
+    idle: () => files.filter(({ usedAt }) => Math.abs(now() - usedAt) >= HELD_MS),
+    fits: () => taken <= maxBytes,
+    async evict({ file, size, usedAt }) {
+      // Another attempt may have started to use it since.
+      if ((await stat(file).catch(() => null))?.mtimeMs !== usedAt) return;
+      await rm(file, { force: true });
+      taken -= size;
+    },
+  });
 }

@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
 import { hasRoom, NoRoomError } from '#agent/bundle/disk-room.ts';
+import { evictUntilFits } from '#agent/bundle/evict.ts';
 import type { Environment } from '#agent/drivers/driver.ts';
 import { MAX_REPORTED_ENVIRONMENTS, type Vitals } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -223,25 +224,31 @@ export class EnvironmentCache {
   }
 
   async #makeRoom(bytes: number, thread: DiskThread): Promise<void> {
-    const { folder, maxBytes } = this.#options;
     for (const store of this.#stores.values()) if (!store.isExact && store.reservedBytes === 0) await this.#sweep(store, thread);
-    for (;;) {
-      let [used, reserved] = [0, bytes];
-      for (const { ownBytes } of this.#trees) used += ownBytes;
-      for (const { fileBytes, reservedBytes } of this.#stores.values()) [used, reserved] = [used + fileBytes, reserved + reservedBytes];
-      const fitsCache = used + reserved <= maxBytes;
-      const disk = await diskOf(folder);
-      if (fitsCache && hasRoom(reserved, disk)) return;
-      const [oldest] = [...this.#trees].filter(({ key }) => !this.#users.has(key)).sort((a, b) => a.usedAt - b.usedAt);
-      if (oldest !== undefined) await this.#evict(oldest, thread);
-      else if (fitsCache) {
-        const shortage = `it needs ${mib(bytes)}, and only ${mib(disk.free)} are free`;
-        throw new NoRoomError(`this machine has too little disk space for the environment: ${shortage}; free space in ${folder}`);
-      } else {
-        const shortage = `it needs ${mib(bytes)} more, and running jobs use the rest of its ${mib(maxBytes)}`;
-        throw new NoRoomError(`this machine's cache is too full for the environment: ${shortage}; wait for them, ${FIX}`);
-      }
+    let problem = '';
+    const fits = await evictUntilFits({
+      idle: () => [...this.#trees].filter(({ key }) => !this.#users.has(key)),
+      fits: async () => (problem = await this.#shortage(bytes)) === '',
+      evict: (tree) => this.#evict(tree, thread),
+    });
+    if (!fits) throw new NoRoomError(problem);
+  }
+
+  /** Why `bytes` more do not fit; empty if they do. */
+  async #shortage(bytes: number): Promise<string> {
+    const { folder, maxBytes } = this.#options;
+    let [used, reserved] = [0, bytes];
+    for (const { ownBytes } of this.#trees) used += ownBytes;
+    for (const { fileBytes, reservedBytes } of this.#stores.values()) [used, reserved] = [used + fileBytes, reserved + reservedBytes];
+    if (used + reserved > maxBytes) {
+      const shortage = `it needs ${mib(bytes)} more, and running jobs use the rest of its ${mib(maxBytes)}`;
+      return `this machine's cache is too full for the environment: ${shortage}; wait for them, ${FIX}`;
     }
+    const disk = await diskOf(folder);
+    const shortage = `it needs ${mib(bytes)}, and only ${mib(disk.free)} are free`;
+    return hasRoom(reserved, disk)
+      ? ''
+      : `this machine has too little disk space for the environment: ${shortage}; free space in ${folder}`;
   }
 
   async #evict(tree: Tree, thread: DiskThread): Promise<void> {

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
+import { evictUntilFits } from '#agent/bundle/evict.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { checkAdapterFile, checkProjectorFile } from '#agent/inference/gguf-header.ts';
 import { type CheckedFile, inspectFile, inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
@@ -243,16 +244,16 @@ export class ModelFiles {
       files.push({ sha256, size, usedAt: uses.get(sha256) ?? sliceNote?.mtimeMs ?? 0 });
     }
     const busy = new Set([...keep, ...inUse(), ...this.#slices.keys()]);
-    const idle = files.filter((f) => !busy.has(f.sha256)).sort((a, b) => a.usedAt - b.usedAt);
+    const idle = files.filter((f) => !busy.has(f.sha256));
     const reclaimable = idle.reduce((sum, f) => sum + f.size, 0);
     // Check before deleting anything, so that no file is evicted needlessly.
     if (taken - reclaimable > quotaBytes)
       throw new TransferError(`not enough space: the file has ${bytes} bytes, and --models-disk allows ${quotaBytes} in total`);
-    for (const { sha256, size } of idle) {
-      if (taken <= quotaBytes) return;
-      await this.#delete(sha256);
-      taken -= size;
-    }
+    await evictUntilFits({
+      idle: () => idle,
+      fits: () => taken <= quotaBytes,
+      evict: ({ sha256, size }) => this.#delete(sha256).then(() => void (taken -= size)),
+    });
   }
 
   async #delete(sha256: string): Promise<void> {

@@ -1,5 +1,5 @@
 import { utimesSync } from 'node:fs';
-import { readdir, readFile, utimes, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { beforeEach, describe, expect, it } from 'vitest';
@@ -68,6 +68,27 @@ describe('the cache of modules', () => {
 
   it('downloads a damaged file again', async () => {
     await writeFile(await use('aaaa'), 'AAAA');
+    expect(await readFile(await use('aaaa'), 'utf8')).toBe('aaaa');
+  });
+
+  it('checks a file once a second', async () => {
+    const file = await use('aaaa');
+    await use('aaaa');
+    const checkedAt = now;
+    now += 999;
+    await use('aaaa');
+    expect((await stat(file)).mtimeMs).toBe(checkedAt);
+    now += 1;
+    await use('aaaa');
+    expect((await stat(file)).mtimeMs).toBe(now);
+  });
+
+  it.each([
+    ['damaged', (file: string) => writeFile(file, 'AAAA')],
+    ['deleted', (file: string) => rm(file)],
+  ])('downloads a file again that was %s just after its check', async (_, change) => {
+    await use('aaaa');
+    await change(await use('aaaa'));
     expect(await readFile(await use('aaaa'), 'utf8')).toBe('aaaa');
   });
 });
