@@ -47,5 +47,6 @@ export async function processSpecOf(
   if (fileSet !== undefined) return { ...order, fileSet: await address(fileSet) };
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return order;
   const body = (await rowBody(spec, row, address)) ?? inlineBody(new Uint8Array());
+  if (row.extract === true) return { ...order, fileSet: body };
   return { ...order, file: { path: row.path, executable: row.executable === true, body } };
 }

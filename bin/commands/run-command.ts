@@ -32,7 +32,7 @@ export function runCommand(program: Command): void {
     .showHelpAfterError('(the command comes after --; --help shows the options)')
     .addHelpText('after', EXAMPLES)
     .optionsGroup('Shards (one source; default: a single shard):')
-    .option('--each <glob...>', 'one shard per matching file, as {file}, {name} and {stem}; repeatable')
+    .option('--each <glob...>', 'one shard per matching file, or folder if it ends in /, as {file}, {name} and {stem}; repeatable')
     .option('--csv <file>', 'one shard per row, with each column as {column}', once)
     .option('--jsonl <file>', 'one shard per line, with the line as standard input and each field as {field}', once)
     .option('--array <ranges>', 'one shard per index, as {index}: 0-9,15 or 0-100:10', once)

@@ -114,6 +114,10 @@ async function layersOf(job: PackedJob, row: TableRow | null, folder: string): P
   }
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return layers;
   const own = path.join(folder, 'files');
+  if (row.extract === true) {
+    await mkdir(own);
+    return [...layers, { folder: own, entries: await extractFileSet(rowData(job, row), own), readOnly: false, isOwn: true }];
+  }
   const file = path.join(own, row.path);
   await mkdir(path.dirname(file), { recursive: true });
   await writeFile(file, rowData(job, row), { mode: row.executable === true ? 0o755 : 0o644 });

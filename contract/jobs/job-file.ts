@@ -101,7 +101,7 @@ const Work = {
     {
       count: z.strictObject({ count: z.number().int().min(1).max(MAX_SHARDS) }),
       files: z.strictObject({ files: FileShards }),
-      /** One shard for each matching file, which is placed in its working directory. */
+      /** One shard for each matching file, or folder if the pattern ends in `/`, which is placed in its working directory. */
       each: z.strictObject({ each: z.preprocess(asList, z.array(z.string().min(1).max(4096)).min(1).max(MAX_SHARDS)) }),
       csv: z.strictObject({ csv: FilePath }),
       array: z.strictObject({

@@ -48,6 +48,8 @@ export const TableRow = z.strictObject({
     })
     .optional(),
   executable: z.boolean().optional(),
+  /** With `placeFiles`: `data` is a file set, which is extracted into the working directory. `path` is the folder that it contains. */
+  extract: z.literal(true).optional(),
   /** Standard input, if it is short text. */
   text: z.string().optional(),
   /** The input's bytes: `size` bytes from `offset` in `packs[pack]`. An empty input needs no pack. */
@@ -56,9 +58,13 @@ export const TableRow = z.strictObject({
 export type TableRow = z.infer<typeof TableRow>;
 
 /** Why a well-formed row does not fit its table, or null. */
-export function rowProblem({ columns, packs, placeFiles }: ShardTable, { values = [], path, text, data }: TableRow): string | null {
+export function rowProblem(
+  { columns, packs, placeFiles }: ShardTable,
+  { values = [], path, text, data, extract }: TableRow,
+): string | null {
   if (values.length !== columns.length) return `it has ${values.length} values for ${columns.length} columns`;
   if (placeFiles === true && path === undefined) return 'it has no path';
+  if (extract === true && (placeFiles !== true || data === undefined)) return '`extract` needs `data`, and a table with `placeFiles`';
   if (data === undefined) return null;
   if (text !== undefined && placeFiles !== true) return 'it has both text and data as standard input';
   const pack = packs[data.pack];

@@ -2,13 +2,15 @@ import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-
 import { MAX_INLINE_SHARDS, MAX_SHARDS, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { createSha256, type Hash, type OpenFileSync, openSync, sha256Of } from '#runtime/files/file-platform.ts';
+import { encodeListing, type Entry, FileSetError, sortEntries } from '#runtime/files/file-set.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import { counted, sizeText } from './amounts.ts';
 import type { PackedObject } from './packed-object.ts';
 import type { Packing } from './packing.ts';
+import type { ShardItem } from './shard-folders.ts';
 import { TableWriter } from './table-writer.ts';
-import type { FoundFile } from './walk-files.ts';
+import { byPath, type FoundFile } from './walk-files.ts';
 
 /** Shards from files. The files are read twice, to hash and to upload them, and are neither copied nor held in memory. */
 
@@ -20,12 +22,22 @@ const LARGE_FILE_BYTES = 256 * 1024;
 const PACK_FACTOR = 16;
 const NEWLINE = Buffer.from('\n');
 
+/** The input bytes of a shard: a file, or the file set of a folder, which is its listing followed by its files. */
+interface Input extends FoundFile {
+  readonly set?: { readonly listing: Buffer; readonly files: readonly FoundFile[] };
+}
+
 function changedError(name: string): GridError {
   return new GridError('CONFLICT', `${name} changed while it was packed`, { fix: 'submit again when nothing writes to it' });
 }
 
 /** Each chunk is a view of `buffer`, valid until the next one. A buffer for each of many small files would raise the peak memory. */
-function* chunksOf(file: FoundFile, buffer: Buffer): Generator<Buffer> {
+function* chunksOf(file: Input, buffer: Buffer): Generator<Buffer> {
+  if (file.set !== undefined) {
+    yield file.set.listing;
+    for (const member of file.set.files) yield* chunksOf(member, buffer);
+    return;
+  }
   let opened: OpenFileSync;
   try {
     opened = openSync(file.location);
@@ -128,12 +140,38 @@ export function planPacks(files: readonly FoundFile[], maxPacks = MAX_PACKS): Fo
   });
 }
 
-/** One shard for each file. With `placeFiles` the file is in the shard's working directory; otherwise it is standard input. */
-export async function packFileTable(packing: Packing, files: readonly FoundFile[], placeFiles: boolean): Promise<ShardTable> {
-  if (files.length > MAX_SHARDS) {
-    const message = `${counted(files.length, 'file')} match; the limit of one job is ${counted(MAX_SHARDS, 'shard')}`;
+/** A folder's files are read here once more than other inputs, because their hashes come first in its file set. */
+async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer): Promise<Input> {
+  if (item.tree === undefined) return item;
+  packing.step = `reading ${item.path}`;
+  const files = item.tree.files.toSorted(byPath);
+  const entries: Entry[] = [...item.tree.others];
+  for (const file of files) {
+    const hash = createSha256();
+    for (const chunk of chunksOf(file, scratch)) {
+      hash.update(chunk);
+      await packing.pause();
+    }
+    entries.push({ type: 'file', path: file.path, size: file.size, sha256: hash.digest('hex'), executable: file.executable });
+  }
+  try {
+    const listing = encodeListing(sortEntries(entries));
+    return { ...item, size: listing.length + item.size, set: { listing, files } };
+  } catch (error) {
+    if (!(error instanceof FileSetError)) throw error;
+    throw new GridError('BAD_SPEC', `${item.path} cannot be sent: ${error.message}`, { fix: 'move out what the job does not need' });
+  }
+}
+
+/** One shard for each item. With `placeFiles` it is in the shard's working directory; otherwise it is standard input. */
+export async function packFileTable(packing: Packing, items: readonly ShardItem[], placeFiles: boolean): Promise<ShardTable> {
+  if (items.length > MAX_SHARDS) {
+    const message = `${counted(items.length, 'file')} match; the limit of one job is ${counted(MAX_SHARDS, 'shard')}`;
     throw new GridError('TOO_LARGE', message, { fix: 'split them into several jobs' });
   }
+  const scratch = Buffer.allocUnsafe(CHUNK_BYTES);
+  const files: Input[] = [];
+  for (const item of items) files.push(await inputOf(packing, item, scratch));
   checkSizes(files, OBJECT_LIMIT);
   for (const { path } of files) {
     const problem = pathProblem(path);
@@ -142,7 +180,6 @@ export async function packFileTable(packing: Packing, files: readonly FoundFile[
   const packs = planPacks(files).map((members, index) => ({ members, index, hash: createSha256(), size: 0 }));
   const byFirst = new Map(packs.map((pack) => [pack.members[0], pack]));
   const table = new TableWriter(packing, LABEL);
-  const scratch = Buffer.allocUnsafe(CHUNK_BYTES);
 
   /** Adds the file to the hash of its pack, and returns its own hash. */
   async function hashInto(ofPack: Hash, file: FoundFile, isAlone: boolean): Promise<string> {
@@ -162,6 +199,7 @@ export async function packFileTable(packing: Packing, files: readonly FoundFile[
   for (const file of files) {
     if (table.count % 100 === 0 || file.size > CHUNK_BYTES) packing.step = `reading ${LABEL}: ${table.count + 1} of ${files.length}`;
     const row: TableRow = placeFiles && file.executable ? { path: file.path, executable: true } : { path: file.path };
+    if (file.set !== undefined) row.extract = true;
     const pack = file.size === 0 ? undefined : (byFirst.get(file) ?? shared);
     if (pack !== undefined) {
       if (pack.members.length > 1) shared = pack;
@@ -176,5 +214,8 @@ export async function packFileTable(packing: Packing, files: readonly FoundFile[
     table.add(row);
   }
   const objects = packs.map((pack) => ({ ref: { sha256: pack.hash.digest('hex'), size: pack.size }, open: () => bytesOf(pack.members) }));
-  return { ...(await table.finish('file', [], objects)), ...(placeFiles && { placeFiles }) };
+  return {
+    ...(await table.finish(files.every(({ set }) => set !== undefined) ? 'folder' : 'file', [], objects)),
+    ...(placeFiles && { placeFiles }),
+  };
 }

@@ -5,7 +5,7 @@ import { globMatcher, literalOf } from '#runtime/files/glob.ts';
 
 import { listed } from './amounts.ts';
 import type { Packing } from './packing.ts';
-import { byPath, fileAt, type FoundFile, walkFiles } from './walk-files.ts';
+import { byPath, fileAt, folderAt, type FoundFile, isFolder, REASONS, walkFiles } from './walk-files.ts';
 
 /** Finds the input files of `shards.each` and `shards.files`. */
 
@@ -34,13 +34,19 @@ function prefixOf(place: string): string {
   return place === '' ? '' : `${place}/`;
 }
 
-/** The files that match any of the patterns, each once, in byte order of their places in the working directory. */
+/** As in a shell, a pattern that ends in `/` matches only folders. */
+function isForFolders(pattern: string): boolean {
+  return pattern.endsWith('/') || pattern.endsWith(path.sep);
+}
+
+/** The files and folders that match any of the patterns, each once, in byte order of their places in the working directory. */
 export async function findEach(packing: Packing, patterns: readonly string[]): Promise<FoundFile[]> {
   const found = new Map<string, FoundFile>();
   for (const pattern of patterns) {
     const reported = packing.leftOut.length;
     const files = await findMatches(packing, pattern);
-    if (files.length === 0) throw noMatch(packing, `no file matches ${pattern}`, 'shards.each', reported);
+    if (files.length === 0)
+      throw noMatch(packing, `no ${isForFolders(pattern) ? 'folder' : 'file'} matches ${pattern}`, 'shards.each', reported);
     for (const file of files) {
       const other = found.get(file.path) ?? file;
       if (other.location !== file.location) {
@@ -51,13 +57,15 @@ export async function findEach(packing: Packing, patterns: readonly string[]): P
     }
     await packing.pause();
   }
-  const leftOut = packing.leftOut.splice(0).filter((entry) => !found.has(entry.path));
+  const leftOut = packing.leftOut.splice(0).filter((entry) => !found.has(entry.path.replace(/\/$/, '')));
   for (const entry of leftOut) packing.leftOut.push(entry);
   return [...found.values()].sort(byPath);
 }
 
 async function findMatches(packing: Packing, pattern: string): Promise<FoundFile[]> {
-  const parts = (path.sep === '/' ? pattern : pattern.replaceAll(path.sep, '/')).split('/');
+  const takesFolders = isForFolders(pattern);
+  const parts = (path.sep === '/' ? pattern : pattern.replaceAll(path.sep, '/')).replace(/\/$/, '').split('/');
+  let isNamedFolder: boolean;
   const exists = (names: readonly string[]): boolean => statIfExists(path.resolve(packing.folder, names.join('/'))) !== undefined;
   try {
     // A name that exists is taken literally: a shell may have expanded the pattern to `take [1].mov`.
@@ -73,17 +81,22 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
         exclude: [],
         matcherOf: globMatcher,
         followsLinks: true,
+        takesFolders,
         outFolders: packing.options.outFolders ?? [],
       });
     }
-    const file = fileAt(withRealParent(location), placeOf(packing, location));
+    const [real, place] = [withRealParent(location), placeOf(packing, location)];
+    const file = fileAt(real, place);
     if (file !== null) return [file];
+    isNamedFolder = place !== '' && isFolder(real);
+    if (takesFolders && isNamedFolder) return [folderAt(real, place)];
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'ENOENT' || code === 'ENOTDIR') return [];
     throw packing.unreadable(pattern, 'shards.each', error);
   }
-  const fix = `for the files in a folder, write '${pattern.replace(/\/+$/, '')}/*'`;
+  const bare = pattern.replace(/\/+$/, '');
+  const fix = `for the files in a folder, write '${bare}/*'${isNamedFolder ? `; for one shard with the whole folder, '${bare}/'` : ''}`;
   throw new GridError('BAD_SPEC', `${pattern} is not a regular file`, { path: 'shards.each', fix });
 }
 
@@ -111,6 +124,9 @@ export async function findFiles(packing: Packing, root: string, { include, exclu
 function noMatch({ leftOut, options }: Packing, message: string, field: string, from: number): GridError {
   const misses = leftOut.slice(from).map((entry) => `${entry.path} ${entry.reason}`);
   const base = field === 'shards.each' ? (options.fromFlags === true ? 'the current folder' : 'the job file') : 'the root';
-  const fix = `patterns are relative to ${base}; * does not match / or a leading dot, and ** matches any number of folders`;
+  const hasFolders = field === 'shards.each' && leftOut.slice(from).some(({ reason }) => reason === REASONS.folder);
+  const fix = hasFolders
+    ? 'for one shard for each folder, end the pattern with /'
+    : `patterns are relative to ${base}; * does not match / or a leading dot, and ** matches any number of folders`;
   return new GridError('BAD_SPEC', misses.length === 0 ? message : `${message} (${listed(misses, 2)})`, { path: field, fix });
 }

@@ -1,10 +1,10 @@
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
-import { MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
+import { MIB } from '#contract/primitives.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
-import { encodeListing, type Entry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
+import { encodeListing, type Entry, FileSetError, sortEntries } from '#runtime/files/file-set.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
@@ -14,7 +14,7 @@ import { placeOf, withRealParent } from './find-inputs.ts';
 import type { PackedObject } from './packed-object.ts';
 import { atField, type Packing } from './packing.ts';
 import { fileAt, type FoundFile } from './walk-files.ts';
-import { type Tree, type TreeRules, walkTree } from './walk-tree.ts';
+import { bundleLimit, type Tree, type TreeRules, walkTree } from './walk-tree.ts';
 
 /** The working directory and the shared inputs of a job, as file sets. */
 
@@ -82,14 +82,6 @@ function inputsOf(packing: Packing, paths: readonly string[]): Input[] {
     inputs.set(input.place, other);
   }
   return [...inputs.values()];
-}
-
-function bundleLimit(name: string): TreeRules['check'] {
-  return (entries, bytes) => {
-    if (entries <= MAX_FILE_SET_ENTRIES && bytes <= OBJECT_LIMIT) return;
-    const limit = bytes > OBJECT_LIMIT ? sizeText(OBJECT_LIMIT) : counted(MAX_FILE_SET_ENTRIES, 'file');
-    throw new GridError('TOO_LARGE', `${name} has more than ${limit}, the limit of a bundle`, { fix: 'split it into several inputs' });
-  };
 }
 
 function defaultWorkdirLimit({ folder, options }: Packing): TreeRules['check'] {

@@ -10,6 +10,7 @@ import { findEach, findFiles, withRealParent } from './find-inputs.ts';
 import { packJsonl } from './jsonl-table.ts';
 import { atField, type Packing } from './packing.ts';
 import type { TextSource } from './read-lines.ts';
+import { listShardFolders } from './shard-folders.ts';
 import type { FoundFile } from './walk-files.ts';
 
 /** A job's shard source whose files have been found, but not read yet. */
@@ -42,7 +43,8 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
   if (root !== undefined) {
     throw new GridError('BAD_SPEC', 'this job has no folder of input files', { path: 'shards', fix: 'leave --root out' });
   }
-  if ('each' in shards) return fileTable(await findEach(packing, shards.each), true, 'shards.each');
+  if ('each' in shards)
+    return fileTable(await atField('shards.each', listShardFolders(packing, await findEach(packing, shards.each))), true, 'shards.each');
 
   const wanted = [...new Set(templatesOf(job).flatMap(placeholdersIn))].filter((name) => name !== 'shard' && name !== 'shards');
   async function pack(): ReturnType<ShardSource['pack']> {

@@ -51,7 +51,7 @@ export class TableWriter {
   }
 
   /** Adds the table and its packs to the job. `noun` is what a row stands for. */
-  async finish(noun: 'row' | 'file', columns: readonly string[], packs: readonly PackedObject[]): Promise<ShardTable> {
+  async finish(noun: 'row' | 'file' | 'folder', columns: readonly string[], packs: readonly PackedObject[]): Promise<ShardTable> {
     const object = await this.#packing.hash(() => this.#spool.read());
     this.#packing.parts.push({ label: this.#name, contents: counted(this.count, noun), objects: [object, ...packs] });
     return { object: object.ref, count: this.count, columns: [...columns], packs: packs.map(({ ref }) => ref) };

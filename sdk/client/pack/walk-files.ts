@@ -14,6 +14,8 @@ export interface FoundFile {
   readonly size: number;
   readonly modifiedMs: number;
   readonly executable: boolean;
+  /** It is a folder, whose contents are not listed yet. */
+  readonly isFolder?: true;
 }
 
 export interface Search {
@@ -27,6 +29,8 @@ export interface Search {
   readonly matcherOf: (patterns: readonly string[]) => (path: string) => boolean;
   /** Takes a link to a file as that file. Links to folders are never followed. */
   readonly followsLinks: boolean;
+  /** Finds folders, and links to folders, instead of files. */
+  readonly takesFolders?: boolean;
   /** Absolute paths of result folders, which are not entered. */
   readonly outFolders: readonly string[];
 }
@@ -34,6 +38,7 @@ export interface Search {
 export const REASONS = {
   hidden: 'is hidden',
   letterCase: 'matches the pattern only in another letter case',
+  folder: 'is a folder',
   link: 'is a symbolic link',
   special: 'is not a regular file',
   results: 'is the folder for results',
@@ -52,14 +57,18 @@ export function fileAt(location: string, name: string): FoundFile | null {
   return { path: name, location, size: stats.size, modifiedMs: stats.mtimeMs, executable: isExecutable(location, stats.mode) };
 }
 
+export function folderAt(location: string, name: string): FoundFile {
+  return { path: name, location, size: 0, modifiedMs: 0, executable: false, isFolder: true };
+}
+
 /**
- * Finds the matching regular files, in byte order of their paths. What matches and is not taken is added to `packing.leftOut`, and so are
+ * Finds the matching regular files or folders, in byte order of their paths. What matches and is not taken is added to `packing.leftOut`, and so are
  * near misses: hidden files, and names that differ from a pattern only in letter case.
  *
  * @throws the file system's error if the root cannot be read
  */
 export async function walkFiles(packing: Packing, search: Search): Promise<FoundFile[]> {
-  const { root, prefix, include, matcherOf } = search;
+  const { root, prefix, include, matcherOf, takesFolders = false } = search;
   const files: FoundFile[] = [];
   const isExcluded = matcherOf(search.exclude);
   const judgeFile = judgeOf(include, matcherOf);
@@ -67,12 +76,19 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
   const judgeFolder = folderPatterns === null ? () => true as const : judgeOf(folderPatterns, matcherOf);
   const leaveOut = (file: string, reason: string): void => void packing.leftOut.push({ path: prefix + file, reason });
 
+  function takeFolder(file: string, location: string): void {
+    const verdict = judgeFile(file);
+    if (verdict === true && !search.outFolders.includes(location)) files.push(folderAt(location, prefix + file));
+    else if (verdict !== false) leaveOut(`${file}/`, verdict === true ? REASONS.results : verdict);
+  }
+
   async function visitFolder(file: string, location: string): Promise<void> {
+    if (takesFolders) takeFolder(file, location);
     const verdict = judgeFolder(file);
     if (verdict === true && search.outFolders.includes(location)) leaveOut(`${file}/`, REASONS.results);
     else if (verdict === true) await visit(`${file}/`, location);
     else if (verdict !== false) leaveOut(`${file}/`, verdict);
-    else if (judgeFile(file) === true) leaveOut(`${file}/`, 'is a folder');
+    else if (!takesFolders && judgeFile(file) === true) leaveOut(`${file}/`, REASONS.folder);
   }
 
   function visitFile(file: string, location: string, entry: FolderEntry): void {
@@ -80,6 +96,8 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
     const isLink = entry.isSymbolicLink();
     if (verdict === false) {
       if (isLink && judgeFolder(file) === true && isFolder(location)) leaveOut(file, REASONS.link);
+    } else if (takesFolders) {
+      if (isLink && isFolder(location)) takeFolder(file, location);
     } else if (verdict !== true) leaveOut(file, verdict);
     else if (search.outFolders.includes(location)) leaveOut(file, REASONS.written);
     else {

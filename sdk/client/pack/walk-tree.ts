@@ -1,9 +1,11 @@
 import { isClientRecord } from '#contract/jobs/results-layout.ts';
+import { OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { type FolderEntry, listFolder, path, readlinkSync, realpathSync } from '#runtime/files/file-platform.ts';
-import type { Entry, FileEntry } from '#runtime/files/file-set.ts';
+import { type Entry, type FileEntry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 
+import { counted, sizeText } from './amounts.ts';
 import { pathBelow } from './find-inputs.ts';
 import { GitIgnore } from './git-ignore.ts';
 import { type Packing, unreadableReason } from './packing.ts';
@@ -21,10 +23,20 @@ export interface TreeRules {
   readonly prefix: string;
   /** Leaves out hidden and git-ignored files and the folders for results. */
   readonly isFiltered: boolean;
+  /** Takes a link to a file outside the root as that file. */
+  readonly followsOuterLinks?: boolean;
   /** Whether the job gets this file or folder in another way. It is then skipped without a report. */
   readonly isSentOtherwise: (location: string, name: string, entry: FolderEntry) => boolean;
   /** Called as the tree grows, so that it can throw at a limit before the rest is listed. */
   readonly check: (entries: number, bytes: number) => void;
+}
+
+export function bundleLimit(name: string): TreeRules['check'] {
+  return (entries, bytes) => {
+    if (entries <= MAX_FILE_SET_ENTRIES && bytes <= OBJECT_LIMIT) return;
+    const limit = bytes > OBJECT_LIMIT ? sizeText(OBJECT_LIMIT) : counted(MAX_FILE_SET_ENTRIES, 'file');
+    throw new GridError('TOO_LARGE', `${name} has more than ${limit}, the limit of a bundle`, { fix: 'split it into several inputs' });
+  };
 }
 
 /**
@@ -53,16 +65,18 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
       const before = count() + sentOtherwise;
       await visit(`${name}/`, location, ignored);
       if (count() + sentOtherwise === before) tree.others.push({ type: 'folder', path: prefix + name });
-    } else if (entry.isSymbolicLink()) {
-      const target = targetInside(root, name, location);
-      if (target === null) return 'is a symbolic link that leads out of the folder';
-      tree.others.push({ type: 'link', path: prefix + name, target });
-    } else {
-      const file = fileAt(location, prefix + name);
-      if (file === null) return REASONS.special;
-      tree.files.push(file);
-      bytes += file.size;
+      return null;
     }
+    const isLink = entry.isSymbolicLink();
+    const target = isLink ? targetInside(root, name, location) : null;
+    if (target !== null) {
+      tree.others.push({ type: 'link', path: prefix + name, target });
+      return null;
+    }
+    const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
+    if (file === null) return isLink ? 'is a symbolic link that leads out of the folder' : REASONS.special;
+    tree.files.push(file);
+    bytes += file.size;
     return null;
   }
 
