@@ -50,6 +50,8 @@ export class DeviceAttempts {
   readonly #options: DeviceAttemptsOptions;
   readonly #held: HeldAttempts;
   readonly #awaited = new AwaitedCommands();
+  /** The fences of each `reclaim` that the agent has not answered. */
+  readonly #reclaims: ReadonlySet<string>[] = [];
   readonly #epochs: SeenEpochs;
   readonly #batcher: CommandBatcher;
   readonly #votes: VoteRelay;
@@ -113,15 +115,17 @@ export class DeviceAttempts {
 
   reclaim(fences: readonly Fence[]): void {
     this.#abandon(fences);
-    const held = fences.flatMap((fence) => this.#held.get(fence) ?? []);
-    for (const attempt of held) attempt.isReclaimed = true;
+    const held = fences.filter((fence) => this.#held.has(fence));
+    if (held.length === 0) return;
+    this.#reclaims.push(new Set(held.map(fenceText)));
     this.flush();
-    if (held.length > 0) this.#options.send({ type: 'reclaim', fences: held.map(({ fence }) => fence) });
+    this.#options.send({ type: 'reclaim', fences: held });
   }
 
-  /** A device that could hand back attempts unasked could choose its shards. */
+  /** The agent answers each request once, in order. It cannot hand back other attempts, or these at a later time. */
   reclaimed(fences: readonly Fence[]): void {
-    const asked = fences.filter((fence) => this.#held.get(fence)?.isReclaimed === true);
+    const request = this.#reclaims.shift();
+    const asked = fences.filter((fence) => request?.has(fenceText(fence)));
     for (const { job, index, fence } of this.#release(asked, 'none'))
       this.#options.jobs().attempt({ job, index, fence, event: 'released', reason: RECLAIMED });
   }

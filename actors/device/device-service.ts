@@ -1,3 +1,4 @@
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
@@ -11,8 +12,6 @@ import { deviceSummary } from './device-view.ts';
 import type { DeviceRef } from './device.protocol.ts';
 import type { DeviceService, DevicesRef } from './devices.protocol.ts';
 import { GRACE_SECONDS } from './draining.ts';
-
-const ASK = { timeoutMs: 5_000 };
 
 export interface DeviceServiceArgs {
   readonly store: Store;

@@ -1,3 +1,4 @@
+import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AgentHello, ToAgent } from '#contract/agent/agent-link.ts';
 import {
@@ -102,7 +103,6 @@ const ORPHAN_MS = 30 * 60_000;
 const AVOIDED_ORPHAN_MS = 20_000;
 /** The agent gets the flow-control credit of a larger frame only when the next device's coordinator has it. */
 const SMALL_FRAME_BYTES = 64 * 1024;
-const ASK = { timeoutMs: 5_000 };
 
 export class DeviceStages {
   readonly #args: DeviceStagesArgs;

@@ -1,3 +1,4 @@
+import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
@@ -8,8 +9,6 @@ export interface DevicesRouterArgs {
   /** The devices that are connected to this coordinator. */
   readonly local: DevicesRef;
 }
-
-const ASK = { timeoutMs: 3_000 };
 
 /** The devices of all coordinators, for callers that do not care where a device is connected. */
 export const devicesRouterActor = defineActor({
@@ -34,18 +33,18 @@ export const devicesRouterActor = defineActor({
         for (const devices of all()) devices.jobEnded(job);
       },
       async find(device) {
-        const here = await local.find(device, ASK);
+        const here = await local.find(device, FORWARDED_ASK);
         if (here !== null) return here;
         // Skip a coordinator that does not reply: it is about to be declared dead, together with its sessions.
         const there = await Promise.all(
           all()
             .slice(1)
-            .map((devices) => devices.find(device, ASK).catch(() => null)),
+            .map((devices) => devices.find(device, FORWARDED_ASK).catch(() => null)),
         );
         return there.find((ref) => ref !== null) ?? null;
       },
       async live() {
-        const maps = await Promise.all(all().map((devices) => devices.live(undefined, ASK).catch(() => null)));
+        const maps = await Promise.all(all().map((devices) => devices.live(undefined, FORWARDED_ASK).catch(() => null)));
         return new Map(maps.toReversed().flatMap((map) => (map === null ? [] : [...map])));
       },
     };

@@ -14,8 +14,6 @@ export interface HeldAttempt {
   readonly gpus?: readonly number[] | undefined;
   /** The attempt has its result. It uses no resources any more, and is kept until its vote is answered. */
   voted?: true;
-  /** The agent was asked to hand it back. */
-  isReclaimed?: true;
   /** The size of the output that it uploads outside its slot. */
   uploadBytes?: number;
 }

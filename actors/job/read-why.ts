@@ -1,3 +1,4 @@
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Blocks, GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { ShardCounts } from '#contract/api/live.ts';
 import type { DeviceReason, WhyPending } from '#contract/jobs/why-pending.ts';
@@ -9,8 +10,6 @@ import type { Store } from '#store/store.ts';
 import { barsOf, shardAwaitingRetry } from './asked-shard.ts';
 import { explainPending } from './explain-pending.ts';
 import type { JobOutline } from './job-outline.ts';
-
-const ASK = { timeoutMs: 10_000 };
 
 export interface WhyQuery {
   readonly job: JobOutline;
@@ -38,7 +37,7 @@ export async function readWhy(
   if (index !== null && shard === undefined) throw new GridError('NOT_FOUND', `job ${id} has no shard ${index}`);
   const { barred, machineClass } = await barsOf(store, job, shard, devices);
   const blocks =
-    job.state === 'running' ? await placement.blocks({ job: id, shard: shard?.index ?? null, barred, machineClass }, ASK) : null;
+    job.state === 'running' ? await placement.blocks({ job: id, shard: shard?.index ?? null, barred, machineClass }, SLOW_ASK) : null;
   const why = explainPending({ job, shard: shard ?? null, pending: pending + blocked, running: leased, devices, blocks, at: clock.wall() });
   return { why, blocks, barred };
 }

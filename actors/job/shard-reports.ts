@@ -3,6 +3,7 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { AttemptReportRow } from '#store/attempt-reports.ts';
 import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
 
@@ -56,8 +57,7 @@ export class ShardReports {
     const rows = this.#tables.get(id) ?? new TableRows(this.#services.objects, spec.shards.table);
     this.#tables.delete(id);
     this.#tables.set(id, rows);
-    const [oldest] = this.#tables.keys();
-    if (this.#tables.size > MAX_CACHED_TABLES && oldest !== undefined) this.#tables.delete(oldest);
+    evictOldest(this.#tables, MAX_CACHED_TABLES);
     return rows;
   }
 }

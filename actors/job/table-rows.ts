@@ -4,6 +4,7 @@ import { buffer } from 'node:stream/consumers';
 import { explainIssues } from '#contract/explain.ts';
 import { MAX_ROW_BYTES, rowProblem, type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import { GridError } from '#runtime/errors.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 
@@ -61,8 +62,7 @@ export class TableRows {
     this.#cached.delete(page);
     this.#cached.set(page, lines);
     lines.catch(() => this.#cached.delete(page));
-    const [oldest] = this.#cached.keys();
-    if (this.#cached.size > MAX_CACHED_PAGES && oldest !== undefined) this.#cached.delete(oldest);
+    evictOldest(this.#cached, MAX_CACHED_PAGES);
     return lines;
   }
 

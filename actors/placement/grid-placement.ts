@@ -1,9 +1,8 @@
+import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
 
 import { type Blocks, type GridPlacement, PlacementProtocol, type PlacementRef } from './placement.protocol.ts';
-
-const ASK = { timeoutMs: 3_000 };
 
 function sumByKey<K>(maps: readonly (ReadonlyMap<K, number> | undefined)[]): Map<K, number> {
   const sums = new Map<K, number>();
@@ -51,10 +50,10 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
     pardoned: (pardon) => tell((placement) => placement.pardoned(pardon)),
     // Other coordinators poll the policies.
     policiesChanged: () => local.policiesChanged(),
-    pauses: async (device) => (await ask((placement) => placement.pauses(device, ASK))).flat(),
-    ledgers: async (device) => (await ask((placement) => placement.ledgers(device, ASK))).flat(),
-    completeLedgers: async () => (await ask((placement) => placement.ledgers(undefined, ASK), 'all')).flat(),
-    attemptCounts: async () => sumByKey(await ask((placement) => placement.attemptCounts(undefined, ASK))),
-    blocks: async (of) => together(await ask((placement) => placement.blocks(of, ASK))),
+    pauses: async (device) => (await ask((placement) => placement.pauses(device, FORWARDED_ASK))).flat(),
+    ledgers: async (device) => (await ask((placement) => placement.ledgers(device, FORWARDED_ASK))).flat(),
+    completeLedgers: async () => (await ask((placement) => placement.ledgers(undefined, FORWARDED_ASK), 'all')).flat(),
+    attemptCounts: async () => sumByKey(await ask((placement) => placement.attemptCounts(undefined, FORWARDED_ASK))),
+    blocks: async (of) => together(await ask((placement) => placement.blocks(of, FORWARDED_ASK))),
   };
 }

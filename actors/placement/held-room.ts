@@ -73,7 +73,10 @@ export class HeldRoom {
     return counts;
   }
 
-  /** Adds an attempt whose slot is already counted. Without a `claim`, its other resources are charged now or when its job opens. */
+  /**
+   * Adds an attempt whose slot is already counted. One without a `claim` is from an earlier session: its other resources are charged now or
+   * when its job opens. Nothing is queued behind it, because a session may bring more attempts than it has slots.
+   */
   add(attempt: Attempt, node: FleetNode, open: OpenJob | undefined, claim: Claim | null = null): void {
     const held = this.#hold(attempt, { node, open: open ?? null, claim });
     const { job } = attempt;
@@ -85,9 +88,11 @@ export class HeldRoom {
   /** Adds an attempt that was assigned to a queue. It takes a slot that its job has freed on the machine since then. */
   enqueue(attempt: Attempt, { node, job, behind }: Provisional): void {
     const slots = this.queues.get(job.job)?.get(node.device)?.slots ?? 0;
-    if (slots >= (behind?.slots ?? 1)) return this.#join(this.#hold(attempt, { node, open: job, claim: null, bars: behind?.bars }), job);
+    if (slots >= (behind?.slots ?? 1) || (slots > 0 && node.freeSlots < 1))
+      return this.#join(this.#hold(attempt, { node, open: job, claim: null, bars: behind?.bars }), job);
     node.freeSlots -= 1;
-    this.add(attempt, node, job);
+    this.#tenants.add(job, 1);
+    this.add(attempt, node, job, charge(node, job.demand));
   }
 
   /** What a new lease's command must say. An attempt that may have to wait for its slot can be reclaimed from now on. */
@@ -163,7 +168,6 @@ export class HeldRoom {
     held.open = job;
     held.claim = charge(held.node, job.demand, held.gpus);
     this.#tenants.add(job, 1);
-    this.#join(held, job);
   }
 
   #forget(key: string): void {

@@ -1,3 +1,6 @@
+import { backoffMs } from '#runtime/actor/backoff.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
+
 /**
  * Machines that keep failing get a pause; without one, a scheduler feeds them work for ever (BOINC/boinc#3061).
  *
@@ -82,13 +85,12 @@ export class HostBackoff {
     if (before !== undefined && at < before.until) return;
     const count = (before?.count ?? 0) + 1;
     const longestMs = of.job === null ? LONGEST_MS.app : LONGEST_MS.job;
-    const pauseMs = count <= FREE_FAILURES ? 0 : Math.min(longestMs, FIRST_MS * 2 ** (count - FREE_FAILURES - 1));
+    const pauseMs = count <= FREE_FAILURES ? 0 : backoffMs(count - FREE_FAILURES, { minMs: FIRST_MS, maxMs: longestMs });
     const works = new Set(before?.works);
     if (works.size <= FREE_FAILURES) works.add(work);
     this.#failures.delete(key);
     this.#failures.set(key, { ...of, count, until: at + pauseMs, works });
-    const [oldest] = this.#failures.keys();
-    if (this.#failures.size > REMEMBERED && oldest !== undefined) this.#failures.delete(oldest);
+    evictOldest(this.#failures, REMEMBERED);
   }
 }
 

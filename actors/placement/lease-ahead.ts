@@ -1,8 +1,9 @@
 import type { Fence } from '#contract/primitives.ts';
 
+import type { Demand } from './demand.ts';
 import type { DeviceQueue } from './device-queue.ts';
 import { addUsage } from './fair-share.ts';
-import type { FleetNode } from './fleet-node.ts';
+import { type FleetNode, refund } from './fleet-node.ts';
 import { type Fleet, MAX_VACATED } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
 import type { Provisional } from './held-room.ts';
@@ -156,6 +157,7 @@ export class LeaseAhead {
     const rivals = [...this.#waiting.values()].filter((request) => this.#outranks(request.job, job));
     return (node) =>
       this.#fleet.mayUse(node, job, at) &&
+      fitsAgain(node, job.demand) &&
       !rivals.some((rival) => shardBlock(node, rival.bars) === null && this.#couldUse(node, rival.job, at));
   }
 
@@ -172,6 +174,13 @@ export class LeaseAhead {
     addUsage(without, holder.demand, -1);
     return fleet.tenants.usageOf(job.tenant).slots === 0 || fleet.shareOf(job.tenant) < fleet.shareOf(holder.tenant, without);
   }
+}
+
+/** Whether an attempt fits once one of its kind has ended. Other programs may have taken the memory or the disk since it was leased. */
+function fitsAgain(node: FleetNode, demand: Demand): boolean {
+  const after = { ...node, freeSlots: node.freeSlots + 1 };
+  refund(after, { ...demand, gpus: [] });
+  return roomBlock(after, demand) === null;
 }
 
 /** Lowers the rooms to the lowest level that takes all requests, so that the emptiest queues get them. */

@@ -2,6 +2,7 @@ import type { VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
 import { INLINE_LIMIT, type Fence, type ObjectRef } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { signedBytes, wholeBatch } from '#contract/receipts/vote-batch.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 
@@ -70,8 +71,7 @@ export function rememberingVerify(check: Verify = verify): Verify {
     if (good.has(name)) return true;
     if (!check(signature, message, publicKey)) return false;
     good.add(name);
-    const [oldest] = good;
-    if (good.size > REMEMBERED && oldest !== undefined) good.delete(oldest);
+    evictOldest(good, REMEMBERED);
     return true;
   };
 }

@@ -22,7 +22,7 @@ import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { DriverFailure, failureOf } from './attempt-failure.ts';
 import { createAttemptReporter } from './attempt-reporter.ts';
-import { AttemptProtocol, type AttemptOwner, type FinishedAttempt } from './attempt.protocol.ts';
+import { AttemptProtocol, type AttemptOwner, type FinishedAttempt, type OnlyReport } from './attempt.protocol.ts';
 import { createCheckpointUploader } from './checkpoint-uploader.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
 import { withPreparedProcess } from './prepare-process.ts';
@@ -109,11 +109,14 @@ export const attemptActor = defineActor({
     let suspensionTimer: Timer | null = null;
     let finished = false;
     let hasFiles = !isPiped;
+    /** Set while the report waits for the vote. */
+    let report: OnlyReport | undefined;
 
     context.onStop(async () => {
       // Aborting costs more than a small attempt's other steps, and nothing listens after the end.
       if (!finished || command.checkpoint !== undefined) abort.abort();
       turn.resolve();
+      if (report !== undefined && command.reports === true) owner.report(report.message);
       if (hasFiles) await rm(isPiped ? outputPath : folder, { recursive: true, force: true });
     });
 
@@ -234,7 +237,7 @@ export const attemptActor = defineActor({
       finished = true;
       hasFiles ||= result.ok && result.bytes === undefined;
       owner.vacated(fence);
-      const report = reporter.end(result);
+      report = reporter.end(result);
       if (!result.ok) throw new DriverFailure(result);
       const made = await describeOutput(outputPath, result.bytes);
       const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output: made.output };
@@ -246,6 +249,7 @@ export const attemptActor = defineActor({
     context.pipe(finish(), (result) => {
       if (!result.ok) return fail(result.error);
       owner.finished(result.value);
+      report = undefined;
       // Otherwise the session stops this actor once the output has been moved out of its folder.
       if (result.value.output === undefined) context.stop();
     });

@@ -1,4 +1,5 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import { gib } from '#contract/gib.ts';
 import type { Body } from '#contract/primitives.ts';
 import type { Disk } from '#runtime/os/disk-space.ts';
 
@@ -45,11 +46,5 @@ function leavesReserve(bytes: number, { free, total }: Disk): boolean {
 async function checkRoom(needed: number, readDisk: () => Promise<Disk>): Promise<void> {
   const disk = await readDisk();
   if (leavesReserve(needed, disk)) return;
-  throw new NoRoomError(
-    `its machine has too little disk space for the input: ${gib(needed)} GiB are needed, and ${gib(disk.free)} GiB are free`,
-  );
-}
-
-function gib(bytes: number): string {
-  return (bytes / GIB).toFixed(1);
+  throw new NoRoomError(`its machine has too little disk space for the input: ${gib(needed)} are needed, and ${gib(disk.free)} are free`);
 }

@@ -91,7 +91,9 @@ export class SessionResults {
   settle(fence: Fence, isAccepted = false): void {
     const how = this.outbox.owes(fence) ? 'discard' : isAccepted ? 'acknowledge' : 'settle';
     this.outbox.forget(fence);
-    this.#reports.delete(fenceText(fence));
+    // The grid stores no report of a vote that it refuses.
+    if (isAccepted) this.#reports.delete(fenceText(fence));
+    else this.#reportAlone(fenceText(fence));
     this.#context.pipe(this.#args.journal[how](fence), (removed) => {
       if (!removed.ok) throw removed.error;
       this.#onEnd();

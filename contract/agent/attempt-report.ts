@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { Bytes, Fence, Sha256 } from '../primitives.ts';
+import { Bytes, Fence, INLINE_LIMIT, Sha256 } from '../primitives.ts';
 
 /** What an agent reports about an attempt besides its result: logs, progress and resource usage. None of it is signed. */
 
@@ -49,7 +49,8 @@ export const VOTE_REPORTS = 'vote-reports';
 
 /** The only report of an attempt. It is stored in the commit of its vote. */
 export const VoteReport = z.strictObject({
-  ...AttemptReportMessage.pick({ logs: true, progress: true, usage: true }).shape,
+  ...AttemptReportMessage.pick({ progress: true, usage: true }).shape,
+  logs: z.array(LogChunk.refine(({ bytes }) => bytes.length <= INLINE_LIMIT)).max(4),
   /** `logs` lacks stdout, because that is the output. */
   stdoutIsOutput: z.literal(true).optional(),
 });

@@ -108,9 +108,11 @@ for (const driver of drivers) {
       async (count) => {
         const words = Array.from({ length: count }, (_, n) => String(1_000 + n));
         const isModule = driver.kind === 'wasm';
-        const expected = words.map((word) => (isModule ? `${word}\t1\n` : `${word}\n`)).join('');
+        // The module counts only words of letters.
+        const letters = words.map((word) => word.replaceAll(/\d/g, (digit) => 'abcdefghij'[Number(digit)]));
+        const expected = isModule ? `${letters.join('\t1\n')}\t1\n` : `${words.join('\n')}\n`;
         const command = { argv: ['seq', '1000', String(999 + count)], env: {}, layers: [], okExitCodes: [0], cores: 1, gpus: 0 };
-        const more = isModule ? { input: Buffer.from(words.join(' ')) } : { input: Buffer.alloc(0), process: command };
+        const more = isModule ? { input: Buffer.from(letters.join(' ')) } : { input: Buffer.alloc(0), process: command };
         const request = await requestFor(programs.working, { ...more, inputPath: 'missing' });
         const result = await driver.run(request);
         expect([result.ok && result.size, existsSync(request.outputPath)]).toEqual([expected.length, count > 1]);

@@ -16,6 +16,7 @@ it('releases a queued attempt only if placement asked for it and the agent confi
     await stage.host.settle();
     expect([sent.at(-1), ended]).toEqual([{ type: 'reclaim', fences: fences.slice(1) }, []]);
     device.fromAgent(from({ type: 'reclaimed', fences: [fences[0], fences[2]] }));
+    device.fromAgent(from({ type: 'reclaimed', fences: [fences[1]] }));
     await stage.host.settle();
     expect(ended).toMatchObject([{ index: 3, event: 'released' }]);
   }));
