@@ -39,7 +39,7 @@ export const JobProtocol = protocol('job', {
   control: ask<'pause' | 'resume' | 'cancel', JobSummary>(),
   summary: ask<void, JobSummary>(),
   /** Replies when the attempt reports that have arrived are in the store. */
-  storeReports: ask<void, void>(),
+  storeReports: ask(),
   /** With the state of every shard: a byte each. */
   snapshot: ask<void, JobSnapshot>(),
 });

@@ -33,7 +33,11 @@ function succeeded(ended: Ended): Ended {
 /** No shard starts until `work` has ended. */
 async function whileDrained<T>(work: () => Promise<T>): Promise<T> {
   await grid.client.deviceAction(device, 'drain');
-  return work().finally(() => grid.client.deviceAction(device, 'undrain'));
+  try {
+    return await work();
+  } finally {
+    await grid.client.deviceAction(device, 'undrain');
+  }
 }
 
 /** Starts the CLI, and resolves when it has named its job. With `log`, its output goes to that file as under nohup. */
