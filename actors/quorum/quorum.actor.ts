@@ -74,6 +74,8 @@ export const quorumActor = defineActor({
     const leaves = new SettledLeaves(job.spec, (index) => claims.of(index).inputDigest);
     const isAudited = auditCoin(args.auditSecret, args.auditShare ?? AUDIT_SHARE);
     const turns = new Turns<Arrival>();
+    /** Votes whose repetition has counted. The first copy may still arrive, and is no replay. */
+    const overtaken = new Set<string>();
     const stalled = new StalledShards(ballots, trust, rule, context.clock.now());
     const scope = { context, services, job, epoch, owner, rule, trust, ballots, turns, leaves, outputs, isAudited };
     const counter = createVoteCounter(scope, judgeReady);
@@ -101,7 +103,7 @@ export const quorumActor = defineActor({
       const fence = fenceText(message.fence);
       const lease = leases.get(fence);
       // The vote has counted, and its acknowledgement was lost with a session or a restart of this actor.
-      if (vote.again && lease?.device === vote.device && cast.get(fence) === message.signature) {
+      if (lease?.device === vote.device && cast.get(fence) === message.signature && (vote.again || overtaken.delete(fence))) {
         vote.from.voteSettled({ fence: message.fence, outcome: 'accepted' });
         return null;
       }
@@ -128,6 +130,7 @@ export const quorumActor = defineActor({
           : vote.proven
             ? null
             : 'the signature is not valid for this vote');
+      if (reason === null && vote.again) overtaken.add(fence);
       if (reason === null && lease !== undefined) return lease;
       counter.refuse(vote, reason ?? 'no such lease');
       return null;

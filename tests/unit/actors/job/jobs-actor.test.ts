@@ -85,3 +85,21 @@ it('jobs that crash at every start do not restart the other jobs', async () => {
     await grid.close();
   });
 });
+
+it('a vote that its own repetition has overtaken is no replay', async () => {
+  await withSystem(async (stage) => {
+    const grid = await simulatedGrid(stage);
+    const commands: AttemptSpec[] = [];
+    const device = await grid.addDevice('only', (command) => (commands.push(command), null));
+    await grid.submit(JOB, 2, 1);
+    await stage.host.advance(1_000);
+    const from = await grid.refs.devices.find(device.id, ASK);
+    const vote = { message: device.vote(commands[0], new Uint8Array([1])), device: device.id, publicKey: device.key.publicKey, from };
+    for (const again of [true, false, false]) {
+      grid.refs.jobs.vote({ ...vote, principal: 'only', trusted: false, again });
+      await stage.host.advance(1_000);
+    }
+    expect(device.settled.map(({ outcome }) => outcome)).toEqual(['accepted', 'accepted', 'refused']);
+    await grid.close();
+  });
+});
