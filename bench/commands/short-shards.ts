@@ -40,7 +40,11 @@ async function through<T>({ grid }: Scene, url: string, work: () => Promise<T>):
     await grid.startAgent('bench', { slots: SLOTS, url: address });
   };
   await restart(url);
-  return work().finally(() => restart(grid.url));
+  try {
+    return await work();
+  } finally {
+    await restart(grid.url);
+  }
 }
 
 /** Commands of no time, 100 ms and 1 s, on a direct link and on a slow one. */

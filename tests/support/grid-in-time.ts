@@ -28,7 +28,7 @@ import { testVault } from './test-vault.ts';
 const ASK = { timeoutMs: 10_000 };
 
 /**
- * A coordinator in this process, assembled as in `coordinator/coordinator.ts`. It has real actors and a real gateway on sockets, but an
+ * A coordinator in this process, assembled as in `coordinator/start-actors.ts`. It has real actors and a real gateway on sockets, but an
  * in-memory store and a clock that the test advances.
  */
 export interface GridInTime {

@@ -57,7 +57,7 @@ export interface CoordinatorWorld {
 }
 
 /**
- * One coordinator process with the real actors, ledger, links and cluster, assembled as in `coordinator/coordinator.ts` but without the
+ * One coordinator process with the real actors, ledger, links and cluster, assembled as in `coordinator/start-actors.ts` but without the
  * gateway. It listens at `address` for agents, and at `address peer` for other coordinators.
  */
 export class SimulatedCoordinator {
