@@ -132,6 +132,8 @@ it.each([
   const batchesOfCuts: number[] = [];
   // The second cut returns to the checkpoint that the first one made.
   for (const length of [100, 120]) {
+    // Rounding depends on the size of a batch, and can swap two nearly equal tokens. So a cache that is kept is read in the batches of `fresh`.
+    if (rereads[0] === 0) await read(cut, tokens.slice(cut.length, length));
     await read(cut, tokens.slice(cut.length));
     const before = seen.batches;
     await cut.truncate(length);
