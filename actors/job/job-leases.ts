@@ -56,7 +56,7 @@ export class JobLeases {
     for (const { attempt, held, device } of reports) {
       this.#unclaimed.delete(attempt.fence.seq);
       if (held) this.#parts.shards.adopted({ index: attempt.index, fence: attempt.fence, device });
-      else this.#expire(attempt, 'the agent restarted and lost it');
+      else this.#expire(attempt, 'its agent restarted, or dropped it from its queue when it reconnected');
     }
   }
 

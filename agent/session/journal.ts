@@ -67,7 +67,7 @@ interface Pending extends LoggedVote {
 export const KEEP_MS = 24 * 3_600_000;
 const MAX_BYTES = 8 * 1_073_741_824;
 const MAX_VOTES = 50_000;
-/** Each takes at most 5 KiB. A failover loses only a few seconds of commits. */
+/** Each takes a few KiB. A failover loses only a few seconds of commits. */
 const MAX_ACKNOWLEDGED = 10_000;
 
 export async function openJournal(stateFolder: string, log: Log, options: JournalOptions): Promise<Journal> {

@@ -24,8 +24,8 @@ export interface OutboxOptions {
   readonly send: (message: FromAgent) => boolean;
   readonly isConnected: () => boolean;
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;
-  /** Adds its attempt's report to a vote that is about to be sent. */
-  readonly withReport?: (vote: VoteMessage) => VoteMessage;
+  /** The form in which a vote of the journal is sent. */
+  readonly outgoing?: (vote: VoteMessage) => VoteMessage;
   /** Called when the store has finally refused the vote's output. */
   readonly refused: (vote: VoteMessage, error: TransferError) => void;
 }
@@ -59,7 +59,7 @@ export interface Outbox {
  * Only the journal survives a restart. Each output is then offered again, and the grid asks for no upload if it already has it.
  */
 export function createOutbox(options: OutboxOptions): Outbox {
-  const { journal, log, now, after, pipe, send, isConnected, upload, refused, withReport = (vote) => vote } = options;
+  const { journal, log, now, after, pipe, send, isConnected, upload, refused, outgoing = (vote) => vote } = options;
   /** When each vote was offered or sent in this session. The others are sent as soon as the link accepts them. */
   const sent = new Map<string, number>();
   const uploads = new Map<string, AbortController>();
@@ -85,7 +85,7 @@ export function createOutbox(options: OutboxOptions): Outbox {
   function sendDue(): void {
     const due = journal.pending().filter(isDue);
     const owed = due.filter(({ fence }) => owes(fence));
-    const votes = due.filter(({ fence }) => !owes(fence)).map(withReport);
+    const votes = due.filter(({ fence }) => !owes(fence)).map(outgoing);
     const offers = owed.map(({ fence, job, shard, output }) => {
       return { message: { type: 'offer' as const, fence, job, shard, output }, fences: [fence] };
     });

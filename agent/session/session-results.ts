@@ -1,6 +1,7 @@
 import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
 import type { FinishedAttempt, OnlyReport } from '#agent/attempt/attempt.protocol.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
+import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import { createOutbox, type Outbox } from './outbox.ts';
@@ -25,8 +26,8 @@ export class SessionResults {
   readonly #onEnd: () => void;
   readonly #unwritten = new Map<string, Fence>();
   readonly #writes = new Set<Promise<unknown>>();
-  /** The reports that travel with their votes. They are not in the journal. */
-  readonly #reports = new Map<string, OnlyReport>();
+  /** The reports that travel with their votes. Each is sent alone if its vote does not reach the grid in this session, or is refused. */
+  readonly #reports = new Map<string, AttemptReportMessage>();
 
   /** @param onEnd called when a result is settled or lost */
   constructor(context: SessionContext, args: SessionArgs, uplink: Uplink, onEnd: () => void) {
@@ -35,6 +36,9 @@ export class SessionResults {
     this.#args = args;
     this.#uplink = uplink;
     this.#onEnd = onEnd;
+    for (const vote of journal.pending()) if (vote.report !== undefined) this.#reports.set(fenceText(vote.fence), reportIn(vote));
+    // Only a grid that accepts reports lets an agent put them into votes.
+    if (this.#reports.size > 0) uplink.accepts = { reports: true };
     this.outbox = createOutbox({
       journal,
       log,
@@ -44,7 +48,7 @@ export class SessionResults {
       pipe: (work, then) => context.pipe(work, then),
       send: uplink.send,
       isConnected: () => uplink.isConnected,
-      withReport: (vote) => this.#withReport(vote),
+      outgoing: ({ report, ...vote }) => (this.#reports.has(fenceText(vote.fence)) ? { ...vote, report } : vote),
       refused: (vote, { message: reason, failure: cause }) => {
         log.warn({ job: vote.job, shard: vote.shard, fence: fenceText(vote.fence), reason }, 'the object store refused an output');
         this.#lost(vote, { reason: reason.slice(0, REASON_LIMIT), cause });
@@ -59,11 +63,12 @@ export class SessionResults {
   }
 
   /** @param onMoved called when the attempt's files are no longer needed */
-  add({ vote, output, report }: FinishedAttempt, onMoved: () => void): void {
-    const key = fenceText(vote.fence);
-    this.#unwritten.set(key, vote.fence);
-    if (report !== undefined) this.#reports.set(key, report);
+  add({ vote: bare, output, report }: FinishedAttempt, onMoved: () => void): void {
+    const key = fenceText(bare.fence);
+    this.#unwritten.set(key, bare.fence);
+    if (report !== undefined) this.#reports.set(key, report.message);
     if (this.#uplink.accepts.voteReports !== true) this.#reportAlone(key);
+    const vote = report !== undefined && this.#reports.has(key) ? withReport(bare, report) : bare;
     const written = this.#write(vote, output);
     this.#writes.add(written);
     this.#context.pipe(written, (settled) => {
@@ -134,17 +139,22 @@ export class SessionResults {
     this.#uplink.failed(vote, failure);
   }
 
-  #withReport(vote: VoteMessage): VoteMessage {
-    const report = this.#reports.get(fenceText(vote.fence));
-    if (report === undefined) return vote;
-    const { type: _type, fence: _fence, ...whole } = report.message;
-    const logs = whole.logs.filter(({ stream }) => stream !== 'stdout' || !report.stdoutIsOutput);
-    return { ...vote, report: { ...whole, logs, ...(logs.length < whole.logs.length && { stdoutIsOutput: true }) } };
-  }
-
   #reportAlone(key: string): void {
     const report = this.#reports.get(key);
     this.#reports.delete(key);
-    if (report !== undefined && this.#uplink.accepts.reports === true) this.#uplink.report(report.message);
+    if (report !== undefined && this.#uplink.accepts.reports === true) this.#uplink.report(report);
   }
+}
+
+function withReport(vote: VoteMessage, { message, stdoutIsOutput }: OnlyReport): VoteMessage {
+  const { type: _type, fence: _fence, ...whole } = message;
+  const logs = whole.logs.filter(({ stream }) => stream !== 'stdout' || !stdoutIsOutput);
+  return { ...vote, report: { ...whole, logs, ...(logs.length < whole.logs.length && { stdoutIsOutput: true }) } };
+}
+
+/** The report of a vote from the journal. It lacks a stdout that was too large for the vote, which remains the shard's result. */
+function reportIn({ fence, bytes, report = { logs: [] } }: VoteMessage): AttemptReportMessage {
+  const { stdoutIsOutput, logs, ...rest } = report;
+  const stdout = stdoutIsOutput && bytes?.length ? [{ stream: 'stdout' as const, offset: 0, bytes }] : [];
+  return { type: 'attemptReport', fence, logs: [...stdout, ...logs], ...rest };
 }

@@ -71,3 +71,18 @@ it.each([
   session.finished({ vote: vote(1), report });
   await expect.poll(() => reported).toEqual(expected);
 });
+
+it('does not lose the logs and exit code of a short attempt when the agent restarts before its vote is settled', async () => {
+  const before = await openScene();
+  before.events.onOpen({ resumed: false });
+  await before.events.onMessage({ ...run(1), reports: true, voteReports: true });
+  const finished = { ...vote(1), bytes: stdout.bytes };
+  before.session.finished({ vote: finished, report });
+  await expect.poll(() => before.reported).toHaveLength(1);
+
+  const { events, reported } = await openScene({ state: before.folder });
+  events.onOpen({ resumed: false });
+  const plain = (messages: unknown): unknown =>
+    JSON.parse(JSON.stringify(messages, (key, value) => (key === 'bytes' ? [...(value.data ?? value)] : value)));
+  await expect.poll(() => plain(reported)).toEqual(plain([report.message, finished]));
+});

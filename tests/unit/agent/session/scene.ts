@@ -79,13 +79,14 @@ function withOwnMethods(journal: Journal): Journal {
   return Object.fromEntries(Object.getOwnPropertyNames(Object.getPrototypeOf(journal)).map((name) => [name, journal[name].bind(journal)]));
 }
 
-/** @param maxVotes the capacity of its journal; `disk`: wraps the journal; `removed`: resolves when an attempt's folder is removed */
+/** @param state the folder of an earlier scene; `maxVotes`: the capacity of its journal; `disk`: wraps the journal; `removed`: resolves when an attempt's folder is removed */
 export async function openScene({
+  state,
   maxVotes,
   disk = (journal) => journal,
   removed = Promise.resolve(),
-}: { maxVotes?: number; disk?: (journal: Journal) => Journal; removed?: Promise<void> } = {}): Promise<Scene> {
-  const folder = await temporaryFolder('session');
+}: { state?: string; maxVotes?: number; disk?: (journal: Journal) => Journal; removed?: Promise<void> } = {}): Promise<Scene> {
+  const folder = state ?? (await temporaryFolder('session'));
   const [began, prepared, asked, suspensions]: number[][] = [[], [], [], []];
   const [reported, heartbeats]: [FromAgent[], Scene['heartbeats']] = [[], []];
   const machine: Scene['machine'] = { vitals: UNKNOWN_VITALS, unloads: 0 };
