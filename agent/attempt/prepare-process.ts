@@ -53,7 +53,8 @@ export function preparedProcessOf(
   { outputPath, limits }: Pick<ProcessPlace, 'outputPath' | 'limits'>,
 ): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
-  const collect = patterns && ((workdir: string) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath }));
+  const collect: PreparedProcess['collect'] =
+    patterns && ((workdir, note) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath, note }));
   return { argv, env, layers, okExitCodes, cores, gpus, build, collect };
 }
 

@@ -121,8 +121,9 @@ export interface PreparedProcess {
    * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
    * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
    * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the reason why the attempt failed.
+   * `note` adds a line to the attempt's stderr.
    */
-  readonly collect?: ((workdir: string) => Promise<string | null>) | undefined;
+  readonly collect?: ((workdir: string, note: (text: string) => void) => Promise<string | null>) | undefined;
 }
 
 /**

@@ -22,6 +22,12 @@ export function literalOf(pattern: string): string | null {
   return partsOf(pattern.replaceAll(/\\(.)/gsu, '$1')).join('/');
 }
 
+/** The path that the parts of a pattern before its first wildcard name. Empty if it starts with one. */
+export function literalStartOf(pattern: string): string {
+  const parts = partsOf(pattern).map(literalOf);
+  return parts.slice(0, parts.includes(null) ? parts.indexOf(null) : undefined).join('/');
+}
+
 /** Compiles patterns to a test for relative paths. A path passes if any pattern matches all of it. */
 export function globMatcher(patterns: readonly string[]): (path: string) => boolean {
   const compiled = patterns.flatMap(alternativesOf).map((pattern) => partsOf(pattern).map(partToken));

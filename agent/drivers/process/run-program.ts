@@ -146,11 +146,12 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree, shared }: Lease, { process, outputPath }: PreparedAttempt): Promise<string | null> {
+async function collect({ tree, shared }: Lease, { process, outputPath, log }: PreparedAttempt): Promise<string | null> {
   if (process?.collect === undefined) return null;
+  const note = (text: string): void => log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, process.secrets ?? []))}\n`));
   await rm(outputPath);
   try {
-    return await process.collect(await tree.results(mountedOnlyForSize(shared, process.layers)));
+    return await process.collect(await tree.results(mountedOnlyForSize(shared, process.layers)), note);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

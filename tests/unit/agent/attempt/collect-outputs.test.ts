@@ -12,7 +12,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 async function collect(
   patterns: string[],
   left: Files,
-  { given = {}, readOnly = false, prepare = async (_workdir: string): Promise<unknown> => null } = {},
+  { given = {}, readOnly = false, notes = [] as string[], prepare = async (_workdir: string): Promise<unknown> => null } = {},
 ) {
   const [workdir, folder] = [await temporaryFolder('work'), await temporaryFolder('layer')];
   await writeFiles(workdir, left);
@@ -20,7 +20,8 @@ async function collect(
   await prepare(workdir);
   const outputPath = path.join(await temporaryFolder('output'), 'output');
   const layers = [{ folder, entries: entriesOf(given), readOnly, isOwn: false }];
-  return (await collectOutputs({ workdir, layers, patterns, maxBytes: 1024 * 1024, outputPath })) ?? readFile(outputPath);
+  const note = (text: string): void => void notes.push(text);
+  return (await collectOutputs({ workdir, layers, patterns, maxBytes: 1024 * 1024, outputPath, note })) ?? readFile(outputPath);
 }
 
 it('collects matching files and whole folders under their names', async () => {
@@ -44,16 +45,57 @@ it('does not deliver the original of a declared output that the program deleted'
 });
 
 it.each<[string, (workdir: string) => Promise<unknown>]>([
-  ['"out/secret" is a symbolic link', (workdir) => symlink('/etc/hostname', path.join(workdir, 'out/secret'))],
-  ['"out/pipe" is a FIFO', async (workdir) => execFileSync('mkfifo', [path.join(workdir, 'out/pipe')])],
   ['limit of 1 MiB: raise it with --max-output', (workdir) => truncate(path.join(workdir, 'out/a'), 2 ** 40)],
   ['contains a control character', (workdir) => writeFiles(workdir, { 'out/\x1b[2J': '' })],
 ])('fails the attempt: %s', async (reason, prepare) => {
   expect(await collect(['out/*'], { 'out/a': 'x' }, { prepare })).toContain(reason);
 });
 
-it('does not look behind a link, and names a declared file that is missing', async () => {
+it('does not look behind a link that leads out, and names a declared file that is missing', async () => {
   const prepare = (workdir: string) => symlink('/etc', path.join(workdir, 'out'));
   expect(await collect(['out/*'], {}, { prepare })).toEqual(fileSetOf({}));
   expect(await collect(['out/hostname'], {}, { prepare })).toContain('did not write the declared output "out/hostname"');
+});
+
+const linking = (links: Record<string, string>) => async (workdir: string) => {
+  for (const [name, target] of Object.entries(links)) await symlink(target, path.join(workdir, name));
+};
+
+it('delivers a link as a copy of its file or folder, instead of losing all outputs', async () => {
+  const prepare = linking({ 'out/last': 'e3', 'out/best': '/work/out/last', 'out/run': '../runs/7' });
+  const result = await collect(['out'], { 'out/e3': 'w', 'runs/7/log': 'l' }, { prepare });
+  expect(result).toEqual(fileSetOf({ 'out/e3': 'w', 'out/last': 'w', 'out/best': 'w', 'out/run/log': 'l' }));
+});
+
+it('follows a link that a pattern names as a folder, and no other on the way', async () => {
+  const [left, prepare] = [{ 'runs/7/m.csv': '1' }, linking({ latest: 'runs/7' })];
+  for (const pattern of ['latest/*.csv', 'latest/m.csv'])
+    expect(await collect([pattern], left, { prepare })).toEqual(fileSetOf({ 'latest/m.csv': '1' }));
+  expect(await collect(['**/*.csv'], left, { prepare })).toEqual(fileSetOf(left));
+});
+
+it('copies a linked read-only input, not its empty mount point', async () => {
+  const options = { given: { 'in.txt': 'data' }, readOnly: true, prepare: linking({ 'out.txt': 'in.txt' }) };
+  expect(await collect(['*.txt'], { 'in.txt': '' }, options)).toEqual(fileSetOf({ 'out.txt': 'data' }));
+});
+
+it.each<[string, (workdir: string) => Promise<unknown>]>([
+  ['a symbolic link that leads out of', linking({ 'out/b': path.join(import.meta.dirname, 'collect-outputs.test.ts') })],
+  ['a symbolic link that leads out of', linking({ 'out/b': '../../other' })],
+  ['a symbolic link that leads out of', linking({ up: '..', 'out/b': '/work/up/other' })],
+  ['a symbolic link that leads to no file', linking({ 'out/b': 'gone' })],
+  ['a symbolic link that leads to no file', linking({ 'out/b': 'b' })],
+  ['a FIFO', async (workdir) => execFileSync('mkfifo', [path.join(workdir, 'out/b')])],
+])('leaves out %s with a warning, unless a pattern names it', async (what, prepare) => {
+  const notes: string[] = [];
+  expect(await collect(['out/*'], { 'out/a': 'x' }, { prepare, notes })).toEqual(fileSetOf({ 'out/a': 'x' }));
+  expect(notes).toEqual([expect.stringContaining(`"out/b" is left out: it is ${what}`)]);
+  expect(await collect(['out/b'], { 'out/a': 'x' }, { prepare })).toContain(`"out/b" is ${what}`);
+});
+
+it('leaves out a link to a folder above it, and a copy that would exceed the limit', async () => {
+  const [left, notes] = [{ 'out/model': 'x'.repeat(600_000) }, [] as string[]];
+  const result = await collect(['out'], left, { prepare: linking({ 'out/best': 'model', 'out/self': '.' }), notes });
+  expect(fileSetOf(left).equals(result as Buffer)).toBe(true);
+  expect(notes).toEqual([expect.stringMatching(/"out\/self".*that contains it/), expect.stringMatching(/"out\/best".*--max-output/)]);
 });

@@ -1,0 +1,160 @@
+import type { Dirent } from 'node:fs';
+import { readdir, readlink } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { Layer } from '#agent/drivers/driver.ts';
+import { planLayers, type WorkPlan } from '#agent/drivers/process/working-directory.ts';
+import { type Entry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
+import { globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+
+import { resolveLink, type WorkView } from './resolve-link.ts';
+
+/** Finds the files that a shard's output patterns name. A symbolic link stands for what it leads to in the working directory. */
+
+/** The attempt fails with this message. */
+export class BadOutput extends Error {}
+
+export interface FoundOutput {
+  readonly name: string;
+  readonly location: string;
+  /** What the working directory started with there. The file is no output if it is still the same. */
+  readonly original: Entry | undefined;
+  /** It was found through a link and no pattern names it, so it is left out if it exceeds a limit. */
+  readonly isOptional: boolean;
+}
+
+export interface Search {
+  /** As the program left it, without the files that were mounted. No process writes to it any more. */
+  readonly workdir: string;
+  /** What the working directory started with. */
+  readonly layers: readonly Layer[];
+  readonly patterns: readonly string[];
+}
+
+/** Deeper paths cannot be outputs. */
+const MAX_DEPTH = 64;
+
+export const quoted = (name: string): string => JSON.stringify(name.slice(0, 300));
+
+/** The program chooses the names and the modes of its files. */
+export async function readable<T>(name: string, read: Promise<T>): Promise<T> {
+  return read.catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'EACCES') throw new BadOutput(`the output ${quoted(name)} is not readable: do not remove its read permission`);
+    if (error.code === 'ENOENT' || error.code === 'ENAMETOOLONG')
+      throw new BadOutput(`the name of the output ${quoted(name)} is too long or not UTF-8`);
+    throw error;
+  });
+}
+
+function ignoreUnreadable(error: NodeJS.ErrnoException): never[] {
+  if (error.code === 'EACCES' || error.code === 'ENOENT' || error.code === 'ENAMETOOLONG') return [];
+  throw error;
+}
+
+/** A path as the patterns see it, and where it is in the working directory. The two differ below a link to a folder. */
+interface Place {
+  readonly name: string;
+  readonly real: string;
+  /** A pattern matches it, or a folder above it. */
+  readonly isTaken: boolean;
+}
+
+/** One search. `leaveOut` is told of each match that cannot be collected; its reason continues a sentence that starts with the name. */
+export class OutputFinder implements WorkView {
+  readonly workdir: string;
+  readonly #given: ReadonlyMap<string, { readonly entry: Entry; readonly layer: Layer }>;
+  readonly #plans = new Map<Layer, WorkPlan>();
+  readonly #matches: (name: string) => boolean;
+  readonly #literals: ReadonlySet<string>;
+  /** The folders that patterns name before their first wildcard. */
+  readonly #named: ReadonlySet<string>;
+  readonly #leaveOut: (name: string, reason: string) => void;
+  readonly #files = new Map<string, FoundOutput>();
+  readonly #folders = new Set<string>();
+  #required = 0;
+  /** The entries that were visited below links. Many links to one folder must not multiply the work. */
+  #linked = 0;
+
+  constructor({ workdir, layers, patterns }: Search, leaveOut: (name: string, reason: string) => void) {
+    this.workdir = workdir;
+    this.#given = new Map(layers.flatMap((layer) => layer.entries.map((entry) => [entry.path, { entry, layer }] as const)));
+    this.#matches = globMatcher(patterns);
+    this.#literals = new Set(patterns.flatMap((pattern) => literalOf(pattern) ?? []));
+    this.#named = new Set(patterns.flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`)));
+    this.#leaveOut = leaveOut;
+  }
+
+  /** The optional files come last. `missing` are the paths without wildcards that the program did not write. @throws BadOutput */
+  async find(): Promise<{ readonly files: FoundOutput[]; readonly missing: string[] }> {
+    await this.#visit({ name: '', real: '', isTaken: this.#literals.has('') });
+    const missing: string[] = [];
+    for (const name of this.#literals) {
+      if (this.#files.has(name) || this.#folders.has(name)) continue;
+      const location = this.mountedAt(name, false);
+      if (location === undefined) missing.push(name);
+      else this.#add(name, location, undefined, false);
+    }
+    return { files: [...this.#files.values()].sort((a, b) => Number(a.isOptional) - Number(b.isOptional)), missing };
+  }
+
+  mountedAt(name: string, isPresent: boolean): string | undefined {
+    const { entry, layer } = this.#given.get(name) ?? {};
+    if (layer === undefined || entry?.type !== 'file') return undefined;
+    if (layer.readOnly) return path.join(layer.folder, name);
+    if (isPresent) return undefined;
+    const plan = this.#plans.get(layer) ?? planLayers([layer]);
+    this.#plans.set(layer, plan);
+    // A copy that is missing was deleted by the program.
+    return plan.entries.get(name)?.kind === 'copy' ? undefined : path.join(layer.folder, name);
+  }
+
+  #add(name: string, location: string, original: Entry | undefined, isLinked: boolean): void {
+    const isNamed = this.#literals.has(name);
+    const isOptional = isLinked && !isNamed;
+    this.#files.set(name, { name, location, original: isNamed ? undefined : original, isOptional });
+    if (!isOptional && (this.#required += 1) > MAX_FILE_SET_ENTRIES)
+      throw new BadOutput(`there are more than ${MAX_FILE_SET_ENTRIES} output files: pack them into an archive`);
+  }
+
+  #skip(name: string, reason: string): void {
+    if (!this.#literals.has(name)) return this.#leaveOut(name, reason);
+    throw new BadOutput(`the output ${quoted(name)} ${reason}: write a regular file there, or copy the contents instead`);
+  }
+
+  async #visit(folder: Place): Promise<void> {
+    if (folder.isTaken) this.#folders.add(folder.name);
+    const listing = readdir(path.join(this.workdir, folder.real), { withFileTypes: true });
+    for (const entry of await (folder.isTaken ? readable(folder.name, listing) : listing.catch(ignoreUnreadable))) {
+      if (folder.name !== folder.real && (this.#linked += 1) > MAX_FILE_SET_ENTRIES)
+        return this.#leaveOut(folder.name, `is behind a symbolic link, and links lead to more than ${MAX_FILE_SET_ENTRIES} files`);
+      const below = (parent: string): string => (parent === '' ? entry.name : `${parent}/${entry.name}`);
+      const name = below(folder.name);
+      await this.#take({ name, real: below(folder.real), isTaken: folder.isTaken || this.#matches(name) }, entry);
+    }
+  }
+
+  async #take(place: Place, entry: Dirent): Promise<void> {
+    const { name, real, isTaken } = place;
+    if (entry.isDirectory()) return isTaken || parentsOf(name).length < MAX_DEPTH ? this.#visit(place) : undefined;
+    if (!isTaken && !this.#named.has(name)) return;
+    const original = this.#given.get(real)?.entry;
+    if (this.mountedAt(real, entry.isFile()) !== undefined) return;
+    if (entry.isSymbolicLink()) return this.#follow(place, original);
+    if (!isTaken) return;
+    if (entry.isFile()) return this.#add(name, path.join(this.workdir, real), original, name !== real);
+    this.#skip(name, `is ${entry.isFIFO() ? 'a FIFO' : 'a socket or a device'}`);
+  }
+
+  async #follow({ name, real, isTaken }: Place, original: Entry | undefined): Promise<void> {
+    const isGiven = original?.type === 'link' && original.target === (await readlink(path.join(this.workdir, real)));
+    if (isGiven && !this.#named.has(name)) return;
+    const target = await resolveLink(this, real);
+    if (target.kind === 'none') return this.#skip(name, `is a symbolic link that ${target.problem}`);
+    if (target.kind === 'file') return isTaken ? this.#add(name, target.location, undefined, true) : undefined;
+    const isAbove = target.name === '' || real.startsWith(`${target.name}/`);
+    if (!this.#named.has(name) && (isAbove || name !== real))
+      return this.#skip(name, `is a symbolic link to a folder ${isAbove ? 'that contains it' : 'behind another link'}`);
+    return this.#visit({ name, real: target.name, isTaken });
+  }
+}
