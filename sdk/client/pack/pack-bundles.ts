@@ -11,6 +11,7 @@ import { mapBounded } from '#runtime/map-bounded.ts';
 import { counted, sizeText } from './amounts.ts';
 import { warnOfEarlierResults } from './earlier-results-warning.ts';
 import { placeOf, withRealParent } from './find-inputs.ts';
+import { addOutputFolders } from './output-folders.ts';
 import type { PackedObject } from './packed-object.ts';
 import { atField, type Packing } from './packing.ts';
 import { fileAt, type FoundFile } from './walk-files.ts';
@@ -42,7 +43,7 @@ export async function packBundles(packing: Packing, job: FileWork, shardFiles: r
   const bundles: Bundle[] = [];
   const given = job.workdir ?? (job.run === undefined ? false : undefined);
   const sent = [...inputs, ...shardFiles, ...(given === undefined ? tableFileOf(packing, job) : [])];
-  const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, given, sent));
+  const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, job, given, sent));
   if (workdir !== null) bundles.push({ object: workdir.ref });
   for (const [{ field, given: name }, tree] of trees) {
     const { ref } = await atField(field, packTree(packing, `input ${name}`, tree));
@@ -123,6 +124,7 @@ function isEmpty({ files, others }: Tree): boolean {
 /** Null if there is nothing to send. */
 async function packWorkdir(
   packing: Packing,
+  job: FileWork,
   given: string | undefined,
   sent: readonly (Placed | FoundFile)[],
 ): Promise<PackedObject | null> {
@@ -146,6 +148,7 @@ async function packWorkdir(
       isSentOtherwise: (location, file, entry) => locations.has(location) || (entry.isSymbolicLink() && parents.has(file)),
       check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
     });
+    addOutputFolders(tree, root, job);
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;
   }

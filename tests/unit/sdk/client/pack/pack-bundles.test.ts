@@ -30,6 +30,15 @@ describe('the working directory', () => {
     expect(reasonsOf(job)).toEqual(['.env is hidden', 'pipe is not a regular file', 'results/ is the folder for results']);
   });
 
+  it('has the folders of declared outputs that exist here, empty, unless the command creates them', async () => {
+    const files = { '.git/': '', '.gitignore': 'out/\nlogs/\n', 'results/old': 'o', 'out/figs/old': 'o', 'logs/old': 'o', 'kept/a': 'a' };
+    const folder = await folderWith(files);
+    const outputs = ['results/m.csv', './out/figs/{shard}/*.png', 'out/*', 'logs', 'kept/*', 'new/m.csv', '*/x'];
+    expect(await namesOf(await packIn(folder, { ...RUN, outputs }))).toEqual([['kept/a', 'logs/', 'out/figs/', 'results/']]);
+    const run = 'mkdir results "logs/" && mkdir -p out';
+    expect(await namesOf(await packIn(folder, { run, outputs }))).toEqual([['kept/a', 'out/figs/']]);
+  });
+
   it('is not sent with `workdir: false`, if it is empty, or by default with `module`', async () => {
     const folder = await folderWith({ 'a.sh': '#!/bin/sh\n', 'empty/': '' });
     const program = { kind: 'process', module: 'a.sh' };
