@@ -4,7 +4,7 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
-type Program = Pick<JobSpec, 'module' | 'run' | 'env' | 'bundles' | 'builtEnvironment' | 'build' | 'outputs' | 'okExitCodes'> &
+type Program = Pick<JobSpec, 'module' | 'run' | 'env' | 'stdin' | 'bundles' | 'builtEnvironment' | 'build' | 'outputs' | 'okExitCodes'> &
   AccessFields;
 
 const settings = new WeakMap<Program, ObjectRef | null>();
@@ -13,10 +13,10 @@ const settings = new WeakMap<Program, ObjectRef | null>();
 export function settingsOf(spec: Program): ObjectRef | null {
   const known = settings.get(spec);
   if (known !== undefined) return known;
-  const { build, run, env, bundles, outputs, okExitCodes, network, mounts, secrets } = spec;
+  const { build, run, env, stdin, bundles, outputs, okExitCodes, network, mounts, secrets } = spec;
   // The id covers every file of an environment, however its archive was compressed.
   const environment = spec.builtEnvironment?.id;
-  const given = Object.entries({ environment, build, run, env, bundles, outputs, okExitCodes, network, mounts, secrets }).filter(
+  const given = Object.entries({ environment, build, run, env, stdin, bundles, outputs, okExitCodes, network, mounts, secrets }).filter(
     ([, value]) => value !== undefined,
   );
   const bytes = Buffer.from(canonicalJson(Object.fromEntries(given)));

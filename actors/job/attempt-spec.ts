@@ -140,6 +140,7 @@ function throughOf({ constraints }: JobSpec): Disturbance[] {
 async function ownInput(spec: JobSpec, index: number, row: TableRow | null, address: Address, objects: Objects): Promise<Input> {
   const { shards } = spec;
   if (row?.text !== undefined) return { input: [inlineBody(Buffer.from(row.text))] };
+  if (spec.stdin !== undefined) return { input: spec.stdin.size === 0 ? [] : [await address(spec.stdin)] };
   if (row !== null && 'table' in shards)
     return { input: shards.table.placeFiles === true ? [] : [(await rowBody(spec, row, address)) ?? []].flat() };
   if ('inputs' in shards && shards.extract === true) return { input: [] };

@@ -17,6 +17,7 @@ const MAX_NAMED_FILES = 3;
 const SETTINGS: Readonly<Record<string, (spec: JobSpec) => unknown>> = {
   'the command': ({ run }) => run,
   'the variables': ({ env }) => env,
+  'the standard input': ({ stdin }) => stdin,
   'the environment': ({ builtEnvironment }) => builtEnvironment?.id,
   'the declared outputs': ({ outputs }) => outputs,
   'the accepted exit codes': ({ okExitCodes }) => okExitCodes,

@@ -2,6 +2,7 @@ import { type AccessNeeds, accessNeedsOf } from '#contract/agent/access-order.ts
 import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { classByOf, continuesOnFailure, needsDistinctOwners, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { isLongCommand } from '#contract/jobs/process-fields.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
 import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
@@ -32,6 +33,7 @@ export interface Demand {
   readonly attempts: number;
   readonly needsDistinctOwners: boolean;
   readonly needsProcessTree: boolean;
+  readonly isLongCommand: boolean;
   readonly environment: Pick<BuiltEnvironment, 'id' | 'layout'> | undefined;
   /** The job builds an environment. */
   readonly isBuild: boolean;
@@ -72,6 +74,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     attempts: quorumOf(spec),
     needsDistinctOwners: needsDistinctOwners(spec),
     needsProcessTree: needsProcessTree(spec),
+    isLongCommand: isLongCommand(spec.run),
     environment: spec.builtEnvironment,
     isBuild: spec.build !== undefined,
     access: accessNeedsOf(spec, tenant),

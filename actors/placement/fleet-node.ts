@@ -6,7 +6,7 @@ import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.t
 import { type KernelSupport, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
 import { type KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -65,6 +65,7 @@ export interface FleetNode {
   readonly arch: Capabilities['arch'];
   readonly kinds: readonly JobKind[];
   readonly hasProcessTree: boolean;
+  readonly takesLongCommands: boolean;
   readonly hasQueues: boolean;
   /** The layouts of environments that it can mount. */
   readonly layouts: readonly EnvironmentLayout[];
@@ -127,6 +128,7 @@ export function fleetNode({
     arch: c.arch,
     kinds: c.kinds,
     hasProcessTree: c.features?.includes(PROCESS_TREE) === true,
+    takesLongCommands: c.features?.includes(LONG_COMMANDS) === true,
     hasQueues: c.features?.includes(QUEUES) === true,
     layouts: layoutsOf(c.features),
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,

@@ -17,7 +17,7 @@ import {
   SEARCH_TASKS,
 } from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -116,6 +116,7 @@ export function readCapabilities(options: {
       VOTE_REPORTS,
       QUEUES,
       PROCESS_TREE,
+      LONG_COMMANDS,
       GPU_GRANTS,
       ...(options.driverFeatures ?? []),
     ],

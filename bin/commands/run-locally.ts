@@ -148,7 +148,8 @@ async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPa
   try {
     const layers = await layersOf(job, row, folder);
     const inputPath = path.join(folder, 'input');
-    await writeFile(inputPath, row?.text ?? (layers.some(({ isOwn }) => isOwn) ? '' : rowData(job, row)));
+    const shared = job.spec.stdin && bytesOf(job, job.spec.stdin);
+    await writeFile(inputPath, row?.text ?? shared ?? (layers.some(({ isOwn }) => isOwn) ? '' : rowData(job, row)));
     const order = { ...shardCommandOf(job.spec, 0, row), okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
     return await driver.run({
       modulePath: '',

@@ -27,11 +27,14 @@ export function submitCommand(program: Command): void {
     .action(async (file: string, options: SubmitOptions) => {
       const { packJobs } = await import('#sdk/client/pack-job.ts');
       const { showPacking, showSubmission } = await import('./submit-packed.ts');
+      const { standardInput } = await import('./run/standard-input.ts');
       const client = clientOf(options);
       const quorum = options.quorum === undefined ? {} : { quorum: parseWhole(options.quorum, '--quorum', 1, 9) };
       const name = options.name === undefined ? {} : { name: options.name };
       const root = options.root === undefined ? {} : { root: path.resolve(options.root) };
-      const jobs = await showPacking((onProgress) => packJobs(file, randomUUID, { ...name, ...quorum, ...root }, { onProgress }));
+      const jobs = await showPacking((onProgress) =>
+        packJobs(file, randomUUID, { ...name, ...quorum, ...root }, { standardInput, onProgress }),
+      );
       const submitted = await showSubmission(client, jobs);
       const summaries: JobSummary[] = [];
       for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);

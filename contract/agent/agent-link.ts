@@ -155,7 +155,10 @@ const CheckpointOrder = z.strictObject({
 
 /** How a shard of `kind: process` runs, for agents with the feature `process-tree`. All placeholders are filled in. */
 const ProcessSpec = z.strictObject({
-  /** The program and its arguments, in place of the module and `args`. The module then has no bytes; the vote signs its hash. */
+  /**
+   * The program and its arguments, in place of the module and `args`. The module then has no bytes; the vote signs its hash. More than
+   * 1,024 are sent only to agents with the feature `long-commands`.
+   */
   argv: z.array(z.string()).min(1).max(MAX_RUN_ARGUMENTS).optional(),
   env: z.record(z.string(), z.string()),
   /** File sets that all shards of the job share. */

@@ -6,7 +6,7 @@ import { Label, MAX_SHARDS, OBJECT_LIMIT } from '../primitives.ts';
 import { KernelSettings } from './gpu-kernel.ts';
 import { IndexRanges } from './index-ranges.ts';
 import { ACCESS_FIELDS } from './job-access.ts';
-import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, Trust, View } from './job-spec.ts';
+import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, STDIN_TAKEN, Trust, View } from './job-spec.ts';
 import { ParameterGrid } from './parameter-grid.ts';
 import { Env, MAX_BUNDLES, OkExitCodes, OnFailure, OutputPatterns, Run, withRunDefaults } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
@@ -91,6 +91,8 @@ const Work = {
   inputs: z
     .preprocess(asList, z.array(FilePath).max(MAX_INPUTS, `expected at most ${MAX_INPUTS} paths: name their folder instead`))
     .optional(),
+  /** The file that is the standard input of every shard. `-` is the standard input of the CLI. */
+  stdin: FilePath.optional(),
   outputs: z.preprocess(asList, OutputPatterns).optional(),
   env: z.preprocess(asText, Env).optional(),
   environment: EnvironmentFields.optional(),
@@ -154,6 +156,7 @@ function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.Refineme
   ] as const) {
     if (Array.isArray(module) && work.kind !== 'kernel') refuse([...path], 'only `kind: kernel` takes several files: give one path');
   }
+  if (work.stdin !== undefined && 'jsonl' in work.shards) refuse(['stdin'], STDIN_TAKEN);
   if ('each' in work.shards && work.kind !== 'process') {
     refuse(['shards', 'each'], 'only `kind: process` has a working directory: use `files: { root: …, each: true }` for standard input');
   }

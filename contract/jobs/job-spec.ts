@@ -168,6 +168,7 @@ const PROCESS_FIELDS = [
   'builtEnvironment',
   'run',
   'env',
+  'stdin',
   'outputs',
   'okExitCodes',
   'bundles',
@@ -200,7 +201,8 @@ function hasNoProcessFields(fields: KindFields, refuse: Refuse): void {
 
 const MISSING_MODULE = 'is missing: name the file to run, or give a command in `run`';
 
-function fitsProcess({ module, run, args, merge, outputs }: KindFields, refuse: Refuse): void {
+function fitsProcess({ module, run, args, merge, outputs, stdin }: KindFields, refuse: Refuse): void {
+  if (stdin !== undefined && run === undefined) refuse(['stdin'], 'belongs to `run`: give a module its input with `shards`');
   if (run === undefined && module === undefined) refuse(['module'], MISSING_MODULE);
   if (run !== undefined && module !== undefined) refuse(['run'], '`run` replaces `module`: leave one of the two out');
   if (run !== undefined && args.length > 0) refuse(['args'], '`args` belongs to `module`: write the arguments in `run`');
@@ -234,6 +236,8 @@ const Fields = z.strictObject({
   args: z.array(Argument).max(64).default([]),
   run: Run.optional(),
   env: Env.optional(),
+  /** The standard input of every shard. */
+  stdin: ObjectRef.optional(),
   bundles: z.array(Bundle).min(1).max(MAX_BUNDLES).optional(),
   /** The job waits until the grid has built this, and the coordinator then sets `builtEnvironment`. */
   environment: EnvironmentRequest.optional(),
@@ -289,6 +293,7 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
     const message = 'a job with a network or secrets runs each shard once, because it may have effects: use a quorum of 1';
     context.addIssue({ code: 'custom', path: [spec.trust === undefined ? 'quorum' : 'trust'], message });
   }
+  if (spec.stdin !== undefined && fillsStandardInput(spec)) context.addIssue({ code: 'custom', path: ['stdin'], message: STDIN_TAKEN });
   const shadowed = spec.secrets?.find((name) => Object.hasOwn(spec.env ?? {}, name));
   if (shadowed !== undefined)
     context.addIssue({ code: 'custom', path: ['env', shadowed], message: 'a secret has this name too: leave one out' });
@@ -342,6 +347,13 @@ function cacheProblem(spec: z.infer<typeof Fields>): string | null {
   if (spec.run === undefined) return 'only the results of a command in `run` can be reused: remove `cache`';
   const isTooLarge = !('outputsOf' in spec.shards) && mapShardCount(spec) > MAX_CACHED_SHARDS;
   return isTooLarge ? `results are reused in jobs of at most ${MAX_CACHED_SHARDS} shards: split the job, or remove \`cache\`` : null;
+}
+
+export const STDIN_TAKEN = 'each shard already has its own standard input: share the data as an input file instead';
+
+function fillsStandardInput(spec: Pick<JobSpec, 'shards'>): boolean {
+  const { shards } = spec;
+  return !writesInputFiles(spec) && ('inputs' in shards || 'outputsOf' in shards || ('table' in shards && shards.table.packs.length > 0));
 }
 
 function writesInputFiles({ shards }: Pick<JobSpec, 'shards'>): boolean {

@@ -7,8 +7,13 @@ import { ObjectRef } from '../primitives.ts';
 /** The feature of an agent whose sandbox runs process trees with a working directory. */
 export const PROCESS_TREE = 'process-tree';
 
-export const MAX_RUN_ARGUMENTS = 1024;
-export const MAX_RUN_ARGUMENT_LENGTH = 32_768;
+/** The feature of an agent that accepts commands of more than `SHORT_COMMAND_ARGUMENTS` words. */
+export const LONG_COMMANDS = 'long-commands';
+const SHORT_COMMAND_ARGUMENTS = 1024;
+
+export const MAX_RUN_ARGUMENTS = 100_000;
+/** Linux passes 128 KiB in one argument, including its final NUL. */
+const MAX_RUN_ARGUMENT_LENGTH = 131_071;
 export const MAX_BUNDLES = 64;
 /** The coordinator holds the reusable results of a job with `cache` in memory while the job starts. */
 export const MAX_CACHED_SHARDS = 100_000;
@@ -20,7 +25,7 @@ export const Run = z.union(
     z
       .array(z.string().max(MAX_RUN_ARGUMENT_LENGTH))
       .min(1)
-      .max(MAX_RUN_ARGUMENTS)
+      .max(MAX_RUN_ARGUMENTS, `expected at most ${MAX_RUN_ARGUMENTS} arguments: let the shard expand a pattern, as in sh -c 'cat in/*'`)
       .refine(([program]) => program !== '', 'the name of the program is empty'),
   ],
   {
@@ -28,6 +33,10 @@ export const Run = z.union(
   },
 );
 export type Run = z.infer<typeof Run>;
+
+export function isLongCommand(run: Run | undefined): boolean {
+  return Array.isArray(run) && run.length > SHORT_COMMAND_ARGUMENTS;
+}
 
 export const VariableName = z
   .string()

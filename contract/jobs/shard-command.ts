@@ -145,9 +145,11 @@ export function unknownPlaceholders(spec: Template): { readonly unknown: string[
 export function shardInputOf(spec: JobSpec, index: number, row: TableRow | null): ShardInput {
   if (index >= mapShardCount(spec)) return {};
   const values = parametersOf(spec, index, row);
+  // A combination has its names in the order that votes sign, and reports have them as they were typed.
+  const names = 'grid' in spec.shards ? Object.keys(spec.shards.grid) : [...values.keys()];
   return {
     ...(row?.path !== undefined && { file: row.path }),
     ...(row?.line !== undefined && { line: row.line }),
-    ...(values.size > 0 && { values: Object.fromEntries(values) }),
+    ...(values.size > 0 && { values: Object.fromEntries(names.map((name) => [name, values.get(name) ?? ''])) }),
   };
 }

@@ -13,6 +13,7 @@ import { withRealParent } from './pack/find-inputs.ts';
 import { packBundles } from './pack/pack-bundles.ts';
 import { packModules } from './pack/pack-module.ts';
 import { findShards } from './pack/pack-shards.ts';
+import { packStdin } from './pack/pack-stdin.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import { type LeftOut, type PackedPart, Packing, type PackOptions, withPath } from './pack/packing.ts';
 import { readBounded } from './pack/read-bounded.ts';
@@ -168,6 +169,7 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = await packBundles(packing, job, source.files);
     const { shards, fields = [] } = await source.pack();
+    const stdin = await packStdin(packing, job);
     const { workdir: _workdir, inputs: _inputs, ...settings } = job;
     const spec = checked(JobSpec, {
       ...settings,
@@ -178,6 +180,7 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
       environment: environment?.request,
       ...(environment && Object.keys(environment.variables).length > 0 && { env: { ...environment.variables, ...job.env } }),
       bundles: bundles.length === 0 ? undefined : bundles,
+      ...(stdin && { stdin }),
       module,
       merge,
       ...(languages && { kernel: { ...job.kernel, languages } }),

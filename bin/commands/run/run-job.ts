@@ -14,6 +14,7 @@ import { badFlag } from '#sdk/client/run-flags/units.ts';
 
 import { checkWritable, writtenPaths } from './destinations.ts';
 import type { RunOptions } from './run-options.ts';
+import { standardInput, warnOfUnreadInput } from './standard-input.ts';
 
 const USAGE = "put the options first, then --, then the command: corpgrid run --each 'in/*.txt' -- wc -l {file}";
 
@@ -29,10 +30,11 @@ export async function runJob(operands: readonly string[], typed: readonly string
   if (options.local === true && !wait) throw badFlag('--no-wait', 'cannot be combined with --local', 'leave one of the two out');
   if (wait) checkWritable(options, options.output !== undefined);
   noteExpansion(options.each ?? [], typed);
+  warnOfUnreadInput(options);
   const pack = (): Promise<readonly [PackedJob]> =>
     showPacking(
       async (onProgress) =>
-        [await packJob(job, '.', randomUUID(), { outFolders: writtenPaths(options), fromFlags: true, onProgress })] as const,
+        [await packJob(job, '.', randomUUID(), { outFolders: writtenPaths(options), fromFlags: true, standardInput, onProgress })] as const,
     );
   try {
     if (options.local === true) {

@@ -9,6 +9,8 @@ export interface PackOptions {
   readonly outFolders?: readonly string[];
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
   readonly fromFlags?: boolean;
+  /** Opens what `stdin: -` stands for. */
+  readonly standardInput?: () => AsyncIterable<Uint8Array>;
   /** Called a few times a second during long work, with a description of the current step. */
   readonly onProgress?: (step: string) => void;
 }

@@ -7,6 +7,7 @@ export interface JobFlags {
   readonly grid?: readonly string[];
   readonly workdir?: string | false;
   readonly input?: readonly string[];
+  readonly stdin?: boolean;
   readonly output?: readonly string[];
   readonly env?: readonly string[];
   readonly conda?: readonly string[];

@@ -7,6 +7,7 @@ import { MAX_SHARDS, MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { existsSync, path } from '#runtime/files/file-platform.ts';
 
+import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import type { JobFlags } from './job-flags.ts';
 import { badFlag, parseMiB, parseSeconds, parseWhole } from './units.ts';
 
@@ -21,6 +22,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['shards.grid', '--grid'],
   ['workdir', '--workdir'],
   ['inputs', '--input'],
+  ['stdin', '--stdin'],
   ['outputs', '--output'],
   ['env', '--env'],
   ['environment.conda', '--conda'],
@@ -86,6 +88,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     shards: shardsOf(options),
     workdir: options.workdir,
     inputs: options.input,
+    stdin: options.stdin === true ? OWN_STDIN : undefined,
     outputs: options.output,
     env: given(options.env, envOf),
     environment: environmentOf(options),

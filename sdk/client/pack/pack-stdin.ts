@@ -1,0 +1,42 @@
+import type { FileWork } from '#contract/jobs/job-file.ts';
+import { OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { path, readChunks } from '#runtime/files/file-platform.ts';
+
+import { counted, sizeText } from './amounts.ts';
+import type { Packing } from './packing.ts';
+
+/** The value of `stdin` that stands for the standard input of the CLI. */
+export const OWN_STDIN = '-';
+
+/** Packs the standard input that all shards share. It passes through temporary storage, because a pipe can be read only once. */
+export async function packStdin(packing: Packing, { stdin }: FileWork): Promise<ObjectRef | undefined> {
+  if (stdin === undefined) return undefined;
+  const spool = packing.spool();
+  try {
+    for await (const chunk of open(packing, stdin)) {
+      if (spool.size + chunk.length > OBJECT_LIMIT) {
+        const fix = 'split the data into files, with one shard for each';
+        throw new GridError('TOO_LARGE', `the standard input has more than ${sizeText(OBJECT_LIMIT)}`, { path: 'stdin', fix });
+      }
+      spool.write(chunk);
+      packing.step = `reading the standard input: ${sizeText(spool.size)}`;
+      await packing.pause();
+    }
+  } catch (error) {
+    throw error instanceof GridError ? error : packing.unreadable(stdin === OWN_STDIN ? 'the standard input' : stdin, 'stdin', error);
+  }
+  if (spool.size === 0) packing.warnings.push('the standard input is empty');
+  const object = await packing.hash(() => spool.read());
+  packing.parts.push({ label: 'standard input', contents: counted(1, stdin === OWN_STDIN ? 'stream' : 'file'), objects: [object] });
+  return object.ref;
+}
+
+function open({ folder, options, locations }: Packing, name: string): AsyncIterable<Uint8Array> {
+  if (name !== OWN_STDIN) {
+    locations.push(path.resolve(folder, name));
+    return readChunks(path.resolve(folder, name));
+  }
+  if (options.standardInput !== undefined) return options.standardInput();
+  throw new GridError('BAD_SPEC', 'only the CLI can send its standard input', { path: 'stdin', fix: 'name a file' });
+}

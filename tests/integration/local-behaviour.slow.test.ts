@@ -1,0 +1,73 @@
+import { execFile } from 'node:child_process';
+import { mkdir } from 'node:fs/promises';
+import path from 'node:path';
+import { promisify } from 'node:util';
+
+import { afterAll, beforeAll, expect, it } from 'vitest';
+
+import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { readFiles } from '#tests/support/file-sets.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { CORPGRID } from '#tests/support/run-corpgrid.ts';
+import { userFolder } from '#tests/support/user-folder.ts';
+
+/** Commands that work in a local shell, as they run on a grid. */
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+  await grid.startAgent('desk', { slots: 2 });
+});
+afterAll(() => endWithoutLeak(grid));
+
+/** Runs shell text in which `corpgrid` is the CLI. Rejects if it fails. */
+function shell(cwd: string, script: string): Promise<{ stdout: string; stderr: string }> {
+  const env = { ...process.env, CORPGRID_CREDENTIALS: 'none', CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+  const prelude = `exec </dev/null; corpgrid() { '${process.execPath}' '${CORPGRID}' "$@"; }`;
+  return promisify(execFile)('sh', ['-c', `${prelude}; ${script}`], { cwd, env });
+}
+
+it('passes 50,000 arguments', async () => {
+  const { folder } = await userFolder(grid);
+  expect((await shell(folder, `corpgrid run -- sh -c 'echo $# $1 \${50000}' sh $(seq 50000)`)).stdout).toBe('50000 1 50000\n');
+});
+
+it('gives every shard the standard input with --stdin, and reuses no result of another input', async () => {
+  const { folder } = await userFolder(grid, { 'in/a': 'a\n', 'in/b': 'b\n' });
+  const sweep = "corpgrid run --stdin --cache --each 'in/*' -- grep -c -f {file}";
+  expect((await shell(folder, `printf 'a\\nb\\nb\\n' | ${sweep}`)).stdout).toBe('1\n2\n');
+  expect(await shell(folder, `printf 'a\\na\\nb\\n' | ${sweep}`)).toMatchObject({
+    stdout: '2\n1\n',
+    stderr: expect.stringContaining('the standard input changed'),
+  });
+  for (const where of ['', '--local'])
+    expect((await shell(folder, `head -c 3000000 /dev/zero | corpgrid run ${where} --stdin -- wc -c`)).stdout).toBe('3000000\n');
+});
+
+it('warns of a pipe or a file without --stdin, and leaves it for the next reader', async () => {
+  const { folder } = await userFolder(grid, { list: 'x\n' });
+  const warned = (kind: string) => ({
+    stdout: '0\nx\n',
+    stderr: expect.stringMatching(`warning: the standard input is a ${kind}.*--stdin`),
+  });
+  expect(await shell(folder, 'cat list | { corpgrid run -- wc -c; cat; }')).toMatchObject(warned('pipe'));
+  expect(await shell(folder, '{ corpgrid run -- wc -c; cat; } < list')).toMatchObject(warned('file'));
+  const rows = await shell(folder, "printf 'n\\n7\\n' | corpgrid run --csv /dev/stdin -- echo {n}");
+  expect(rows).toMatchObject({ stdout: '7\n', stderr: expect.not.stringContaining('warning') });
+});
+
+it('writes into an existing results folder, delivers links as copies, and reads nothing behind one that leads out', async () => {
+  const { folder, corpgrid } = await userFolder(grid);
+  await mkdir(path.join(folder, 'results'));
+  const script = 'cd results; echo w > e3; ln -s e3 last; ln -s "$PWD/e3" best; ln -s /etc/passwd outer';
+  const { code, stderr } = await corpgrid('run', '--output', 'results/*', '--', 'sh', '-ec', script);
+  expect(code, stderr).toBe(0);
+  expect(stderr).toContain('"results/outer" is left out: it is a symbolic link that leads out');
+  expect(await readFiles(path.join(folder, 'results/results'))).toEqual({ e3: 'w\n', last: 'w\n', best: 'w\n' });
+});
+
+it('keeps the typed order of --grid in the table', async () => {
+  const { corpgrid } = await userFolder(grid);
+  const { stdout } = await corpgrid('run', '--grid', 'years=1', '--grid', 'a=2', '--grid', 'rate=3', '--table', '-', '--', 'true');
+  expect(stdout).toMatch(/^shard,years,a,rate,state,.*\r\n0,1,2,3,done/);
+});
