@@ -123,7 +123,7 @@ const rules = [
       pathNot: [
         ...BROWSER_PACKING,
         '^runtime/errors\\.ts$',
-        '^sdk/client/grid-api\\.ts$',
+        '^sdk/client/(api/|grid-api\\.ts$)',
         '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$',
       ],
     },

@@ -135,20 +135,16 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
       list: () => client.environments(),
       get: async (id) => client.environment(await findEnvironment(client, id)),
       lock: (id) => findLock(client, id),
-      delete: async (id) => void (await client.remove(`/api/environments/${await findEnvironment(client, id)}`)),
+      delete: async (id) => void (await client.deleteEnvironment(await findEnvironment(client, id))),
     },
     models: {
       list: () => client.models(),
-      get: async (model) => (await client.get(settingsPath(model))) as ModelReport,
-      set: async (model, change) => (await client.put(settingsPath(model), change)) as ModelReport,
+      get: (model) => client.model(model),
+      set: (model, change) => client.configureModel(model, change),
       load: (model) => client.modelAction(model, 'load'),
       unload: (model) => client.modelAction(model, 'unload'),
     },
   };
-}
-
-function settingsPath(model: string): string {
-  return `/api/models/${encodeURIComponent(model)}/settings`;
 }
 
 function checkOptions(options: ConnectOptions): ConnectOptions {

@@ -194,13 +194,6 @@ export interface ModelRow {
   readonly contextSize: number;
 }
 
-/** Null: no limit. Months are UTC. */
-export interface KeyLimits {
-  readonly requestsPerMinute: number | null;
-  readonly tokensPerMinute: number | null;
-  readonly monthlyTokens: number | null;
-}
-
 export interface FileRow {
   readonly id: string;
   readonly tenant: string;

@@ -1,3 +1,4 @@
+import type { KeyLimits } from '#contract/api/usage.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { DeviceState, JobState } from '#contract/jobs/job-states.ts';
@@ -31,7 +32,6 @@ import type {
   EnrolmentTokenRow,
   FileRow,
   JobRow,
-  KeyLimits,
   ManifestRow,
   ModelRow,
   NewJob,

@@ -1,18 +1,12 @@
 import type { Command } from 'commander';
 
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
-import type { ActorReport, Examination } from '#runtime/actor/inspect.ts';
+import type { ActorDetail, ActorNode, ActorTree } from '#contract/api/actor-summary.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions } from './settings.ts';
 
-interface Actors {
-  readonly tree: ActorReport;
-  readonly accounting: Readonly<Record<'sent' | 'handled' | 'deadLettered' | 'queued' | 'lost', number>>;
-  readonly deadLetters: { readonly counts: Readonly<Record<string, number>> };
-}
-
-function* walk(actor: ActorReport): Generator<ActorReport> {
+function* walk(actor: ActorNode): Generator<ActorNode> {
   yield actor;
   for (const child of actor.children) yield* walk(child);
 }
@@ -21,7 +15,7 @@ function seconds(ms: number | undefined): string | null {
   return ms === undefined ? null : `${(ms / 1000).toFixed(1)} s`;
 }
 
-function printTree({ tree, accounting, deadLetters }: Actors): void {
+function printTree({ tree, accounting, deadLetters }: ActorTree): void {
   printTable(
     ['ACTOR', 'PROTOCOL', 'STATE', 'QUEUE', 'IN HAND', 'HANDLED', 'RESTARTS', 'AGAIN IN', 'LAST ERROR'],
     Array.from(walk(tree), (a) => [
@@ -43,7 +37,7 @@ function printTree({ tree, accounting, deadLetters }: Actors): void {
   );
 }
 
-function printOne({ report, state, recent }: Examination): void {
+function printOne({ report, state, recent }: ActorDetail): void {
   const doing = report.inHand === undefined ? report.state : `${report.state} with '${report.inHand}'`;
   print(`${report.path}: ${doing}, ${report.mailbox.depth} of ${report.mailbox.capacity} messages wait, ${report.restarts} restarts`);
   if (report.lastError !== undefined) print(`last error: ${report.lastError}`);
@@ -63,10 +57,10 @@ export function actorsCommand(program: Command): void {
   ).action(async (path: string | undefined, options: GridOptions) => {
     const client = clientOf(options);
     if (path === undefined) {
-      const actors = (await client.get('/api/actors')) as Actors;
+      const actors = await client.actors();
       return options.json ? printJson(actors) : printTree(actors);
     }
-    const one = (await client.get(`/api/actors/examine?path=${encodeURIComponent(path)}`)) as Examination;
+    const one = await client.examineActor(path);
     return options.json ? printJson(one) : printOne(one);
   });
 }

@@ -2,7 +2,6 @@ import type { Command } from 'commander';
 
 import { isEnrolmentToken, secretHash, tokenIdOf } from '#actors/tenant/key.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
-import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -49,13 +48,13 @@ export function adminCommands(program: Command): void {
         });
       const ttlSeconds = options.expires === undefined ? undefined : parseSeconds(options.expires, '--expires', 3_650);
       const models = options.models?.split(',').map((model) => model.trim());
-      const made = (await clientOf(options).post('/api/keys', { name, tenant, role, ttlSeconds, models })) as { key: string };
+      const made = await clientOf(options).createKey({ name, tenant, role, ttlSeconds, models });
       if (options.json) return printJson(made);
       print(made.key);
     });
   withGrid(keys.command('list', { isDefault: true }).description('list all keys, without their secrets')).action(
     async (options: GridOptions) => {
-      const list = (await clientOf(options).get('/api/keys')) as KeySummary[];
+      const list = await clientOf(options).keys();
       if (options.json) return printJson(list);
       const shown = list.filter((k) => k.session !== true || keyState(k, Date.now()) === 'valid');
       printTable(
@@ -71,7 +70,7 @@ export function adminCommands(program: Command): void {
     async (given: string, options: GridOptions) => {
       const client = clientOf(options);
       const id = await findKey(client, given);
-      const answer = await client.post(`/api/keys/${encodeURIComponent(id)}/revoke`, {});
+      const answer = await client.revokeKey(id);
       if (options.json) printJson(answer);
       else print(`revoked ${id}`);
     },
@@ -81,7 +80,7 @@ export function adminCommands(program: Command): void {
     keys.command('link').description('print a link that signs a browser in to the web UI as an admin, once, within 10 minutes'),
   ).action(async (options: GridOptions) => {
     const client = clientOf(options);
-    const { path, expiresAt } = (await client.post('/api/sign-in/links')) as { path: string; expiresAt: number };
+    const { path, expiresAt } = await client.createSignInLink();
     if (options.json) printJson({ url: `${client.url}${path}`, expiresAt });
     else print(`${client.url}${path}`);
   });
@@ -106,7 +105,7 @@ export function adminCommands(program: Command): void {
     .action(async (options: TokenOptions) => (await import('./create-token.ts')).createToken(options));
   withGrid(tokens.command('list', { isDefault: true }).description('list valid tokens, without their secrets')).action(
     async (options: GridOptions) => {
-      const list = (await clientOf(options).get('/api/tokens')) as TokenSummary[];
+      const list = await clientOf(options).tokens();
       if (options.json) return printJson(list);
       if (list.length === 0) return print('no valid enrolment tokens');
       printTable(
@@ -123,7 +122,7 @@ export function adminCommands(program: Command): void {
   ).action(async (given: string, options: GridOptions) => {
     // Only the token's id is sent, never the secret.
     const id = isEnrolmentToken(given) ? tokenIdOf(secretHash(given, sha256)) : given;
-    const answer = await clientOf(options).post(`/api/tokens/${encodeURIComponent(id)}/revoke`, {});
+    const answer = await clientOf(options).revokeToken(id);
     if (options.json) printJson(answer);
     else
       print(`revoked ${id}; machines that joined with it stay enrolled: \`corpgrid devices\` lists them, \`corpgrid revoke\` revokes one`);

@@ -7,6 +7,7 @@ import type { Command } from 'commander';
 import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { showFollowing } from '#bin/terminal/progress.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { Batch } from '#sdk/client/api/models.ts';
 import { follow } from '#sdk/client/follow.ts';
 import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
 import { readLines } from '#sdk/client/pack/read-lines.ts';
@@ -16,16 +17,6 @@ import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from './settings.ts';
 
 /** The fields of an OpenAI batch object that the CLI shows. */
-interface Batch {
-  readonly id: string;
-  readonly endpoint: string;
-  readonly status: string;
-  readonly request_counts: { readonly total: number; readonly completed: number; readonly failed: number };
-  readonly errors: { readonly data: readonly { readonly line: number | null; readonly message: string }[] } | null;
-  readonly output_file_id: string | null;
-  readonly error_file_id: string | null;
-}
-
 interface RunOptions extends GridOptions {
   readonly endpoint?: string;
   readonly out?: string;
@@ -47,7 +38,7 @@ export function batchCommands(program: Command): void {
     .option('--limit <n>', 'maximum number of batches to list', '20')
     .action(async (options: GridOptions & { limit: string }) => {
       const limit = parseWhole(options.limit, '--limit', 1, 100);
-      const { data } = (await clientOf(options).get(`/v1/batches?limit=${limit}`)) as { data: Batch[] };
+      const { data } = await clientOf(options).batches(limit);
       if (options.json) return printJson(data);
       if (data.length === 0) return print('no batches yet; try: corpgrid batches run REQUESTS.jsonl --out ./answers');
       printBatches(data);
@@ -64,7 +55,7 @@ export function batchCommands(program: Command): void {
     .requiredOption('--out <dir>', OUT)
     .action(async (id: string, options: GridOptions & { out: string }) => {
       const client = clientOf(options);
-      const batch = (await client.get(`/v1/batches/${encodeURIComponent(id)}`)) as Batch;
+      const batch = await client.batch(id);
       if (!ENDS.has(batch.status)) {
         throw new GridError('CONFLICT', `${lineOf(batch)}: its responses are available once it has finished`, {
           fix: '`corpgrid batches` shows its progress',
@@ -74,8 +65,7 @@ export function batchCommands(program: Command): void {
     });
 
   withGrid(batches.command('cancel').argument('<id>').description('cancel a batch; completed responses stay available')).action(
-    async (id: string, options: GridOptions) =>
-      printBatch((await clientOf(options).post(`/v1/batches/${encodeURIComponent(id)}/cancel`)) as Batch, options),
+    async (id: string, options: GridOptions) => printBatch(await clientOf(options).cancelBatch(id), options),
   );
 }
 
@@ -97,11 +87,10 @@ async function run(file: string, options: RunOptions): Promise<void> {
   const form = new FormData();
   form.set('purpose', 'batch');
   form.set('file', await openAsBlob(file), path.basename(file));
-  const { id } = (await client.postForm('/v1/files', form)) as { id: string };
-  const order = { input_file_id: id, endpoint, completion_window: '24h' };
-  const created = (await client.post('/v1/batches', order)) as Batch;
+  const { id } = await client.addFile(form);
+  const created = await client.createBatch({ input_file_id: id, endpoint, completion_window: '24h' });
   if (!options.wait) return printBatch(created, options);
-  const poll = async (): Promise<Batch> => (await client.get(`/v1/batches/${created.id}`)) as Batch;
+  const poll = (): Promise<Batch> => client.batch(created.id);
   const ended = await showFollowing(lineOf, (listener) => follow(poll, ({ status }) => ENDS.has(status), listener));
   await finish(client, ended, options);
 }
@@ -142,8 +131,7 @@ async function finish(client: GridClient, batch: Batch, options: GridOptions & {
 
 async function saveAnswers(client: GridClient, { output_file_id: output, error_file_id: errors }: Batch, folder: string): Promise<void> {
   const files = answersIn(folder);
-  const save = async (file: string, id: string): Promise<void> =>
-    saveFile(file, bytesOf(await client.open(`/v1/files/${id}/content`)), '--out');
+  const save = async (file: string, id: string): Promise<void> => saveFile(file, bytesOf(await client.openFile(id)), '--out');
   if (output !== null) await save(files.output, output);
   if (errors !== null) await save(files.errors, errors);
   // Remove an earlier batch's error file, which would seem to belong to the new output.

@@ -1,6 +1,6 @@
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import { urlForOthers } from '#bin/terminal/url-for-others.ts';
-import { joinLines, type JoinScripts } from '#contract/agent/join-line.ts';
+import { joinLines } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { checkReleaseKey } from './release-key.ts';
@@ -22,13 +22,12 @@ export async function createToken(options: TokenOptions): Promise<void> {
   const ttlSeconds = parseWhole(options.hours, '--hours', 1, 720) * 3_600;
   checkReleaseKey(updates);
   const client = clientOf(options);
-  const scripts = (await client.get('/api/join').catch((error: unknown) => {
+  const scripts = await client.joinScripts().catch((error: unknown) => {
     // An older coordinator serves no join script.
     if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
     throw error;
-  })) as JoinScripts | null;
-  const body = { name, uses, ttlSeconds, owner, trusted: options.trusted === true };
-  const made = (await client.post('/api/tokens', body)) as { token: string; gridKey: string; pin?: string | null };
+  });
+  const made = await client.createToken({ name, uses, ttlSeconds, owner, trusted: options.trusted === true });
   const [{ token, gridKey }, pin] = [made, made.pin ?? undefined];
   const reachable = await urlForOthers(client.url);
   const url = reachable ?? client.url;

@@ -9,7 +9,6 @@ import { gpusInSum } from '#contract/api/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
 import { gib } from '#contract/gib.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
-import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
@@ -78,10 +77,6 @@ function printRelease({ release, releaseKey, update }: DeviceSummary): void {
   if (update?.state === 'failed') print(`its last update failed: ${onOneLine(update.reason ?? '')}`);
 }
 
-async function trustOf(client: GridClient, id: string): Promise<DeviceTrust> {
-  return (await client.get(`/api/devices/${encodeURIComponent(id)}/trust`)) as DeviceTrust;
-}
-
 function printTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust): void {
   print(`vouched for by ${principal}${trusted ? '; trusted: its results are taken as true' : ''}`);
   for (const [by, name] of Object.entries(classes ?? {})) if (name !== null) print(`class by ${by}: ${name}`);
@@ -106,7 +101,7 @@ export function deviceCommands(program: Command): void {
     const client = clientOf(options);
     if (given !== undefined) {
       const id = await findDevice(client, given);
-      const [device, trust] = [await client.device(id), await trustOf(client, id)];
+      const [device, trust] = [await client.device(id), await client.deviceTrust(id)];
       if (options.json) return printJson({ ...device, trust });
       printDevices([device]);
       printGpus(device);
@@ -144,7 +139,7 @@ export function deviceCommands(program: Command): void {
       .description('end a device’s quarantine and its backoff after failures'),
   ).action(async (id: string, app: string, options: GridOptions) => {
     const client = clientOf(options);
-    const trust = (await client.post(`/api/devices/${await findDevice(client, id)}/pardon`, { app })) as DeviceTrust;
+    const trust = await client.pardon(await findDevice(client, id), app);
     if (options.json) printJson(trust);
     else printTrust(trust);
   });
@@ -158,7 +153,7 @@ export function deviceCommands(program: Command): void {
     .action(async (id: string, options: GridOptions & { grace: string }) => {
       const graceSeconds = parseWhole(options.grace, '--grace', 0, MAX_GRACE_SECONDS);
       const client = clientOf(options);
-      const device = (await client.post(`/api/devices/${await findDevice(client, id)}/drain`, { graceSeconds })) as DeviceSummary;
+      const device = await client.deviceAction(await findDevice(client, id), 'drain', { graceSeconds });
       if (options.json) printJson(device);
       else printDevices([device]);
     });

@@ -73,22 +73,22 @@ export function environmentCommands(program: Command): void {
   ).action(async (given: string, options: GridOptions) => {
     const client = clientOf(options);
     const id = await findEnvironment(client, given);
-    const deleted = await client.remove(`/api/environments/${id}`);
+    const deleted = await client.deleteEnvironment(id);
     if (options.json) printJson(deleted);
     else print(`deleted the environment ${id.slice(0, SHORT_ID)}`);
   });
 
   const builders = program.command('builders').description('list and choose the devices that build environments');
   withGrid(builders.command('list', { isDefault: true }).description('list the builders')).action(async (options: GridOptions) =>
-    printBuilders((await clientOf(options).get('/api/builders')) as Builder[], options),
+    printBuilders(await clientOf(options).builders(), options),
   );
   const about = { add: 'let a device build environments for all tenants', remove: 'stop assigning builds to a device' };
   for (const action of ['add', 'remove'] as const) {
     withGrid(builders.command(action).argument('<device>', 'id, id prefix or name').description(about[action])).action(
       async (given: string, options: GridOptions) => {
         const client = clientOf(options);
-        const path = `/api/builders/${await findDevice(client, given)}`;
-        printBuilders((await (action === 'add' ? client.put(path, {}) : client.remove(path))) as Builder[], options);
+        const id = await findDevice(client, given);
+        printBuilders(await (action === 'add' ? client.addBuilder(id) : client.removeBuilder(id)), options);
       },
     );
   }

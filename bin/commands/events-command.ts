@@ -48,19 +48,15 @@ export function eventsCommand(program: Command): void {
 }
 
 async function readEvents(options: EventsOptions, limit: number): Promise<AuditEvent[]> {
-  const { tenant, of: key, target, action, failed, since, before } = options;
-  const query = new URLSearchParams();
-  for (const [name, value] of Object.entries({ tenant, key, target, action })) if (value !== undefined) query.set(name, value);
-  if (failed === true) query.set('failed', 'true');
-  if (since !== undefined) query.set('from', String(Date.now() - parseSeconds(since, '--since', 3_650) * 1_000));
-  if (before !== undefined) query.set('before', String(parseWhole(before, '--before', 1, Number.MAX_SAFE_INTEGER)));
+  const { tenant, of: key, target, action, failed, since } = options;
+  const from = since === undefined ? undefined : Date.now() - parseSeconds(since, '--since', 3_650) * 1_000;
+  let before = options.before === undefined ? undefined : parseWhole(options.before, '--before', 1, Number.MAX_SAFE_INTEGER);
   const client = clientOf(options);
   const events: AuditEvent[] = [];
   for (;;) {
-    query.set('limit', String(Math.min(PAGE, limit - events.length)));
-    const page = (await client.get(`/api/events?${query.toString()}`)) as AuditEvent[];
+    const page = await client.events({ tenant, key, target, action, failed, from, before, limit: Math.min(PAGE, limit - events.length) });
     events.push(...page);
     if (page.length < PAGE || events.length >= limit) return events;
-    query.set('before', String(page.at(-1)?.id));
+    before = page.at(-1)?.id;
   }
 }

@@ -129,7 +129,7 @@ export function jobCommands(program: Command): void {
     const deleted: unknown[] = [];
     for (const given of ids) {
       const id = await findJob(client, given);
-      deleted.push(await client.remove(`/api/jobs/${encodeURIComponent(id)}`));
+      deleted.push(await client.deleteJob(id));
       if (!options.json) print(`deleted ${id}`);
     }
     if (options.json) printJson(deleted);

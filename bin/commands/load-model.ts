@@ -23,7 +23,7 @@ export async function untilLoaded(client: GridClient, name: string, device: stri
   const replicasOf = ({ replicas }: ModelReport): Replica[] => replicas.filter((replica) => (device ?? replica.device) === replica.device);
   const isReady = (model: ModelReport): boolean => replicasOf(model).some(({ state }) => state === 'ready');
   const poll = async (): Promise<ModelReport> => {
-    const model = ((await client.get('/api/models')) as ModelReport[]).find((listed) => listed.name === name);
+    const model = (await client.models()).find((listed) => listed.name === name);
     if (model === undefined) throw new GridError('MODEL_FAILED', `${name} was removed while it was being loaded`);
     return model;
   };

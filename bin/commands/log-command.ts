@@ -52,10 +52,10 @@ export function logCommand(program: Command): void {
         });
       }
       const client = clientOf(options);
-      if (options.keys !== undefined) return saveKeys(options.keys, await client.get('/api/log/keys'), options);
+      if (options.keys !== undefined) return saveKeys(options.keys, await client.formerKeys(), options);
       const kept = options.kept === undefined ? null : await readKept(options.kept);
-      const growth = kept === null ? null : LogGrowth.parse(await client.get(`/api/log/growth?from=${kept.head.size}`));
-      const log = growth?.log ?? SignedHead.parse(await client.get('/api/log'));
+      const growth = kept === null ? null : LogGrowth.parse(await client.logGrowth(kept.head.size));
+      const log = growth?.log ?? SignedHead.parse(await client.logHead());
       const problem = kept === null || growth === null ? headProblem(log, log.head.gridKey, verify) : growthProblem(kept, growth, tools);
       if (options.json) printJson({ ok: problem === null, problem, log, from: kept?.head.size ?? null });
       else {

@@ -80,10 +80,7 @@ async function showEvents(
   { shard, limit }: { shard: number | undefined; limit: number },
   options: LogsOptions,
 ): Promise<void> {
-  const query = new URLSearchParams({ limit: String(limit) });
-  if (shard !== undefined) query.set('shard', String(shard));
-  if (options.trouble === true) query.set('trouble', 'true');
-  const entries = ((await client.get(`/api/jobs/${id}/log?${query.toString()}`)) as HistoryEntry[]).toReversed();
+  const entries = (await client.jobHistory(id, { limit, shard, trouble: options.trouble })).toReversed();
   if (options.json) return printJson(entries);
   const job = await client.job(id);
   for (const entry of entries) print(lineOf(entry));

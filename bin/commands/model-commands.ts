@@ -41,7 +41,7 @@ export function modelCommands(program: Command): void {
 
   withGrid(models.command('rm').argument('<name>').description('unload a model and delete the grid’s copy of its file')).action(
     async (name: string, options: GridOptions) => {
-      const removed = (await clientOf(options).remove(`/api/models/${encodeURIComponent(name)}`)) as { offeredBy?: string[] };
+      const removed = await clientOf(options).deleteModel(name);
       const { offeredBy = [] } = removed;
       if (options.json) printJson(removed);
       else if (offeredBy.length > 0)
@@ -52,7 +52,7 @@ export function modelCommands(program: Command): void {
 }
 
 async function list(options: GridOptions): Promise<void> {
-  const models = (await clientOf(options).get('/api/models')) as ModelReport[];
+  const models = await clientOf(options).models();
   if (options.json) return printJson(models);
   if (models.length === 0)
     return print('no models yet; add one with `corpgrid models pull SOURCE`, or start an agent with --models FILE.gguf');
@@ -115,10 +115,8 @@ function contextOf({ contextSize, facts }: ModelReport): string {
 
 async function act(name: string, action: 'load' | 'unload', options: LoadOptions): Promise<void> {
   const split = options.split === undefined ? undefined : parseWhole(options.split, '--split', 1, MAX_STAGES);
-  // Undefined fields are not sent.
-  const body = { device: options.device, split };
   const client = clientOf(options);
-  const started = (await client.post(`/api/models/${encodeURIComponent(name)}/${action}`, body)) as ModelReport;
+  const started = await client.modelAction(name, action, { device: options.device, split });
   // Existing scripts rely on a load that returns at once.
   const waits = action === 'load' && (options.wait ?? (split !== undefined || process.stderr.isTTY));
   const model = waits ? await untilLoaded(client, started.name, options.device) : started;

@@ -49,13 +49,8 @@ export function modelSettingsCommand(models: Command): void {
   for (const flag of Object.values(SAMPLING_FLAGS)) set.option(`${flag} <number>`, 'default for requests that leave it out, or none');
   set.action(async (name: string, options: SetOptions) => {
     const change = changeOf(options);
-    const path = `/api/models/${encodeURIComponent(name)}/settings`;
     const client = clientOf(options);
-    const model = (await (Object.keys(change).length === 0 ? client.get(path) : client.put(path, change))) as Pick<
-      ModelReport,
-      'name' | 'settings'
-    > &
-      Partial<ModelReport>;
+    const model = await (Object.keys(change).length === 0 ? client.model(name) : client.configureModel(name, change));
     if (options.json) printJson(model);
     else
       printTable(

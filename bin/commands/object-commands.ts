@@ -19,7 +19,7 @@ export function objectCommands(program: Command): void {
   )
     .option('--dry-run', 'report what would be deleted, without deleting it')
     .action(async (options: GridOptions & { dryRun?: true }) => {
-      const report = (await clientOf(options).postLong('/api/objects/sweep', { dryRun: options.dryRun === true })) as SweepReport;
+      const report = await clientOf(options).sweepObjects(options.dryRun === true);
       if (options.json) printJson(report);
       else printSwept(report);
     });
@@ -27,7 +27,7 @@ export function objectCommands(program: Command): void {
     .option('--quarantine', 'move damaged objects aside, so that the next submission uploads them again')
     .action(async (options: GridOptions & { quarantine?: true }) => {
       const quarantine = options.quarantine === true;
-      const report = (await clientOf(options).postLong('/api/objects/verify', { quarantine })) as VerifyReport;
+      const report = await clientOf(options).verifyObjects(quarantine);
       failOnFaults(report);
       if (options.json) printJson(report);
       else printVerified(report, quarantine);

@@ -108,14 +108,11 @@ export async function runUpdate(file: string, named: readonly string[], options:
     if (hasFailed) return finish(device, 'not started');
     // It may have been switched off since the list was read.
     if (ids.size === 0 && !isConnected(await client.device(device.id))) return finish(device, 'skipped', 'it is not connected');
-    const started = await client
-      .post(`/api/devices/${device.id}/update`, { package: ref, graceSeconds, connectSeconds })
-      .catch((error: unknown) => {
-        if (error instanceof GridError && error.code === 'CONFLICT') return error;
-        throw error;
-      });
-    const failure =
-      started instanceof GridError ? started.message : await follow(client, started as DeviceSummary, ref.sha256, connectSeconds);
+    const started = await client.updateDevice(device.id, { package: ref, graceSeconds, connectSeconds }).catch((error: unknown) => {
+      if (error instanceof GridError && error.code === 'CONFLICT') return error;
+      throw error;
+    });
+    const failure = started instanceof GridError ? started.message : await follow(client, started, ref.sha256, connectSeconds);
     hasFailed ||= failure !== null;
     finish(device, failure === null ? 'updated' : 'failed', failure ?? undefined);
   }

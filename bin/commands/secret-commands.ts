@@ -3,7 +3,6 @@ import type { Command } from 'commander';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { readPipedSecret } from '#bin/terminal/read-piped-secret.ts';
-import type { SecretSummary } from '#contract/api/secrets.ts';
 import { SecretName } from '#contract/jobs/job-access.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -19,7 +18,7 @@ export function secretCommands(program: Command): void {
 
   ofTenant(secrets.command('list', { isDefault: true }).description('list the names of secrets; their values cannot be read back')).action(
     async (options: Options) => {
-      const list = (await clientOf(options).get(`/api/secrets${queryOf(options)}`)) as SecretSummary[];
+      const list = await clientOf(options).secrets(options.tenant);
       if (options.json) return printJson(list);
       if (list.length === 0) return print('no secrets: add one with `corpgrid secrets set NAME`');
       printTable(
@@ -38,30 +37,26 @@ export function secretCommands(program: Command): void {
   ofTenant(
     secrets.command('set').argument('<name>').description('create or replace a secret; the value comes from a prompt or standard input'),
   ).action(async (name: string, options: Options) => {
-    const [client, route] = [clientOf(options), routeOf(name)];
+    const [client, checked] = [clientOf(options), checkedName(name)];
     const value = await (process.stdin.isTTY ? readHiddenLine(`Value of ${name}: `) : readPipedSecret(process.stdin));
-    const secret = (await client.put(route, { value, tenant: options.tenant })) as SecretSummary;
+    const secret = await client.setSecret(checked, value, options.tenant);
     if (options.json) printJson(secret);
     else print(`stored ${name} for the tenant ${secret.tenant}; a job gets it with --secret ${name}`);
   });
 
   ofTenant(secrets.command('delete').argument('<name>').description('delete a secret; jobs that still need it fail')).action(
     async (name: string, options: Options) => {
-      const deleted = (await clientOf(options).remove(routeOf(name) + queryOf(options))) as Pick<SecretSummary, 'tenant' | 'name'>;
+      const deleted = await clientOf(options).deleteSecret(checkedName(name), options.tenant);
       if (options.json) printJson(deleted);
       else print(`deleted ${name} of the tenant ${deleted.tenant}`);
     },
   );
 }
 
-function queryOf({ tenant }: Options): string {
-  return tenant === undefined ? '' : `?tenant=${encodeURIComponent(tenant)}`;
-}
-
 /** The name is checked here and not quoted: in `NAME=VALUE` it would carry the value into URLs and the audit log. */
-function routeOf(name: string): string {
+function checkedName(name: string): string {
   const { error } = SecretName.safeParse(name);
-  if (error === undefined) return `/api/secrets/${name}`;
+  if (error === undefined) return name;
   throw new GridError('BAD_REQUEST', error.issues[0]?.message ?? 'the name is invalid', {
     path: 'name',
     fix: 'give only the name, such as API_TOKEN; the value comes from a prompt or standard input',

@@ -27,7 +27,7 @@ export function tenantCommands(program: Command): void {
   const tenants = program.command('tenants').description('manage the weights, quotas and allowed hosts of tenants');
   withGrid(tenants.command('list', { isDefault: true }).description('list the weights and quotas of all tenants')).action(
     async (options: GridOptions) => {
-      const list = (await clientOf(options).get('/api/tenants')) as TenantSummary[];
+      const list = await clientOf(options).tenants();
       if (options.json) printJson(list);
       else printTenants(list);
     },
@@ -43,12 +43,12 @@ export function tenantCommands(program: Command): void {
     .action(async (name: string, options: Policy) => {
       const client = clientOf(options);
       if (options.create !== true) await expectTenant(client, name);
-      const tenant = (await client.put(`/api/tenants/${encodeURIComponent(name)}`, {
+      const tenant = await client.setTenant(name, {
         weight: options.weight === undefined ? undefined : parseWeight(options.weight),
         maxRunning: limitOf(options.maxRunning, '--max-running', 1_000_000),
         maxGpus: limitOf(options.maxGpus, '--max-gpus', 100_000),
         allowHosts: options.allowHost && (await import('./access-options.ts')).parseHosts(options.allowHost),
-      })) as TenantSummary;
+      });
       if (options.json) printJson(tenant);
       else printTenants([tenant]);
     });
@@ -56,7 +56,7 @@ export function tenantCommands(program: Command): void {
 
 /** Tenants cannot be deleted, so a typo must not create one. @throws GridError NOT_FOUND */
 async function expectTenant(client: GridClient, name: string): Promise<void> {
-  const names = ((await client.get('/api/tenants')) as TenantSummary[]).map((tenant) => tenant.name);
+  const names = (await client.tenants()).map((tenant) => tenant.name);
   if (names.includes(name)) return;
   throw new GridError('NOT_FOUND', `there is no tenant ${JSON.stringify(name)}`, {
     path: 'name',

@@ -1,10 +1,9 @@
 import type { Command } from 'commander';
 
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
-import { type UsageReport, userOf } from '#contract/api/usage.ts';
+import { userOf } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 import { findKey } from '#sdk/client/find-one.ts';
-import type { KeyLimits } from '#store/rows.ts';
 
 import { withGrid } from './job-commands.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
@@ -28,15 +27,14 @@ export function limitCommand(keys: Command): void {
     .action(async (given: string, options: LimitOptions) => {
       const client = clientOf(options);
       const id = await findKey(client, given);
-      const at = `/api/keys/${encodeURIComponent(id)}/limits`;
-      const before = (await client.get(at)) as KeyLimits;
-      const limits: KeyLimits = {
+      const before = await client.keyLimits(id);
+      const limits = {
         requestsPerMinute: limitOf(options.requests, '--requests', MAX_A_MINUTE, before.requestsPerMinute),
         tokensPerMinute: limitOf(options.tokens, '--tokens', MAX_A_MINUTE, before.tokensPerMinute),
         monthlyTokens: limitOf(options.monthly, '--monthly', Number.MAX_SAFE_INTEGER, before.monthlyTokens),
       };
       const isChange = [options.requests, options.tokens, options.monthly].some((given) => given !== undefined);
-      const now = isChange ? ((await client.put(at, limits)) as KeyLimits) : before;
+      const now = isChange ? await client.setKeyLimits(id, limits) : before;
       if (options.json) return printJson(now);
       printTable(
         ['KEY', 'REQUESTS A MINUTE', 'TOKENS A MINUTE', 'TOKENS A MONTH'],
@@ -53,11 +51,10 @@ export function usageCommand(program: Command): void {
     .option('--from <date>', 'first day to include (UTC), such as 2026-12-01')
     .option('--to <date>', 'first day to exclude (UTC)')
     .action(async (options: UsageOptions) => {
-      const { tenant, of, from, to } = options;
-      const query = new URLSearchParams({ from: String(from === undefined ? monthBegan(new Date()) : parseDay(from, '--from')) });
-      if (to !== undefined) query.set('to', String(parseDay(to, '--to')));
-      if (tenant !== undefined) query.set('tenant', tenant);
-      const all = (await clientOf(options).get(`/api/usage?${query.toString()}`)) as UsageReport[];
+      const { tenant, of } = options;
+      const from = options.from === undefined ? monthBegan(new Date()) : parseDay(options.from, '--from');
+      const to = options.to === undefined ? undefined : parseDay(options.to, '--to');
+      const all = await clientOf(options).usage({ from, to, tenant });
       // Only administrators may resolve a key by name, and a revoked key still has usage records.
       const sums = all.filter(({ apiKey, keyName }) => of === undefined || apiKey === of || keyName === of);
       if (options.json) return printJson(sums);

@@ -15,6 +15,17 @@ export interface ActorRow {
   readonly lastError?: string;
 }
 
+export interface ActorNode extends ActorRow {
+  readonly children: readonly ActorNode[];
+}
+
+/** The response of `GET /api/actors`. */
+export interface ActorTree {
+  readonly tree: ActorNode;
+  readonly accounting: Readonly<Record<'sent' | 'handled' | 'deadLettered' | 'queued' | 'lost', number>>;
+  readonly deadLetters: { readonly counts: Readonly<Record<string, number>> };
+}
+
 /** All live actors that have the same protocol, and whose supervisors are of the same kind. */
 export interface ActorKind {
   /** The protocols from the top of the tree down, as in `jobs/job/quorum`. */

@@ -12,6 +12,7 @@ export const PolicyChange = z.strictObject({
   /** Replaces the hosts that the tenant's jobs may ask for. */
   allowHosts: HostPatterns.optional(),
 });
+export type PolicyChange = z.input<typeof PolicyChange>;
 
 /** One tenant in the response of `GET /api/tenants`. A limit of null is unlimited. */
 export interface TenantSummary {

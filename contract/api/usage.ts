@@ -11,6 +11,13 @@ export interface UsageReport {
   readonly completionTokens: number;
 }
 
+/** Null: no limit. Months are UTC. */
+export interface KeyLimits {
+  readonly requestsPerMinute: number | null;
+  readonly tokensPerMinute: number | null;
+  readonly monthlyTokens: number | null;
+}
+
 /** A display name for the key. The grid's own audits of completions are accounted too. */
 export function userOf({ apiKey, keyName }: Pick<UsageReport, 'apiKey' | 'keyName'>): string {
   return keyName ?? (apiKey === 'audits' ? 'completion audits by the grid' : apiKey);

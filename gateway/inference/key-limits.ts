@@ -1,4 +1,4 @@
-import type { KeyLimits } from '#store/rows.ts';
+import type { KeyLimits } from '#contract/api/usage.ts';
 
 /**
  * Tracks a key's usage of its limits: token buckets that refill within a minute, and a monthly budget (UTC). Each coordinator keeps its own

@@ -1,4 +1,3 @@
-import type { KeySummary } from '#contract/api/access.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
@@ -102,7 +101,7 @@ export async function findLock(client: GridClient, given: string): Promise<Envir
 
 /** Resolves an id, id prefix or name to an API key's id. Names and prefixes match only valid keys. */
 export async function findKey(client: GridClient, given: string): Promise<string> {
-  const keys = (await client.get('/api/keys')) as KeySummary[];
+  const keys = await client.keys();
   if (keys.some(({ id }) => id === given)) return given;
   const valid = keys.filter((key) => keyState(key, Date.now()) === 'valid');
   return findOne(given, valid, { what: 'key', list: 'corpgrid keys list' });

@@ -7,6 +7,7 @@ import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
+import { type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
 import { throughRestarts } from './follow.ts';
 import { createGridApi, type GridApi } from './grid-api.ts';
 import { nodeRequest, type Reply } from './node-request.ts';
@@ -34,17 +35,12 @@ export interface GridClient extends GridApi {
   readonly url: string;
   /** Uploads the object unless the grid has it, and returns whether it was sent. `signal` aborts the upload. Like `submit`, it is repeated after a restart of the coordinator. */
   upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, onUnreachable?: () => void): Promise<boolean>;
+  /** Untyped requests, for tests and benchmarks. The product uses the typed routes. */
   get(path: string): Promise<unknown>;
   post(path: string, body?: unknown): Promise<unknown>;
-  /** Like `post`, for work that may take the grid up to an hour before it responds. */
-  postLong(path: string, body: unknown): Promise<unknown>;
-  postForm(path: string, form: FormData): Promise<unknown>;
-  /** A request whose response is read as it arrives, until `signal` aborts it. */
-  postStream(path: string, body: unknown, signal: AbortSignal): Promise<Response>;
-  /** A GET whose body the caller reads, for large responses. */
-  open(path: string, signal?: AbortSignal): Promise<Response>;
   put(path: string, body: unknown): Promise<unknown>;
   remove(path: string): Promise<unknown>;
+  open(path: string, signal?: AbortSignal): Promise<Response>;
 }
 
 type Fetch<R extends Reply> = (url: URL, init: RequestInit) => Promise<R>;
@@ -109,12 +105,12 @@ export async function* bytesOf(response: Response, signal?: AbortSignal): AsyncG
   signal?.throwIfAborted();
 }
 
-async function jsonOf<T>(response: Reply): Promise<T> {
+async function jsonOf(response: Reply): Promise<unknown> {
   const text = await response.text().catch((error: unknown) => {
     throw brokenOff(error);
   });
   try {
-    return JSON.parse(text) as T;
+    return JSON.parse(text);
   } catch (cause) {
     throw new GridError('UNREACHABLE', 'the server at this URL is not a grid', { path: '--url', fix: 'check the address', cause });
   }
@@ -126,7 +122,7 @@ export interface GridClientOptions {
   readonly key: string | undefined;
   /** Pins the grid's TLS certificate, for every connection of this process to these URLs: `sha256//…`, as `corpgrid up` prints it. */
   readonly pin?: string | undefined;
-  /** Sends the GET and POST requests for JSON. The default, `fetch`, follows the settings of the SDK's user. */
+  /** Sends the ordinary requests for JSON. The default, `fetch`, follows the settings of the SDK's user. */
   readonly jsonWith?: Fetch<Reply>;
   readonly scheduler?: Pick<Host['scheduler'], 'after'>;
 }
@@ -138,7 +134,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
   /** Before the first answer, a failure more likely means a wrong address than an outage. */
   let hasAnswered = false;
 
-  function withKey(init: RequestInit): RequestInit {
+  function checkedKey(): string {
     if (key === undefined) {
       throw new GridError('UNAUTHENTICATED', 'no key was given', {
         path: '--key',
@@ -151,15 +147,14 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
         fix: 'pass the key as it was printed: cg_ followed by letters and digits',
       });
     }
-    const headers = { authorization: `Bearer ${key}`, ...(typeof init.body === 'string' ? { 'content-type': 'application/json' } : {}) };
-    return { ...init, headers };
+    return key;
   }
 
   /** Sends a request to the coordinator that responded last, and fails over to the others in turn. */
-  async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, timeoutMs = TIMEOUT_MS): Promise<R> {
+  async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, isSlow = false): Promise<R> {
     const others = urls.filter((one) => one !== url);
     for (;;) {
-      const answer = await sendOnce(fetch, at, init, timeoutMs);
+      const answer = await sendOnce(fetch, at, init, isSlow ? LONG_TIMEOUT_MS : TIMEOUT_MS);
       if (!(answer instanceof GridError)) return answer;
       const next = init.signal?.aborted !== true && isForOthers(answer.cause, init) ? others.shift() : undefined;
       if (next === undefined) throw answer;
@@ -193,22 +188,22 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
     return response;
   }
 
-  async function json<T>(fetch: Fetch<Reply>, path: string, init: RequestInit, timeoutMs?: number): Promise<T> {
-    return jsonOf(await send(fetch, path, withKey(init), timeoutMs));
+  async function json(request: ApiRequest): Promise<unknown> {
+    const init = requestInit(request, checkedKey());
+    // `fetch` waits only five minutes for a response, and `nodeRequest` cannot send a form.
+    const slowFetch = typeof init.body === 'object' ? pinnedFetch : nodeRequest;
+    return jsonOf(await send<Reply>(request.isSlow === true ? slowFetch : jsonWith, request.path, init, request.isSlow));
   }
+  const open = async (request: ApiRequest): Promise<Response> =>
+    send(pinnedFetch, request.path, requestInit(request, checkedKey()), request.isSlow);
 
-  const get = (path: string, signal: AbortSignal | null = null): Promise<unknown> => json(jsonWith, path, { signal });
-  const post = <T>(path: string, body?: unknown, signal: AbortSignal | null = null): Promise<T> =>
-    json(jsonWith, path, { method: 'POST', signal, ...(body !== undefined && { body: JSON.stringify(body) }) });
-  const open = async (path: string, signal: AbortSignal | null = null, isSlow = false): Promise<Response> =>
-    send(pinnedFetch, path, withKey({ signal }), isSlow ? LONG_TIMEOUT_MS : TIMEOUT_MS);
-
-  const api = createGridApi({ get, post, open });
+  const api = createGridApi({ json, open });
+  const { get, post, put, remove } = verbsOf({ json, open });
   const repeated = <T>(request: () => Promise<T>, signal?: AbortSignal, onUnreachable?: () => void): Promise<T> =>
     throughRestarts(request, { probe: () => api.whoami(), hasAnswered: () => hasAnswered, signal, onUnreachable });
 
   async function upload(ref: ObjectRef, source: ObjectSource, signal: AbortSignal | undefined): Promise<boolean> {
-    const offer = await post<{ state: unknown; put: unknown }>('/api/objects', ref, signal);
+    const offer = (await json({ method: 'POST', path: '/api/objects', body: ref, signal })) as { state: unknown; put: unknown };
     if (offer.state === 'present') return false;
     const put = (await import('#contract/primitives.ts')).SignedRequest.parse(offer.put);
     const init = {
@@ -218,7 +213,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
       signal: signal ?? null,
       ...('bytes' in source ? {} : STREAMED_BODY),
     };
-    const response = await send(pinnedFetch, put.url, init, LONG_TIMEOUT_MS);
+    const response = await send(pinnedFetch, put.url, init, true);
     await response.body?.cancel();
     return true;
   }
@@ -232,13 +227,10 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
     // The client chooses the job's id, so a repeated submission creates no second job.
     submit: (submission) => repeated(() => api.submit(submission)),
     get,
-    post: (path, body) => post(path, body),
-    postLong: (path, body) => json(nodeRequest, path, { method: 'POST', body: JSON.stringify(body) }, LONG_TIMEOUT_MS),
-    postForm: (path, form) => json(pinnedFetch, path, { method: 'POST', body: form }, LONG_TIMEOUT_MS),
-    postStream: async (path, body, signal) => send(pinnedFetch, path, withKey({ method: 'POST', body: JSON.stringify(body), signal })),
-    open,
-    put: (path, body) => json(pinnedFetch, path, { method: 'PUT', body: JSON.stringify(body) }),
-    remove: (path) => json(pinnedFetch, path, { method: 'DELETE' }),
+    post,
+    put,
+    remove,
+    open: (path, signal) => open({ path, signal }),
   };
 }
 

@@ -81,7 +81,7 @@ async function* eventsOf(response: Response): AsyncGenerator<string> {
  * @throws the signal's reason; GridError if the grid refuses the request, the model fails, or the stream ends early
  */
 export async function streamChat(
-  client: Pick<GridClient, 'postStream'>,
+  client: Pick<GridClient, 'openCompletion'>,
   request: ChatRequest,
   listener: ChatListener,
   signal: AbortSignal,
@@ -90,7 +90,7 @@ export async function streamChat(
   const reply = { id: '', model: request.model, content: '', reasoning: '', finishReason: 'stop', usage };
   try {
     const body = { ...request, stream: true, stream_options: { include_usage: true } };
-    for await (const data of eventsOf(await client.postStream('/v1/chat/completions', body, signal))) {
+    for await (const data of eventsOf(await client.openCompletion('chat/completions', body, signal))) {
       if (data === '[DONE]') return reply;
       const { id, choices, usage: used } = chunkOf(data);
       const [reasoning, content] = [choices[0]?.delta.reasoning_content ?? '', choices[0]?.delta.content ?? ''];

@@ -1,3 +1,4 @@
+import type { KeyLimits } from '#contract/api/usage.ts';
 import type { AuditEvent } from '#contract/api/access.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
@@ -24,7 +25,6 @@ import type {
   EnrolmentTokenRow,
   FileRow,
   JobRow,
-  KeyLimits,
   ManifestRow,
   ModelRow,
   VoteRow,

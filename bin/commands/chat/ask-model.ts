@@ -1,5 +1,4 @@
 import { note } from '#bin/terminal/print.ts';
-import type { ModelReport } from '#contract/inference/models.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { type ChatListener, type ChatReply, type ChatRequest, streamChat } from '#sdk/client/stream-chat.ts';
 
@@ -9,7 +8,7 @@ const QUIET_MS = 1_000;
 /** Null if the model is loaded: it is reading the prompt, or serving other requests. */
 async function reasonToWait(client: GridClient, name: string): Promise<string | null> {
   // A key that may not list the models still gets its reply.
-  const models = (await client.get('/api/models').catch(() => [])) as ModelReport[];
+  const models = await client.models().catch(() => []);
   const model = models.find((known) => known.name === name || known.settings?.aliases.includes(name));
   if (model === undefined) return `waiting for ${name} ...`;
   return model.replicas.some(({ state }) => state === 'ready') ? null : `loading ${name} ...`;

@@ -29,7 +29,7 @@ Ctrl-C stops a reply.`;
 /** @throws GridError NOT_FOUND */
 async function checkModel(client: GridClient, model: string): Promise<void> {
   if (model === '') throw new GridError('BAD_REQUEST', 'the name of the model is missing', { fix: '`corpgrid models` lists them' });
-  await client.get(`/v1/models/${encodeURIComponent(model)}`);
+  await client.callableModel(model);
 }
 
 /** Returns what to tell the user. */

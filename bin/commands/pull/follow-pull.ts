@@ -11,7 +11,7 @@ const BAD_INPUT = ['BAD_MODEL', 'BAD_REQUEST', 'BAD_CONFIGURATION'] as const;
 
 /** Shows the progress of a pull until it has finished, and returns the model's name. */
 export async function followPull(client: GridClient, { id }: PullReport, doing: string): Promise<string> {
-  const poll = async (): Promise<PullReport> => (await client.get(`/api/models/pulls/${encodeURIComponent(id)}`)) as PullReport;
+  const poll = (): Promise<PullReport> => client.pull(id);
   const report = await showFollowing(
     (pull: PullReport) => pullLine(pull, doing),
     (listener) => follow(poll, ({ state }) => state === 'done' || state === 'failed', listener),

@@ -94,7 +94,7 @@ async function pull(source: string, options: PullOptions): Promise<ModelReport> 
   const wanted = { source, name: options.name, sha256, contextSize, base, scale, quantize };
   const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false });
   if (typeof options.projector === 'string') await addFile(client, { source: options.projector, name, asProjector: true });
-  const model = ((await client.get('/api/models')) as ModelReport[]).find((m) => m.name === name);
+  const model = (await client.models()).find((m) => m.name === name);
   if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
   return model;
 }

@@ -2,7 +2,7 @@ import { checkModel } from '#actors/model-download/check-model.ts';
 import { modelSize } from '#bin/terminal/model-size.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
-import { ModelName, type PullModel, type PullReport } from '#contract/inference/models.ts';
+import { ModelName, type PullModel } from '#contract/inference/models.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -33,8 +33,8 @@ export async function uploadModel(client: GridClient, given: PullModel): Promise
   const whole = opened === null || quantize !== undefined ? await convertLocalModel(local, quantize) : opened;
   const { file, parts } = await sendFile(client, whole, sha256);
   const model = { ...wanted, name, file };
-  if (parts.length > 1) return followPull(client, (await client.post('/api/models/parts', { ...model, parts })) as PullReport, 'joining');
-  await client.postLong('/api/models', model);
+  if (parts.length > 1) return followPull(client, await client.joinModel({ ...model, parts: [...parts] }), 'joining');
+  await client.addModel(model);
   return name;
 }
 

@@ -52,7 +52,7 @@ export function fileForm(name = 'input.jsonl'): FormData {
   return form;
 }
 
-export const file: Resource = async ({ owner }) => idOf(await owner.postForm('/v1/files', fileForm('secret-file.jsonl')));
+export const file: Resource = async ({ owner }) => idOf(await owner.addFile(fileForm('secret-file.jsonl')));
 
 export async function batchRequest(scene: Scene): Promise<object> {
   return { input_file_id: await file(scene), endpoint: '/v1/completions', completion_window: '24h', metadata: { note: 'a' } };

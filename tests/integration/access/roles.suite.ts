@@ -21,7 +21,7 @@ export function rolesSuite(sceneOf: () => Scene): void {
     ((await client.get(path)) as { data: { id: string }[] }).data.map(({ id }) => id);
 
   async function runBatch({ client }: Holder): Promise<{ id: string; output_file_id: string | null; error_file_id: string | null }> {
-    const file = (await client.postForm('/v1/files', the.fileForm())) as { id: string };
+    const file = await client.addFile(the.fileForm());
     const { id } = (await client.post('/v1/batches', {
       input_file_id: file.id,
       endpoint: '/v1/completions',

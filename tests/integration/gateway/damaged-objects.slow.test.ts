@@ -66,7 +66,7 @@ it('no reader passes a damaged object as good, and an export restores everything
   const form = new FormData();
   form.set('purpose', 'user_data');
   form.set('file', new Blob([large]), 'large.txt');
-  const file = (await grid.client.postForm('/v1/files', form)) as { id: string };
+  const file = await grid.client.addFile(form);
   expect(await grid.corpgrid('objects', 'verify')).toMatchObject({ code: 0, stdout: expect.stringMatching(/^4 objects intact/) as string });
 
   const data = path.join(grid.folder, 'data');

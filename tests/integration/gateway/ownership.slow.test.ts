@@ -39,7 +39,7 @@ describe('object ownership', () => {
     const form = new FormData();
     form.set('purpose', 'user_data');
     form.set('file', new Blob([FILE]), 'file.txt');
-    await client.postForm('/v1/files', form);
+    await client.addFile(form);
   });
   afterAll(() => endWithoutLeak(grid));
 

@@ -63,7 +63,7 @@ it('accepts the pinned key for requests, long requests and WebSockets, and the c
   const { url, pin, cert } = await serve();
   const client = createGridClient({ url, key: 'cg_test', pin: `${OTHER_PIN};${pin}` });
   expect(await client.get('/a')).toEqual({ ok: true });
-  expect(await client.postLong('/b', {})).toEqual({ ok: true });
+  expect(await client.sweepObjects(true)).toEqual({ ok: true });
   await once(openWebSocket(new URL(url.replace('https', 'wss')), {}), 'open');
   const [response] = await once(get(url, { ca: cert, agent: false }), 'response');
   expect(response.resume().statusCode).toBe(200);
@@ -76,7 +76,7 @@ it('sends nothing to a server with another key, or to a self-signed one without 
   const client = createGridClient({ url, key: 'cg_test', pin: OTHER_PIN });
   const mismatch = `does not match the pin: the server has ${pin}`;
   await expect(client.get('/')).rejects.toThrow(mismatch);
-  await expect(client.postLong('/', {})).rejects.toThrow(mismatch);
+  await expect(client.sweepObjects(true)).rejects.toThrow(mismatch);
   await expect(once(openWebSocket(new URL(url.replace('https', 'wss')), {}), 'open')).rejects.toThrow(mismatch);
   pinOrigins([url], OTHER_PIN, { orAuthorities: true });
   await expect(client.get('/')).rejects.toThrow(mismatch);

@@ -71,9 +71,8 @@ export function createGridHttp(options: { base: string; key: string; fetch: Fetc
     return (await response.json()) as T;
   }
   const api = createGridApi({
-    get: (path) => request('GET', path),
-    post: (path, body) => request('POST', path, body),
-    open: (path, signal) => call(path, signal ? { signal } : {}),
+    json: ({ method = 'GET', path, body }) => request(method, path, body),
+    open: ({ path, signal }) => call(path, signal ? { signal } : {}),
   });
 
   return {

@@ -46,12 +46,12 @@ it('a grid that is slow to respond is not reported as missing', async () => {
 
 it('a sweep may take longer than a minute', async () => {
   const { client, host, asked } = await slowGrid('/api/objects/sweep');
-  const swept = client.postLong('/api/objects/sweep', { dryRun: false });
+  const swept = client.sweepObjects(false);
   const response = await asked();
   await host.advance(59 * MINUTE);
   response.writeHead(409).end('{"code":"CONFLICT","message":"not now"}');
   await expect(swept).rejects.toMatchObject({ code: 'CONFLICT', message: 'not now' });
-  const endless = expect(client.postLong('/api/objects/sweep', {})).rejects.toMatchObject({ code: 'UNREACHABLE' });
+  const endless = expect(client.sweepObjects(false)).rejects.toMatchObject({ code: 'UNREACHABLE' });
   await waitUntil('it waits again', () => host.pendingTimers === 1);
   await host.advance(60 * MINUTE);
   await endless;

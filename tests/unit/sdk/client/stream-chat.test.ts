@@ -8,9 +8,9 @@ const USAGE = { id: 'c1', choices: [], usage: { prompt_tokens: 7, completion_tok
 /** Reads these events, which arrive one byte at a time. */
 function read(events: readonly (object | string)[]) {
   const text = events.map((event) => `: keep-alive\n\ndata: ${typeof event === 'string' ? event : JSON.stringify(event)}\n\n`).join('');
-  const postStream = async (): Promise<Response> =>
+  const openCompletion = async (): Promise<Response> =>
     new Response(ReadableStream.from([...Buffer.from(text)].map((byte) => Uint8Array.of(byte))));
-  return streamChat({ postStream }, { model: 'm', messages: [] }, { onReasoning() {}, onContent() {} }, new AbortController().signal);
+  return streamChat({ openCompletion }, { model: 'm', messages: [] }, { onReasoning() {}, onContent() {} }, new AbortController().signal);
 }
 
 describe('streamChat', () => {

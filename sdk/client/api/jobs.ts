@@ -1,0 +1,66 @@
+import type { EnvironmentSummary } from '#contract/api/environments.ts';
+import type { JobUpdate, UpdateQuery } from '#contract/api/job-update.ts';
+import type { HistoryEntry, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { ResultTable } from '#contract/api/result-table.ts';
+import type { ReuseReport } from '#contract/api/reuse-report.ts';
+import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
+import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import type { Submission } from '#contract/jobs/job-spec.ts';
+import type { WhyPending } from '#contract/jobs/why-pending.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
+
+import type { Query, Verbs } from './transport.ts';
+
+const job = (id: string): string => `/api/jobs/${encodeURIComponent(id)}`;
+const environment = (id: string): string => `/api/environments/${encodeURIComponent(id)}`;
+
+/** Jobs, their results and their environments. */
+export function jobRoutes({ get, post, remove, open }: Verbs) {
+  return {
+    submit: (submission: Submission) => post<JobSummary>('/api/jobs', submission),
+    /** Runs a job that failed or was cancelled again, with the id `again` or a new one. With `failedOnly` it keeps the accepted shards. */
+    retry: (id: string, again?: string, failedOnly = false) =>
+      post<JobSummary>(
+        `${job(id)}/retry`,
+        again === undefined && !failedOnly ? undefined : { id: again, ...(failedOnly && { failed: true }) },
+      ),
+    jobs: (limit = 100) => get<JobSummary[]>('/api/jobs', { limit }),
+    job: (id: string) => get<JobSummary>(job(id)),
+    /** Waits for a change if the query has `seen`. A released coordinator answers NOT_FOUND. */
+    jobUpdate: (id: string, query: UpdateQuery, signal?: AbortSignal) => get<JobUpdate>(`${job(id)}/updates`, { ...query }, signal),
+    /** Newest first. */
+    jobHistory: (id: string, query: Query) => get<HistoryEntry[]>(`${job(id)}/log`, query),
+    logs: (id: string, query: Query) => get<LogPage>(`${job(id)}/logs`, query),
+    shard: (id: string, index: number) => get<ShardDetail>(`${job(id)}/shards/${index}`),
+    why: (id: string, index?: number) => get<WhyPending>(`${job(id)}/${index === undefined ? '' : `shards/${index}/`}why`),
+    control: (id: string, action: 'pause' | 'resume' | 'cancel') => post<JobSummary>(`${job(id)}/${action}`),
+    deleteJob: (id: string) => remove<unknown>(job(id)),
+    reuse: (id: string) => get<ReuseReport>(`${job(id)}/reuse`),
+
+    outputs: (id: string) => get<{ index: number; ref: ObjectRef }[]>(`${job(id)}/outputs`),
+    /** One page of reports, starting at the shard `from`. */
+    shardReports: (id: string, from: number, limit?: number) => get<ShardReport[]>(`${job(id)}/shards`, { from, limit }),
+    output: (id: string, index: number, signal?: AbortSignal) => open({ path: `${job(id)}/shards/${index}/output`, signal }),
+    /** The parameters, outcomes and results of the first shards. */
+    table: (id: string, limit: number) => get<ResultTable>(`${job(id)}/table`, { limit }),
+    /** The same for all shards: a `ResultTable`, or a CSV file. */
+    openTable: (id: string, format: 'json' | 'csv', signal?: AbortSignal) =>
+      open({ path: `${job(id)}/table?format=${format}`, signal, isSlow: true }),
+    /** The job's result as one file. */
+    result: (id: string) => open({ path: `${job(id)}/result` }),
+    /** A link to all results as one archive, which needs no key. */
+    archiveLink: (id: string) => get<{ url: string }>(`${job(id)}/archive`),
+    receipt: (id: string, index: number) => get<Receipt>(`${job(id)}/shards/${index}/receipt`),
+    receipts: (id: string) => get<Receipt[]>(`${job(id)}/receipts`),
+    /** The same JSON, unparsed. */
+    openReceipts: (id: string) => open({ path: `${job(id)}/receipts` }),
+
+    environments: () => get<EnvironmentSummary[]>('/api/environments'),
+    environment: (id: string) => get<EnvironmentSummary>(environment(id)),
+    environmentLock: (id: string) => get<EnvironmentLock>(`${environment(id)}/lock`),
+    deleteEnvironment: (id: string) => remove<unknown>(environment(id)),
+    /** Of the environment that the job got, which may have left the cache. */
+    jobLock: (id: string) => get<EnvironmentLock>(`${job(id)}/lock`),
+  };
+}
