@@ -3,8 +3,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { EnrolReply } from '#contract/agent/agent-link.ts';
-import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { enrolBytes, EnrolReply } from '#contract/agent/enrolment.ts';
 import { DeviceId, PublicKey } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';

@@ -1,5 +1,4 @@
-import type { EnrolReply } from '#contract/agent/agent-link.ts';
-import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 
 export interface Enrolment {

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { EnrolReply, EnrolRequest } from '#contract/agent/agent-link.ts';
+import { EnrolReply, EnrolRequest } from '#contract/agent/enrolment.ts';
 import { EngineRequest } from '#contract/agent/engine-request.ts';
 import { ClusterReport } from '#contract/api/cluster-report.ts';
 import { Builder, EnvironmentSummary } from '#contract/api/environments.ts';

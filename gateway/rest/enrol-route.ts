@@ -1,8 +1,7 @@
 import type { FastifyInstance } from 'fastify';
 
 import { secretHash } from '#actors/tenant/key.ts';
-import { EnrolRequest, type EnrolReply } from '#contract/agent/agent-link.ts';
-import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { enrolBytes, EnrolRequest, type EnrolReply } from '#contract/agent/enrolment.ts';
 import { RotateRequest, rotateBytes } from '#contract/receipts/former-keys.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';

@@ -2,8 +2,8 @@ import { WebSocket } from 'ws';
 
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
-import type { ToAgent, AgentHello, EnrolReply, FromAgent } from '#contract/agent/agent-link.ts';
-import { enrolBytes } from '#contract/agent/enrolment.ts';
+import type { ToAgent, AgentHello, FromAgent } from '#contract/agent/agent-link.ts';
+import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

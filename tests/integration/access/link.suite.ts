@@ -4,7 +4,8 @@ import fc from 'fast-check';
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 import { WebSocket } from 'ws';
 
-import { AgentHello, commandsOf, FromAgent, type EnrolReply, type ToAgent } from '#contract/agent/agent-link.ts';
+import { AgentHello, commandsOf, FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
+import type { EnrolReply } from '#contract/agent/enrolment.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

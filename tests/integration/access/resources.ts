@@ -1,8 +1,7 @@
 import { randomUUID } from 'node:crypto';
 
-import type { EnrolRequest } from '#contract/agent/agent-link.ts';
 import { engineRequestBytes } from '#contract/agent/engine-request.ts';
-import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { enrolBytes, type EnrolRequest } from '#contract/agent/enrolment.ts';
 import { toHex } from '#contract/hex.ts';
 import { rotateBytes } from '#contract/receipts/former-keys.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';

@@ -5,8 +5,8 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { WebSocket } from 'ws';
 
 import { startAgent } from '#agent/agent.ts';
-import type { AgentHello, EnrolReply, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
-import { enrolBytes } from '#contract/agent/enrolment.ts';
+import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { enrolBytes, type EnrolReply } from '#contract/agent/enrolment.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { realHost } from '#runtime/host.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';

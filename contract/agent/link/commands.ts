@@ -1,0 +1,236 @@
+import { z } from 'zod';
+
+import { EnvironmentOrder } from '../../environments/built-environment.ts';
+import { BuildOrder } from '../../environments/environment-request.ts';
+import { AdapterPart } from '../../inference/adapted-model.ts';
+import { ComputeMessage, GenerateMessage, GenerationId, ReattachMessage } from '../../inference/generation.ts';
+import { LoadPlan } from '../../inference/model-settings.ts';
+import { ContextSize } from '../../inference/models.ts';
+import { KernelLaunch } from '../../jobs/gpu-kernel.ts';
+import { Limits } from '../../jobs/job-spec.ts';
+import { CheckpointSignal, MAX_BUNDLES, MAX_RUN_ARGUMENTS, OkExitCodes } from '../../jobs/process-fields.ts';
+import { JobKind } from '../../jobs/requirements.ts';
+import { Body, Fence, JobId, Label, MODEL_LIMIT, Sha256, SignedRequest } from '../../primitives.ts';
+import { MAX_VOTE_BATCH } from '../../receipts/vote-batch.ts';
+import { AccessOrder } from '../access-order.ts';
+import { RestartMessage, UpdateMessage } from '../agent-update.ts';
+import { STAGE_COMMANDS } from '../stage-link.ts';
+import { Disturbance } from '../vitals.ts';
+import { GpuIndices } from './hello.ts';
+
+/** The messages from a coordinator to an agent. */
+
+/** Sent only to agents with the feature `checkpoints`; others get the command without it. */
+const CheckpointOrder = z.strictObject({
+  everySeconds: z.number().min(1).max(86_400),
+  /** The checkpoint to resume from. The agent verifies it, and starts from the beginning if it is invalid. */
+  from: Body.optional(),
+  signal: CheckpointSignal.optional(),
+});
+
+/** How a shard of `kind: process` runs, for agents with the feature `process-tree`. All placeholders are filled in. */
+const ProcessSpec = z.strictObject({
+  /**
+   * The program and its arguments, in place of the module and `args`. The module then has no bytes; the vote signs its hash. More than
+   * 1,024 are sent only to agents with the feature `long-commands`.
+   */
+  argv: z.array(z.string()).min(1).max(MAX_RUN_ARGUMENTS).optional(),
+  env: z.record(z.string(), z.string()),
+  /** File sets that all shards of the job share. */
+  bundles: z.array(z.strictObject({ body: Body, readOnly: z.boolean() })).max(MAX_BUNDLES),
+  /** The built environment to mount. Sent only to agents with the feature that `LAYOUT_FEATURES` lists for its layout. */
+  environment: EnvironmentOrder.optional(),
+  /** An environment to build instead of running a command. For builders with the feature `environment-builds`. */
+  build: BuildOrder.optional(),
+  /** The shard's own input: one file, or a file set. */
+  file: z.strictObject({ path: z.string(), executable: z.boolean(), body: Body }).optional(),
+  fileSet: Body.optional(),
+  outputs: z.array(z.string()).optional(),
+  okExitCodes: OkExitCodes,
+  access: AccessOrder.optional(),
+  cores: z.number().positive(),
+  gpus: z.number().int().nonnegative(),
+});
+export type ProcessSpec = z.infer<typeof ProcessSpec>;
+
+/** The feature of an agent that confines an attempt to the GPUs in its command. */
+export const GPU_GRANTS = 'gpu-grants';
+
+/** A GPU that placement reserved for an attempt, by its place in `capabilities.gpus`, and the memory that is reserved on it. */
+const GpuGrant = z.strictObject({ index: z.number().int().min(0).max(63), memoryMiB: z.number().int().nonnegative() });
+export type GpuGrant = z.infer<typeof GpuGrant>;
+
+/** The feature of an agent that queues attempts behind those of the same job, and hands them back on request. */
+export const QUEUES = 'queues';
+
+/** One execution of one shard. */
+export const AttemptSpec = z.strictObject({
+  type: z.literal('run'),
+  partition: z.number().int().min(0).max(255),
+  fence: Fence,
+  job: JobId,
+  shard: z.number().int().nonnegative(),
+  /** One of the kinds in the agent's capabilities. */
+  kind: JobKind.exclude(['inference']),
+  module: Body,
+  args: z.array(z.string()).max(64),
+  /** Standard input: the parts one after the other, each preceded by its length when `framed`. */
+  input: z.array(Body).max(100_000),
+  /** In place of `input`: an object that lists them (input-list.ts). For agents with the feature `input-lists`. */
+  inputList: Body.optional(),
+  framed: z.boolean(),
+  /** The input digest that the vote signs: SHA-256 over the parts' hashes and the arguments. */
+  inputDigest: Sha256,
+  limits: Limits,
+  /** The launch parameters, for `kind: kernel` only. */
+  kernel: KernelLaunch.optional(),
+  /** For agents with the feature `gpu-grants`. Left out: the job reserves no GPU. */
+  gpus: z.array(GpuGrant).min(1).max(64).optional(),
+  process: ProcessSpec.optional(),
+  checkpoint: CheckpointOrder.optional(),
+  /** The coordinator accepts `attemptReport` messages, and `fault` in `attemptFailed`. For agents with the feature `attempt-reports`. */
+  reports: z.literal(true).optional(),
+  /** The coordinator accepts `cause` in `attemptFailed`. For agents with the feature `failure-codes`. */
+  codes: z.literal(true).optional(),
+  /** The coordinator accepts `report` in a vote. For agents with the feature `vote-reports`. */
+  voteReports: z.literal(true).optional(),
+  /**
+   * The slots that are reserved for the job on this machine. The attempt is queued until fewer of the job's attempts run. Absent: it starts
+   * at once. For agents with the feature `queues`.
+   */
+  slots: z.number().int().min(1).max(4096).optional(),
+  /**
+   * The agent may hand the attempt back when the machine is needed, except for these disturbances. Absent: it may not hand it back. For
+   * agents with the feature `gives-way`.
+   */
+  through: z.array(Disturbance).max(2).optional(),
+});
+export type AttemptSpec = z.infer<typeof AttemptSpec>;
+
+/**
+ * How long the grid waits for an attempt's result before it leases the shard again, in milliseconds. It exceeds the module's time limit, to
+ * allow for transfers and suspensions.
+ */
+export function resultTimeoutMs({ timeoutSeconds }: Limits): number {
+  return timeoutSeconds * 1_000 + 300_000;
+}
+
+/** The fields that differ between the shards of a job. */
+const OF_SHARD = {
+  fence: true,
+  shard: true,
+  args: true,
+  input: true,
+  inputList: true,
+  inputDigest: true,
+  gpus: true,
+  process: true,
+  checkpoint: true,
+} as const;
+
+/** Runs many shards of one job, with the shared fields sent once. For agents with the feature `batches`. */
+export const AttemptSpecs = z.strictObject({
+  ...AttemptSpec.omit(OF_SHARD).shape,
+  type: z.literal('runs'),
+  shards: z.array(AttemptSpec.pick(OF_SHARD)).max(4096),
+});
+export type AttemptSpecs = z.infer<typeof AttemptSpecs>;
+
+/** Packs commands that have the shared fields of `first`. */
+export function batchOf(first: AttemptSpec, commands: readonly AttemptSpec[]): AttemptSpecs {
+  const part = (command: AttemptSpec, isOfShard: boolean): unknown =>
+    Object.fromEntries(Object.entries(command).filter(([name]) => name in OF_SHARD === isOfShard));
+  return { ...(part(first, false) as object), type: 'runs', shards: commands.map((command) => part(command, true)) } as AttemptSpecs;
+}
+
+/** Expands a batch into single commands. */
+export function commandsOf({ type: _type, shards, ...shared }: AttemptSpecs): AttemptSpec[] {
+  return shards.map((shard) => ({ ...shared, ...shard, type: 'run' }));
+}
+
+/** A file in the grid's store, and how to download it. */
+const FileDelivery = z.strictObject({
+  size: z.number().int().positive().max(MODEL_LIMIT),
+  get: SignedRequest,
+  /** The SHA-256 of each 8 MiB of the file, 32 bytes each. */
+  chunks: Body,
+});
+export type FileDelivery = z.infer<typeof FileDelivery>;
+
+/** An adapter, and the SHA-256 of the model file that it changes. */
+const AdapterDelivery = z.strictObject({ ...AdapterPart.shape, ...FileDelivery.shape, base: Sha256 });
+export type AdapterDelivery = z.infer<typeof AdapterDelivery>;
+
+const ProjectorDelivery = z.strictObject({ ...FileDelivery.shape, sha256: Sha256 });
+export type ProjectorDelivery = z.infer<typeof ProjectorDelivery>;
+
+/** A model's file, and with `adapter` a second one that changes it. */
+export const ModelDelivery = z.strictObject({
+  ...FileDelivery.shape,
+  contextSize: ContextSize,
+  /** For agents with the feature `adapters`. */
+  adapter: AdapterDelivery.optional(),
+  /** For agents with the feature `projectors`. Absent: the agent loads the model without a projector. */
+  projector: ProjectorDelivery.optional(),
+});
+export type ModelDelivery = z.infer<typeof ModelDelivery>;
+
+/** A day: longer than any attempt may take. */
+export const MAX_GRACE_SECONDS = 86_400;
+
+/** Coordinator to agent. */
+export const ToAgent = z.discriminatedUnion('type', [
+  AttemptSpec,
+  AttemptSpecs,
+  z.strictObject({
+    type: z.literal('stop'),
+    partition: z.number().int().min(0).max(255),
+    fence: Fence,
+    /** The sender's epoch, which is higher than the lease's after a takeover. For agents with the feature `stop-epochs`. */
+    epoch: Fence.shape.epoch.optional(),
+    reason: z.enum(['cancelled', 'superseded', 'paused']),
+  }),
+  /** Asks for those of the attempts that have not started. The reply is `reclaimed`. For agents with the feature `queues`. */
+  z.strictObject({ type: z.literal('reclaim'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
+  /** The vote is durable, or finally refused. The agent stops sending it, unless it is recalled. */
+  z.strictObject({
+    type: z.literal('voteSettled'),
+    fence: Fence,
+    outcome: z.enum(['accepted', 'refused']),
+    reason: z.string().max(500).optional(),
+  }),
+  /** Votes that are durable, many at once. For agents with the feature `batches`. */
+  z.strictObject({ type: z.literal('votesAccepted'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
+  /**
+   * The store has these leases but no votes for them, as after a failover that lost commits. The agent resends the votes that it has. For
+   * agents with the feature `recall`.
+   */
+  z.strictObject({ type: z.literal('recall'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
+  z.strictObject({ type: z.literal('upload'), fence: Fence, put: SignedRequest.optional() }),
+  /** Permission to upload an offered checkpoint. Without `put`, the store already has it. */
+  z.strictObject({ type: z.literal('uploadCheckpoint'), fence: Fence, sha256: Sha256, put: SignedRequest.optional() }),
+  /**
+   * `sha256` is the result of `modelIdentityOf`. With `file`, an agent that lacks the model's files downloads them first. `gpus` is sent to
+   * agents that report an engine for a GPU; an empty list means the CPU.
+   */
+  z.strictObject({
+    type: z.literal('loadModel'),
+    model: Label,
+    sha256: Sha256,
+    file: ModelDelivery.optional(),
+    /** For agents with the feature `load-plans`. */
+    plan: LoadPlan.optional(),
+    gpus: GpuIndices.optional(),
+  }),
+  z.strictObject({ type: z.literal('unloadModel'), model: Label }),
+  GenerateMessage,
+  ComputeMessage,
+  ReattachMessage,
+  UpdateMessage,
+  RestartMessage,
+  ...STAGE_COMMANDS,
+  z.strictObject({ type: z.literal('cancelGeneration'), generation: GenerationId }),
+  /** `graceSeconds` goes to agents with the feature `drain`, which answer `drained`. */
+  z.strictObject({ type: z.literal('drain'), on: z.boolean(), graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() }),
+]);
+export type ToAgent = z.infer<typeof ToAgent>;

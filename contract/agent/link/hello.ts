@@ -1,0 +1,107 @@
+import { z } from 'zod';
+
+import { GenerationId } from '../../inference/generation.ts';
+import { MODEL_KINDS } from '../../inference/model-kind.ts';
+import { GpuBackend, JobKind, ModelEngine, SandboxGrade } from '../../jobs/requirements.ts';
+import { Fence, Label, Sha256 } from '../../primitives.ts';
+import { AccessOffer } from '../access-order.ts';
+import { Installation } from '../agent-update.ts';
+import { StageInventory } from '../stage-link.ts';
+import { UNKNOWN_VITALS, Vitals } from '../vitals.ts';
+
+/** What an agent says about itself when it connects. */
+
+export const Gpu = z.object({
+  name: z.string().max(200),
+  backend: GpuBackend,
+  memoryBytes: z.number().int().nonnegative(),
+  /** The GPU shares the machine's main memory. */
+  unified: z.boolean().optional(),
+  /** The driver version; absent if unknown. */
+  driver: z.string().min(1).max(120).optional(),
+  uuid: z.string().max(100).optional(),
+  /** The engine that runs models on this GPU. If absent, `unused` gives the reason. */
+  engine: ModelEngine.optional(),
+  unused: z.string().max(500).optional(),
+  /** Jobs must not be granted this GPU. */
+  withheld: z.boolean().optional(),
+});
+export type Gpu = z.infer<typeof Gpu>;
+
+/** Indices into `capabilities.gpus`. */
+export const GpuIndices = z.array(z.number().int().min(0).max(63)).max(64);
+
+/**
+ * The capabilities that a machine reports. They are unverified: placement uses them, trust decisions never do. Unknown fields from a newer
+ * agent, here and in the rest of the hello, are dropped and do not end the session.
+ */
+export const Capabilities = z.object({
+  agentVersion: z.string().max(40),
+  hostname: Label,
+  os: z.enum(['linux', 'darwin', 'win32']),
+  arch: z.enum(['x64', 'arm64']),
+  /** The processor family. Processors of one family compute identical results. Absent if unknown. */
+  cpu: z.string().min(1).max(120).optional(),
+  cores: z.number().int().min(1).max(4096),
+  memoryBytes: z.number().int().positive(),
+  /** The number of attempts that the machine runs at once. */
+  slots: z.number().int().min(0).max(4096),
+  kinds: z.array(JobKind).max(8),
+  gpus: z.array(Gpu).max(64),
+  /** The local model files that the machine offers to serve. */
+  models: z
+    .array(
+      z.object({
+        name: Label,
+        sha256: Sha256,
+        size: z.number().int().positive(),
+        contextSize: z.number().int().positive(),
+        /** The number of concurrent completions; omitted by older agents. */
+        sequences: z.number().int().min(1).max(4096).optional(),
+        /** The estimated memory of the loaded model, including its context; omitted by older agents. */
+        needsBytes: z.number().int().nonnegative().optional(),
+        /** The number of layers, which limits how finely the model can be split over GPUs. */
+        layers: z.number().int().positive().optional(),
+        /** The model accepts images on this machine. */
+        images: z.boolean().optional(),
+        /** Omitted by older agents, and for the model of an upstream. A kind that a later version adds is read as unknown. */
+        kind: z.enum(MODEL_KINDS).optional().catch(undefined),
+      }),
+    )
+    .max(256),
+  /** The number of concurrent completions for each model from the grid's store. */
+  sequences: z.number().int().min(1).max(4096).optional(),
+  /** The features that the agent supports beyond the first version of this contract, such as `generation-2` (all of generation.ts). */
+  features: z.array(z.string().max(40)).max(64).optional(),
+  /** The machine's site, if one is configured. */
+  site: Label.optional(),
+  /** The sandbox grade that its self-test found; absent if it was not tested. */
+  sandbox: SandboxGrade.optional(),
+  access: AccessOffer.optional(),
+  /** The agent serves only its own models. */
+  downloadsModels: z.literal(false).optional(),
+  installation: Installation.optional(),
+  /** The agent only checks that it can connect, and exits then. It must be given no work. */
+  checkOnly: z.literal(true).optional(),
+});
+export type Capabilities = z.infer<typeof Capabilities>;
+
+/** False if the machine runs no shards of this kind, and so will never vote. Null capabilities are not yet known, and count as true. */
+export function takesShards(capabilities: { readonly kinds: readonly JobKind[] } | null, kind: JobKind): boolean {
+  return capabilities === null || capabilities.kinds.includes(kind);
+}
+
+/** The payload of the link's hello. `held` are the attempts that the agent is still running or has a vote for. */
+export const AgentHello = z.object({
+  capabilities: Capabilities,
+  vitals: Vitals.default(UNKNOWN_VITALS),
+  held: z.array(Fence).max(100_000),
+  /** The GPUs that running attempts were granted, by the text of their fence, so that a new session charges the same ones. */
+  heldGpus: z.record(z.string().max(60), GpuIndices).optional(),
+  /** The highest epoch seen for each partition, by index. The coordinator's epochs must not be lower. */
+  epochs: z.record(z.string().regex(/^\d{1,3}$/), z.number().int().nonnegative()),
+  /** The running or recently ended generations whose logs the agent keeps. A restarted coordinator may reattach to them. */
+  generations: z.array(GenerationId).max(10_000).optional(),
+  stages: StageInventory.optional(),
+});
+export type AgentHello = z.infer<typeof AgentHello>;
