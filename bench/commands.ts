@@ -56,12 +56,16 @@ async function largeSubmissions({ grid, cwd, quick }: Scene): Promise<Part> {
 }
 
 async function largeFiles({ grid, cwd, quick }: Scene): Promise<Part> {
-  const sizeMiB = quick ? 200 : 2_048;
+  const sizeMiB = quick ? 200 : 1_024;
   const [small, large] = [await roundTrip(grid, cwd, Math.round(sizeMiB / 10)), await roundTrip(grid, cwd, sizeMiB)];
   return {
-    figures: { largeFileSeconds: large.seconds, largeFilePeakMiB: large.peakMiB },
-    ratios: { tenTimesBytes: large.seconds / small.seconds, tenTimesBytesMemory: large.peakMiB / small.peakMiB },
-    targets: { tenTimesBytes: { atMost: 12 }, tenTimesBytesMemory: { atMost: 1.25 } },
+    figures: { largeFileSeconds: large.seconds, hashedCopySeconds: large.copySeconds, largeFilePeakMiB: large.peakMiB },
+    ratios: {
+      largeFileToCopy: large.seconds / large.copySeconds,
+      tenTimesBytes: large.seconds / small.seconds,
+      tenTimesBytesMemory: large.peakMiB / small.peakMiB,
+    },
+    targets: { largeFileToCopy: { atMost: 5 }, tenTimesBytes: { atMost: 12 }, tenTimesBytesMemory: { atMost: 1.25 } },
   };
 }
 

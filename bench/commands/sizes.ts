@@ -1,7 +1,9 @@
-import { mkdirSync, writeFileSync } from 'node:fs';
-import { open, rm, stat, writeFile } from 'node:fs/promises';
+import { createHash, randomUUID } from 'node:crypto';
+import { createReadStream, mkdirSync, writeFileSync } from 'node:fs';
+import { rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import { describeFile } from '#runtime/files/file-set-disk.ts';
 import type { Grid } from '#tests/support/grid.ts';
 
 import { type Measured, measureCorpgrid, peakMiB } from './measure.ts';
@@ -35,21 +37,46 @@ export async function submitFiles(grid: Grid, cwd: string, files: number): Promi
 
 export interface RoundTrip {
   readonly seconds: number;
+  /** The time of `hashedCopy` for the same file: the mean of one run before and one after. */
+  readonly copySeconds: number;
   /** The highest peak memory among the CLI, the coordinator and the agent. */
   readonly peakMiB: number;
 }
 
-/** One input of this size goes to the agent, and comes back as a declared output. */
-export async function roundTrip(grid: Grid, cwd: string, sizeMiB: number): Promise<RoundTrip> {
-  const input = await open(path.join(cwd, 'large.bin'), 'w');
-  try {
-    for (let n = 0; n < sizeMiB; n++) await input.write(Buffer.alloc(MIB, `${n} of ${sizeMiB} `));
-  } finally {
-    await input.close();
+/** The least that storing a file by its hash takes: one pass that reads, hashes and writes it, and one flush. */
+async function hashedCopy(file: string): Promise<{ seconds: number; sha256: string }> {
+  const startedAt = performance.now();
+  const hash = createHash('sha256');
+  async function* hashed(): AsyncGenerator<Buffer> {
+    for await (const chunk of createReadStream(file, { highWaterMark: MIB }) as AsyncIterable<Buffer>) {
+      hash.update(chunk);
+      yield chunk;
+    }
   }
+  await writeFile(`${file}.copy`, hashed(), { flush: true });
+  const seconds = (performance.now() - startedAt) / 1_000;
+  await rm(`${file}.copy`);
+  return { seconds, sha256: hash.digest('hex') };
+}
+
+/** One new input of this size goes to the agent, and comes back as a declared output. */
+export async function roundTrip(grid: Grid, cwd: string, sizeMiB: number): Promise<RoundTrip> {
+  const [file, id] = [path.join(cwd, 'large.bin'), randomUUID()];
+  function* blocks(): Generator<Buffer> {
+    for (let n = 0; n < sizeMiB; n++) yield Buffer.alloc(MIB, `${n} of ${id} `);
+  }
+  await writeFile(file, blocks(), { flush: true });
+  const before = await hashedCopy(file);
   const args = ['run', '--no-workdir', '--each', 'large.bin', '--output', 'copy.bin', '--out', 'large', '--', 'cp', '{file}', 'copy.bin'];
   const cli = await measureCorpgrid(grid, args, { cwd });
-  if ((await stat(path.join(cwd, 'large/copy.bin'))).size !== sizeMiB * MIB) throw new Error('the output has another size than the input');
-  for (const name of ['large.bin', 'large']) await rm(path.join(cwd, name), { recursive: true });
-  return { seconds: cli.seconds, peakMiB: Math.max(cli.peakMiB, ...[grid.coordinator, ...grid.agents].map(({ pid }) => peakMiB(pid))) };
+  const output = await describeFile(path.join(cwd, 'large/copy.bin'), 'copy.bin');
+  if (output.sha256 !== before.sha256) throw new Error('the output differs from the input');
+  await rm(path.join(cwd, 'large'), { recursive: true });
+  const after = await hashedCopy(file);
+  await rm(file);
+  return {
+    seconds: cli.seconds,
+    copySeconds: (before.seconds + after.seconds) / 2,
+    peakMiB: Math.max(cli.peakMiB, ...[grid.coordinator, ...grid.agents].map(({ pid }) => peakMiB(pid))),
+  };
 }
