@@ -6,9 +6,10 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { Sha256 } from '#contract/primitives.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
+import { download as downloadSpan, type RangeRequest, withRetries } from '#runtime/net/resumable.ts';
 
-import { type Attempt, get, type HttpSession, withRetries } from './http-session.ts';
+import { get, type HttpSession, retryPolicy } from './http-session.ts';
 
 export interface Download extends HttpSession {
   readonly url: string;
@@ -32,10 +33,14 @@ export type Remote = z.infer<typeof Remote>;
 const CHECK_EVERY_BYTES = 8 * 1024 ** 2;
 /** The CDN of Hugging Face answers 400 to a request for the whole of a very large file (huggingface/huggingface_hub#2991). */
 const RANGE_BYTES = 1024 ** 3;
+const MAX_RESTARTS = 5;
+
+/** The server answers a request for the rest with a whole file, which may be another one. */
+class CannotResume extends GridError {}
 
 /** Asks for a file's size and identity. @throws GridError MODEL_FAILED */
 export function probe(session: HttpSession, url: string): Promise<Remote> {
-  return withRetries(session, async ({ signal }) => {
+  return withRetries(retryPolicy(session), async ({ signal }) => {
     const { response, sha256 } = await get(session, url, { range: 'bytes=0-0' }, signal);
     await response.body?.cancel();
     const size = Number(/\/(\d+)$/.exec(response.headers.get('content-range') ?? '')?.[1] ?? response.headers.get('content-length'));
@@ -64,11 +69,15 @@ export async function download(wanted: Download, known?: Remote): Promise<{ sha2
   wanted.onProgress(received, remote.size);
   await checkSpace(wanted, received, remote.size);
   if (!resumes) await writeFile(recordOf(part), JSON.stringify(remote), { mode: 0o600 });
-  await withRetries(
-    wanted,
-    (attempt) => appendRemainder(wanted, remote, attempt),
-    () => bytesIn(part),
-  );
+  for (let restarts = 0; ; restarts += 1) {
+    try {
+      await appendRemainder(wanted, remote);
+      break;
+    } catch (error) {
+      if (!(error instanceof CannotResume) || restarts === MAX_RESTARTS) throw error;
+      await truncate(part, 0);
+    }
+  }
   const sha256 = await hashOf(createReadStream(part, { highWaterMark: 1024 * 1024 }), wanted.signal);
   const expected = wanted.sha256 ?? remote.sha256;
   if (expected !== undefined && sha256 !== expected) {
@@ -128,42 +137,43 @@ async function checkSpace({ missingSpace }: Download, received: number, size: nu
   });
 }
 
-async function appendRemainder(wanted: Download, { url, size, etag }: Remote, attempt: Attempt): Promise<void> {
+export function endsEarly(): GridError {
+  return new GridError('MODEL_FAILED', 'the server sends fewer bytes than it announced', { fix: 'pull it again later' });
+}
+
+async function appendRemainder(wanted: Download, { url, size, etag }: Remote): Promise<void> {
   const { part, onProgress, rangeBytes = RANGE_BYTES } = wanted;
   let received = await bytesIn(part);
-  const file = await open(part, 'a', 0o600);
+  let checkAt = received + CHECK_EVERY_BYTES;
   // If the file was replaced, the server sends all of the new one. If-Range needs a strong etag.
   const ifSame = etag.startsWith('"') ? { 'if-range': etag } : {};
+  const request: RangeRequest = async (range, signal, from) => {
+    // A server without ranges ignores the bound, and its response is read to the end.
+    const bounded = size - from > rangeBytes ? `${range}${from + rangeBytes - 1}` : range;
+    const { response } = await get(wanted, url, { range: bounded, ...(from > 0 && ifSame) }, signal);
+    if (response.status === 206 || from === 0) return response;
+    await response.body?.cancel();
+    throw new CannotResume('MODEL_FAILED', 'the connection keeps breaking, and the server cannot resume the download', {
+      fix: 'download the file yourself and give the local file',
+    });
+  };
+  const file = await open(part, 'a', 0o600);
   try {
-    while (received < size) {
-      const from = received;
-      const range = `bytes=${from}-${size - from > rangeBytes ? from + rangeBytes - 1 : ''}`;
-      const { response } = await get(wanted, url, { range, ...(from > 0 && ifSame) }, attempt.signal);
-      const isPartial = response.status === 206;
-      if (isPartial && response.headers.get('content-range')?.startsWith(`bytes ${from}-`) !== true) {
-        await response.body?.cancel();
-        throw new GridError('MODEL_FAILED', 'the server sends another range of the file than the requested one');
-      }
-      if (!isPartial) {
-        // By path: Windows refuses to truncate through a handle that was opened for appending.
-        await truncate(part, 0);
-        received = 0;
-      }
-      let checkAt = received + CHECK_EVERY_BYTES;
-      for await (const chunk of response.body ?? []) {
-        attempt.progressed();
-        received += chunk.length;
-        if (received > size) throw new GridError('MODEL_FAILED', 'the server sends more bytes than it announced');
-        await file.writeFile(chunk);
-        onProgress(received, size);
-        if (received < checkAt) continue;
-        await checkSpace(wanted, received, size);
-        await wanted.inspect?.(received);
-        checkAt = received + CHECK_EVERY_BYTES;
-      }
-      if (received < size && (!isPartial || received === from)) throw new Error('the connection ended too early');
+    for await (const chunk of downloadSpan(retryPolicy(wanted), request, { start: received, end: size, size })) {
+      received += chunk.length;
+      if (received > size) throw new GridError('MODEL_FAILED', 'the server sends more bytes than it announced');
+      await file.writeFile(chunk);
+      onProgress(received, size);
+      if (received < checkAt) continue;
+      await checkSpace(wanted, received, size);
+      await wanted.inspect?.(received);
+      checkAt = received + CHECK_EVERY_BYTES;
     }
+    if (received < size) throw endsEarly();
     await file.sync();
+  } catch (cause) {
+    if (cause instanceof GridError || wanted.signal.aborted) throw cause;
+    throw new GridError('MODEL_FAILED', `the download cannot be saved: ${messageOf(cause)}`, { fix: 'check the grid’s disk', cause });
   } finally {
     await file.close();
   }

@@ -1,25 +1,16 @@
 import { backoffMs } from '#runtime/actor/backoff.ts';
-import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+import { pause, type RetryPolicy } from '#runtime/net/resumable.ts';
 
 import type { Hub } from './model-source.ts';
 
 /** What the HTTP requests of one pull share. */
-export interface HttpSession {
+export interface HttpSession extends Pick<RetryPolicy, 'signal' | 'after'> {
   /** The hub's token is sent to its origin only. */
   readonly hub?: Hub;
-  readonly signal: AbortSignal;
-  readonly after: (ms: number, run: () => void) => Cancellable;
   readonly random: () => number;
   /** Called with the length of a wait for a rate limit, and with null when the wait is over. */
   readonly onRateLimit?: (ms: number | null) => void;
-}
-
-/** One try of some work. */
-export interface Attempt {
-  /** Aborted when the session ends, or when `progressed` was not called for 30 s. */
-  readonly signal: AbortSignal;
-  progressed(): void;
 }
 
 const MAX_TRIES = 6;
@@ -40,42 +31,25 @@ class RateLimited extends Error {
   }
 }
 
-/**
- * Runs `work` until it succeeds, throws a GridError, or has failed six times in a row without an increase of `position`.
- *
- * @throws GridError MODEL_FAILED
- */
-export async function withRetries<T>(
-  session: HttpSession,
-  work: (attempt: Attempt) => Promise<T>,
-  position: () => Promise<number> = async () => 0,
-): Promise<T> {
-  let furthest = await position();
-  for (let failures = 1; ; failures++) {
-    try {
-      return await attempt(session, work);
-    } catch (error) {
-      session.signal.throwIfAborted();
-      if (error instanceof GridError) throw error;
-      // Receiving bytes is not progress: a server that restarts from the beginning each time would send the same bytes for ever.
-      const reached = await position();
-      if (reached > furthest) failures = 1;
-      furthest = Math.max(furthest, reached);
-      const limit = error instanceof RateLimited ? error.waitMs : null;
-      if (failures === MAX_TRIES || (limit ?? 0) > MAX_RATE_LIMIT_MS) {
-        const tries = failures === MAX_TRIES ? ` ${MAX_TRIES} times without progress` : '';
-        throw new GridError('MODEL_FAILED', `the download failed${tries}: ${reasonOf(error)}`, {
-          fix: 'pull it again later: the download resumes where it stopped',
-          cause: error,
-        });
-      }
-      // The announced time is rounded to seconds.
-      const waitMs = limit === null ? backoffMs(failures, BACKOFF, session.random) : limit + 1000;
-      if (limit !== null) session.onRateLimit?.(waitMs);
-      await pause(session, waitMs);
-      if (limit !== null) session.onRateLimit?.(null);
+/** Gives up at a GridError, and with MODEL_FAILED after six failures in a row without progress. */
+export function retryPolicy(session: HttpSession): RetryPolicy {
+  async function recover(error: unknown, failures: number): Promise<void> {
+    if (error instanceof GridError) throw error;
+    const limit = error instanceof RateLimited ? error.waitMs : null;
+    if (failures === MAX_TRIES || (limit ?? 0) > MAX_RATE_LIMIT_MS) {
+      const tries = failures === MAX_TRIES ? ` ${MAX_TRIES} times without progress` : '';
+      throw new GridError('MODEL_FAILED', `the download failed${tries}: ${reasonOf(error)}`, {
+        fix: 'pull it again later: the download resumes where it stopped',
+        cause: error,
+      });
     }
+    // The announced time is rounded to seconds.
+    const waitMs = limit === null ? backoffMs(failures, BACKOFF, session.random) : limit + 1000;
+    if (limit !== null) session.onRateLimit?.(waitMs);
+    await pause(session, waitMs);
+    if (limit !== null) session.onRateLimit?.(null);
   }
+  return { ...session, stallMs: STALL_MS, stallMessage: (ms) => `nothing was received for ${ms} ms`, recover };
 }
 
 /**
@@ -83,7 +57,7 @@ export async function withRetries<T>(
  * a redirect to another origin, such as its CDN.
  *
  * @returns a response with status 200 or 206
- * @throws GridError MODEL_FAILED for a final refusal; another error for what `withRetries` should retry
+ * @throws GridError MODEL_FAILED for a final refusal; another error for what is worth retrying
  */
 export async function get(
   { hub }: HttpSession,
@@ -148,32 +122,6 @@ function refusal(status: number): GridError {
     path: 'source',
     fix: status === 401 || status === 403 ? 'the file is not public; download it yourself and give the local file' : 'check the address',
   });
-}
-
-async function attempt<T>({ signal, after }: HttpSession, work: (attempt: Attempt) => Promise<T>): Promise<T> {
-  const stalled = new AbortController();
-  const start = (): Cancellable => after(STALL_MS, () => stalled.abort(new Error(`nothing was received for ${STALL_MS} ms`)));
-  let timer = start();
-  const progressed = (): void => {
-    timer.cancel();
-    timer = start();
-  };
-  try {
-    return await work({ signal: AbortSignal.any([signal, stalled.signal]), progressed });
-  } finally {
-    timer.cancel();
-  }
-}
-
-async function pause({ signal, after }: HttpSession, ms: number): Promise<void> {
-  const over = Promise.withResolvers<void>();
-  const end = (): void => over.resolve();
-  const timer = after(ms, end);
-  signal.addEventListener('abort', end);
-  if (!signal.aborted) await over.promise;
-  timer.cancel();
-  signal.removeEventListener('abort', end);
-  signal.throwIfAborted();
 }
 
 function reasonOf(error: unknown): string {

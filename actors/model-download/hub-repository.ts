@@ -4,9 +4,10 @@ import { Quantization } from '#contract/inference/quantization.ts';
 import { isWeightFile } from '#contract/inference/safetensors-folder.ts';
 import { Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { type Try, withRetries } from '#runtime/net/resumable.ts';
 
 import type { Remote } from './download.ts';
-import { type Attempt, get, type HttpSession, withRetries } from './http-session.ts';
+import { get, type HttpSession, retryPolicy } from './http-session.ts';
 import { type ModelSource, type RepositorySource, resolveUrl } from './model-source.ts';
 import { chooseModelFile, chooseProjector, hasModelFile } from './quantizations.ts';
 import type { SafetensorsRepository } from './safetensors-pull.ts';
@@ -87,7 +88,7 @@ async function listFiles(session: HttpSession, { hubUrl, repository, revision }:
       throw new GridError('BAD_REQUEST', `${repository} has too many files to list`, { fix: `give hf:${repository}/FILE.gguf` });
     }
     const pageUrl: string = url;
-    const page: Page = await withRetries(session, (attempt) => readPage(session, pageUrl, attempt)).catch(asBadSource);
+    const page: Page = await withRetries(retryPolicy(session), (attempt) => readPage(session, pageUrl, attempt)).catch(asBadSource);
     files.push(...page.files);
     url = page.next;
   }
@@ -99,7 +100,7 @@ interface Page {
   readonly next: string | undefined;
 }
 
-async function readPage(session: HttpSession, pageUrl: string, attempt: Attempt): Promise<Page> {
+async function readPage(session: HttpSession, pageUrl: string, attempt: Try): Promise<Page> {
   const { response, url } = await get(session, pageUrl, { accept: 'application/json' }, attempt.signal);
   const chunks: Uint8Array[] = [];
   let length = 0;

@@ -1,26 +1,20 @@
-import { type ByteFile, readRange } from '#contract/gguf/gguf-writer.ts';
+import { buffer } from 'node:stream/consumers';
 
-import type { Remote } from './download.ts';
-import { get, type HttpSession, withRetries } from './http-session.ts';
+import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
+import { download, type RangeRequest } from '#runtime/net/resumable.ts';
+
+import { endsEarly, type Remote } from './download.ts';
+import { get, type HttpSession, retryPolicy } from './http-session.ts';
 
 /** A file that is read with range requests. Parsers of headers read ever longer prefixes, so the longest one is cached. */
 export function remoteFile(session: HttpSession, { url, size }: Remote): ByteFile {
   let prefix: Uint8Array = new Uint8Array();
-  const fetchRange = (first: number, end: number): Promise<Uint8Array> =>
-    withRetries(session, async (attempt) => {
-      const { response } = await get(session, url, { range: `bytes=${first}-${end - 1}` }, attempt.signal);
-      async function* read(): AsyncGenerator<Uint8Array> {
-        // A server without range support sends the file from its start.
-        let at = response.status === 206 ? first : 0;
-        for await (const chunk of response.body ?? []) {
-          attempt.progressed();
-          yield chunk.subarray(Math.max(0, first - at), end - at);
-          if ((at += chunk.length) >= end) return;
-        }
-        throw new Error('the connection ended too early');
-      }
-      return readRange({ size, read }, first, end);
-    });
+  const request: RangeRequest = async (range, signal) => (await get(session, url, { range }, signal)).response;
+  async function fetchRange(start: number, end: number): Promise<Uint8Array> {
+    const bytes = await buffer(download(retryPolicy(session), request, { start, end }));
+    if (bytes.length < end - start) throw endsEarly();
+    return bytes;
+  }
   return {
     size,
     async *read(first, end) {

@@ -6,9 +6,10 @@ import { ReadableStream } from 'node:stream/web';
 import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
+import { type Span, type Try, withRetries } from '#runtime/net/resumable.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
-import { expectOk, persist, type Transfer, TransferError, type Try } from './transfer.ts';
+import { expectOk, retryPolicy, storedBytes, type Transfer, TransferError } from './transfer.ts';
 
 /**
  * The timeout for the response to an upload. A store writes the object to disk first, which takes long for gigabytes and looks like a dead
@@ -17,26 +18,37 @@ import { expectOk, persist, type Transfer, TransferError, type Try } from './tra
 const ANSWER_MS = { least: 10_000, most: 120_000 };
 const SLOW_DISK_BYTES_PER_MS = 10_000;
 
-/** Appends an object to an open file. Size and hash are checked while it streams; too many bytes end it at once. */
-export async function appendObject(body: Body, file: FileHandle, transfer: Transfer): Promise<void> {
+function bytesOf({ sha256, size, bytes, get }: Body, transfer: Transfer): AsyncIterable<Uint8Array> | Uint8Array[] {
+  if (bytes !== undefined) return [bytes];
+  if (get === undefined) throw new TransferError(`object ${sha256} has neither inline data nor a download URL`);
+  // The body may itself be a range of a larger object.
+  const first = /^bytes=(\d+)-/.exec(get.headers['range'] ?? '')?.[1];
+  const span = first === undefined ? { start: 0, end: size, size } : { start: Number(first), end: Number(first) + size };
+  return storedBytes(get, span, `object ${sha256}`, transfer);
+}
+
+/** The bytes of an object as they arrive. @throws TransferError at once for too many bytes, and at their end for another hash */
+export async function* objectBytes(body: Body, transfer: Transfer): AsyncGenerator<Uint8Array> {
   const hash = createHash('sha256');
   let size = 0;
-  async function take(chunk: Uint8Array): Promise<void> {
+  for await (const chunk of bytesOf(body, transfer)) {
     size += chunk.length;
     if (size > body.size) throw new TransferError(`object ${body.sha256} is larger than the declared ${body.size} bytes`);
     hash.update(chunk);
-    // Part of the chunk may have been written, so a retry cannot resume from here.
-    await file.writeFile(chunk).catch((cause: unknown) => {
-      throw new TransferError(`object ${body.sha256} cannot be written`, { cause });
-    });
+    yield chunk;
   }
-
-  if (body.bytes !== undefined) await take(body.bytes);
-  else if (body.get === undefined) throw new TransferError(`object ${body.sha256} has neither inline data nor a download URL`);
-  else await download(body.get, `object ${body.sha256}`, { transfer, received: () => size, take });
   if (size !== body.size || hash.digest('hex') !== body.sha256) {
     throw new TransferError(`${hasOtherBytes(body.sha256)} (${size} of ${body.size})`, {
       failure: { code: 'damaged-object', object: body.sha256 },
+    });
+  }
+}
+
+/** Appends an object to an open file. */
+export async function appendObject(body: Body, file: FileHandle, transfer: Transfer): Promise<void> {
+  for await (const chunk of objectBytes(body, transfer)) {
+    await file.writeFile(chunk).catch((cause: unknown) => {
+      throw new TransferError(`object ${body.sha256} cannot be written`, { cause });
     });
   }
 }
@@ -51,64 +63,21 @@ export async function downloadTo(file: string, body: Body, transfer: Transfer, m
   }
 }
 
-/** Passes the bytes from `start` up to, but not including, `end` to `take`. The caller verifies them. */
+/** Passes the bytes of a span to `take`. The caller verifies them. */
 export async function downloadRange(
   { sha256, get }: Body,
-  { start, end }: { readonly start: number; readonly end: number },
+  span: Span,
   transfer: Transfer,
   take: (chunk: Uint8Array) => Promise<void> | void,
 ): Promise<void> {
   const what = `object ${sha256}`;
   if (get === undefined) throw new TransferError(`${what} has no download URL`);
-  let size = 0;
-  let refusal: { readonly error: unknown } | undefined;
-  async function checkedTake(chunk: Uint8Array): Promise<void> {
-    if ((size += chunk.length) > end - start) throw new TransferError(`${what}: the store sent more than the requested range`);
-    try {
-      await take(chunk);
-    } catch (error) {
-      refusal = { error };
-      // Any other error would be retried.
-      throw new TransferError(`${what} was not taken`);
-    }
+  let missing = span.end - span.start;
+  for await (const chunk of storedBytes(get, span, what, transfer)) {
+    missing -= chunk.length;
+    await take(chunk);
   }
-  const ranged = { ...get, headers: { ...get.headers, range: `bytes=${start}-${end - 1}` } };
-  await download(ranged, what, { transfer, received: () => size, take: checkedTake }).catch((error: unknown) => {
-    throw refusal === undefined ? error : refusal.error;
-  });
-  if (size < end - start) throw new TransferError(`${what} is shorter than its declared size`);
-}
-
-interface Sink {
-  readonly transfer: Transfer;
-  readonly received: () => number;
-  readonly take: (chunk: Uint8Array) => Promise<void>;
-}
-
-/** Resumes from the last received byte if the connection breaks. */
-async function download({ method, url, headers }: SignedRequest, what: string, { transfer, received, take }: Sink): Promise<void> {
-  // The body may itself be a range of a larger object.
-  const [, first = '0', last = ''] = /^bytes=(\d+)-(\d+)$/.exec(headers['range'] ?? '') ?? [];
-  await persist(transfer, async ({ signal, moved }) => {
-    const from = received();
-    if (last !== '' && Number(first) + from > Number(last)) return;
-    const range: Record<string, string> = from === 0 ? {} : { range: `bytes=${Number(first) + from}-${last}` };
-    const response = await pinnedFetch(new URL(url, transfer.gridUrl), { method, headers: { ...headers, ...range }, signal });
-    // The connection broke after the last byte, so nothing is left to download.
-    if (from > 0 && response.status === 416) {
-      await response.body?.cancel();
-      return;
-    }
-    await expectOk(response, what);
-    if (from > 0 && response.status !== 206) {
-      await response.body?.cancel();
-      throw new TransferError(`${what}: the store cannot resume an interrupted download`);
-    }
-    for await (const chunk of response.body ?? []) {
-      moved();
-      await take(chunk);
-    }
-  });
+  if (missing > 0) throw new TransferError(`${what} is shorter than its declared size`);
 }
 
 export async function hashFile(file: string): Promise<string> {
@@ -120,19 +89,25 @@ export async function hashFile(file: string): Promise<string> {
 /** Uploads a file with a presigned request. Repeating an upload is harmless. */
 export async function uploadFile(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {
   const { size } = await stat(file);
-  await persist(transfer, async ({ signal, sent }) => {
+  await withRetries(retryPolicy(transfer), async (one) => {
     const headers = { ...put.headers, 'content-length': String(size) };
-    const body = ReadableStream.from(readSending(file, size, sent));
-    const response = await pinnedFetch(new URL(put.url, transfer.gridUrl), { method: put.method, headers, body, signal, ...STREAMED_BODY });
+    const body = ReadableStream.from(readSending(file, size, one));
+    const response = await pinnedFetch(new URL(put.url, transfer.gridUrl), {
+      method: put.method,
+      headers,
+      body,
+      signal: one.signal,
+      ...STREAMED_BODY,
+    });
     await expectOk(response, 'upload of the output');
     await response.body?.cancel();
   });
 }
 
-async function* readSending(file: string, size: number, sent: Try['sent']): AsyncGenerator<Uint8Array> {
+async function* readSending(file: string, size: number, one: Try): AsyncGenerator<Uint8Array> {
   for await (const chunk of createReadStream(file)) {
-    sent();
+    one.progressed();
     yield chunk as Uint8Array;
   }
-  sent(Math.min(ANSWER_MS.most, ANSWER_MS.least + size / SLOW_DISK_BYTES_PER_MS));
+  one.progressed(Math.min(ANSWER_MS.most, ANSWER_MS.least + size / SLOW_DISK_BYTES_PER_MS));
 }

@@ -1,13 +1,14 @@
 import type { FailureCause } from '#contract/agent/attempt-report.ts';
 import { stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.ts';
+import type { SignedRequest } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
-import type { Cancellable } from '#runtime/actor/host.ts';
+import { messageOf } from '#runtime/errors.ts';
+import { pinnedFetch } from '#runtime/net/pinned.ts';
+import { download, pause, type RetryPolicy, type Span } from '#runtime/net/resumable.ts';
 
 /** The context of an object transfer. URLs may be relative to `gridUrl`. */
-export interface Transfer {
+export interface Transfer extends Pick<RetryPolicy, 'signal' | 'after'> {
   readonly gridUrl: string;
-  readonly signal: AbortSignal;
-  readonly after: (ms: number, run: () => void) => Cancellable;
   /** [0, 1) */
   readonly random: () => number;
 }
@@ -30,73 +31,38 @@ export class OutageError extends Error {}
 /** The store refused the signed URL, which may have expired. The grid issues a new one on request. */
 export class AddressError extends TransferError {}
 
-/** A connection without progress for this long is aborted, because it may have died silently. */
 const STALL_MS = 10_000;
 /** The consecutive failures without progress that end a transfer: enough for a coordinator to restart. */
 const TRIES = 8;
 const BACKOFF = { minMs: 200, maxMs: 5_000, jitter: 0.5 };
 
-/** Given to each try. */
-export interface Try {
-  /** Ends the try. */
-  readonly signal: AbortSignal;
-  /** Call whenever bytes were received. That is progress, because the next try resumes after them. */
-  readonly moved: () => void;
-  /** Call whenever bytes were sent. That is no progress, because a retry sends them again. `restMs`: the next stall timeout. */
-  readonly sent: (restMs?: number) => void;
+/** Retries after network and server errors, so that a brief outage wastes no work. It gives up with a TransferError or an OutageError. */
+export function retryPolicy(transfer: Transfer): RetryPolicy {
+  return {
+    ...transfer,
+    stallMs: STALL_MS,
+    stallMessage: stalledFor,
+    async recover(error, failures) {
+      if (error instanceof TransferError) throw error;
+      if (failures === TRIES) throw new OutageError(messageOf(error), { cause: error });
+      await pause(transfer, backoffMs(failures, BACKOFF, transfer.random));
+    },
+  };
 }
 
-/**
- * Runs a request, and retries it after network and server errors, so that a brief outage does not waste finished work. `attempt` must
- * either resume where the last try ended or start over.
- *
- * @throws what `attempt` threw, for a TransferError or an aborted signal; OutageError after too many tries
- */
-export async function persist(transfer: Transfer, attempt: (one: Try) => Promise<void>): Promise<void> {
-  let failures = 0;
-  for (;;) {
-    const stalled = new AbortController();
-    const stall = (ms: number): Cancellable => transfer.after(ms, () => stalled.abort(new Error(stalledFor(ms))));
-    let timer = stall(STALL_MS);
-    let over = false;
-    const sent = (restMs = STALL_MS): void => {
-      // A request body may still be read after the try has ended; that must not restart the timer.
-      if (over) return;
-      timer.cancel();
-      timer = stall(restMs);
-    };
-    try {
-      return await attempt({
-        signal: AbortSignal.any([transfer.signal, stalled.signal]),
-        sent,
-        moved() {
-          if (!over) failures = 0;
-          sent();
-        },
-      });
-    } catch (error) {
-      failures += 1;
-      if (error instanceof TransferError || transfer.signal.aborted) throw error;
-      if (failures === TRIES) throw new OutageError(error instanceof Error ? error.message : String(error), { cause: error });
-    } finally {
-      over = true;
-      timer.cancel();
-    }
-    await pause(transfer, backoffMs(failures, BACKOFF, transfer.random));
+/** Downloads a span of a stored object; see `download`. `what` names the object in errors. */
+export function storedBytes(
+  { method, url, headers }: SignedRequest,
+  span: Span,
+  what: string,
+  transfer: Transfer,
+): AsyncGenerator<Uint8Array> {
+  async function request(range: string, signal: AbortSignal, from: number): Promise<Response> {
+    const response = await pinnedFetch(new URL(url, transfer.gridUrl), { method, headers: { ...headers, range }, signal });
+    if (response.status !== 416 || from === span.start) await expectOk(response, what);
+    return response;
   }
-}
-
-/** Ends early when the transfer is aborted; the next try then throws. */
-function pause({ after, signal }: Transfer, ms: number): Promise<void> {
-  return new Promise((resolve) => {
-    const timer = after(ms, done);
-    function done(): void {
-      timer.cancel();
-      signal.removeEventListener('abort', done);
-      resolve();
-    }
-    signal.addEventListener('abort', done);
-  });
+  return download(retryPolicy(transfer), request, span);
 }
 
 /** Throws for a failed response: a plain Error if it is worth retrying, and otherwise a TransferError. */

@@ -1,22 +1,49 @@
 import { createHash } from 'node:crypto';
-import { type FileHandle, open, truncate } from 'node:fs/promises';
+import { type FileHandle, open, stat, truncate } from 'node:fs/promises';
+import { buffer } from 'node:stream/consumers';
 
-import { expectOk, persist, type Transfer, TransferError, type Try } from '#agent/bundle/transfer.ts';
+import { objectBytes } from '#agent/bundle/fetch-object.ts';
+import { storedBytes, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
+import type { FileDelivery } from '#contract/agent/agent-link.ts';
 import { readRange } from '#contract/gguf/gguf-writer.ts';
 import type { HashedRange, SlicePart } from '#contract/gguf/slice-plan.ts';
 import type { SignedRequest } from '#contract/primitives.ts';
-import { pinnedFetch } from '#runtime/net/pinned.ts';
 
-import { MAX_DAMAGED_TRIES, writeChunk } from './fetch-chunked.ts';
+/** Downloads a model file, or a slice of one, in ranges whose hashes are known. */
 
+/** Must equal the chunk size with which the grid computed the hashes. */
+const CHUNK_BYTES = 8 * 1024 * 1024;
+const HASH_BYTES = 32;
+/** A range that fails its hash this often is corrupt at the source. */
+const MAX_DAMAGED_TRIES = 3;
 /** Ranges with less between them are read with one request. Such a gap is the padding of a tensor. */
 const MAX_GAP_BYTES = 256;
 
 export interface RangeSource {
   readonly get: SignedRequest;
+  /** The size of the stored file, if it is known. */
+  readonly size?: number;
+  /** Its name in errors. */
+  readonly what: string;
   readonly transfer: Transfer;
   /** Receives the number of bytes that the file has. */
   readonly onProgress: (bytes: number) => void;
+}
+
+export async function sizeOf(file: string): Promise<number> {
+  return (await stat(file).catch(() => null))?.size ?? 0;
+}
+
+/** The ranges of a whole file. @throws TransferError */
+export async function fetchChunkList({ chunks, size }: FileDelivery, transfer: Transfer): Promise<HashedRange[]> {
+  const length = Math.ceil(size / CHUNK_BYTES);
+  if (chunks.size !== length * HASH_BYTES) throw new TransferError('the list of chunk hashes does not match the file');
+  const hashes = await buffer(objectBytes(chunks, transfer));
+  return Array.from({ length }, (_, n) => ({
+    offset: n * CHUNK_BYTES,
+    size: Math.min(CHUNK_BYTES, size - n * CHUNK_BYTES),
+    sha256: hashes.toString('hex', n * HASH_BYTES, (n + 1) * HASH_BYTES),
+  }));
 }
 
 /**
@@ -28,25 +55,17 @@ export interface RangeSource {
 export async function fetchRanges(path: string, parts: readonly SlicePart[], source: RangeSource): Promise<void> {
   const file = await open(path, 'a+', 0o600);
   try {
-    let done = await soundParts(file, parts);
+    const done = await soundParts(file, parts);
     let size = parts.slice(0, done).reduce((sum, part) => sum + part.size, 0);
     // By path: Windows refuses to truncate through a handle that was opened for appending.
     await truncate(path, size);
     source.onProgress(size);
-    const damaged = new Map<HashedRange, number>();
-    await persist(source.transfer, async (attempt) => {
-      for await (const { part, bytes } of contentOf(parts.slice(done), source, attempt)) {
-        if ('sha256' in part && !hasHash(bytes, part)) {
-          const tries = (damaged.get(part) ?? 0) + 1;
-          damaged.set(part, tries);
-          const message = `the model's range at byte ${part.offset} does not match its hash`;
-          throw tries < MAX_DAMAGED_TRIES ? new Error(message) : new TransferError(message);
-        }
-        await writeChunk(file, bytes);
-        done += 1;
-        source.onProgress((size += bytes.length));
-      }
-    });
+    for await (const bytes of contentOf(parts.slice(done), source)) {
+      await file.writeFile(bytes).catch((cause: unknown) => {
+        throw new TransferError('the model cannot be written', { cause });
+      });
+      source.onProgress((size += bytes.length));
+    }
     await file.sync();
   } finally {
     await file.close();
@@ -61,51 +80,61 @@ function hasHash(bytes: Uint8Array, { sha256 }: HashedRange): boolean {
 async function soundParts(file: FileHandle, parts: readonly SlicePart[]): Promise<number> {
   let position = 0;
   for (const [index, part] of parts.entries()) {
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(part.size), 0, part.size, position);
+    const { buffer: bytes, bytesRead } = await file.read(Buffer.alloc(part.size), 0, part.size, position);
     if (bytesRead < part.size) return index;
-    if (!('sha256' in part ? hasHash(buffer, part) : buffer.equals(await readRange(part, 0, part.size)))) return index;
+    if (!('sha256' in part ? hasHash(bytes, part) : bytes.equals(await readRange(part, 0, part.size)))) return index;
     position += part.size;
   }
   return parts.length;
 }
 
-/** Yields the bytes of each part, unverified. */
-async function* contentOf(
-  parts: readonly SlicePart[],
-  source: RangeSource,
-  attempt: Try,
-): AsyncGenerator<{ part: SlicePart; bytes: Uint8Array }> {
-  const ranges = parts.filter((part) => 'sha256' in part);
-  const downloads = download(ranges, source, attempt);
+/** Yields the bytes of each part. */
+async function* contentOf(parts: readonly SlicePart[], source: RangeSource): AsyncGenerator<Uint8Array> {
+  const runs = runsOf(parts.filter((part) => 'sha256' in part));
+  const downloads = verifiedRanges(runs, source);
   try {
     for (const part of parts) {
       const bytes = 'sha256' in part ? (await downloads.next()).value : await readRange(part, 0, part.size);
-      if (bytes === undefined) throw new Error("the model's download ended too early");
-      yield { part, bytes };
+      if (bytes === undefined) throw new Error('a range of the model was not downloaded');
+      yield bytes;
     }
   } finally {
     await downloads.return(undefined);
   }
 }
 
-/** Yields each range, and ends early if a response does. */
-async function* download(ranges: readonly HashedRange[], source: RangeSource, attempt: Try): AsyncGenerator<Uint8Array, undefined> {
-  for (const run of runsOf(ranges)) {
-    let position = run[0]?.offset ?? 0;
-    let index = 0;
-    let pieces: Uint8Array[] = [];
-    for await (const chunk of await request(position, endOf(run.at(-1)), source, attempt)) {
-      attempt.moved();
-      for (let range = run[index]; range !== undefined; range = run[++index]) {
-        pieces.push(chunk.subarray(Math.max(0, range.offset - position), endOf(range) - position));
-        if (endOf(range) > position + chunk.length) break;
-        yield Buffer.concat(pieces);
-        pieces = [];
+/** Yields each range. The download of a run starts again at a range that is damaged or incomplete. */
+async function* verifiedRanges(runs: readonly HashedRange[][], source: RangeSource): AsyncGenerator<Uint8Array, undefined> {
+  for (const run of runs) {
+    for (let [done, tries] = [0, 0]; done < run.length; tries += 1) {
+      if (tries === MAX_DAMAGED_TRIES)
+        throw new TransferError(`${source.what}: the range at byte ${run[done]?.offset} does not match its hash`);
+      for await (const [range, bytes] of downloadRun(run.slice(done), source)) {
+        if (!hasHash(bytes, range)) break;
+        [done, tries] = [done + 1, 0];
+        yield bytes;
       }
-      position += chunk.length;
-      if (position > endOf(run.at(-1))) break;
     }
-    if (index < run.length) return;
+  }
+}
+
+/** Downloads neighbouring ranges as one span, and cuts it. */
+async function* downloadRun(
+  run: readonly HashedRange[],
+  { get, size, what, transfer }: RangeSource,
+): AsyncGenerator<[HashedRange, Buffer]> {
+  let position = run[0]?.offset ?? 0;
+  let index = 0;
+  let pieces: Uint8Array[] = [];
+  for await (const chunk of storedBytes(get, { start: position, end: endOf(run.at(-1)), size }, what, transfer)) {
+    for (let range = run[index]; range !== undefined; range = run[++index]) {
+      pieces.push(chunk.subarray(Math.max(0, range.offset - position), endOf(range) - position));
+      if (endOf(range) > position + chunk.length) break;
+      yield [range, Buffer.concat(pieces)];
+      pieces = [];
+    }
+    position += chunk.length;
+    if (position > endOf(run.at(-1))) return;
   }
 }
 
@@ -123,18 +152,4 @@ function runsOf(ranges: readonly HashedRange[]): HashedRange[][] {
     else runs.push([range]);
   }
   return runs;
-}
-
-async function request(
-  start: number,
-  end: number,
-  { get, transfer }: RangeSource,
-  { signal }: Try,
-): Promise<AsyncIterable<Uint8Array> | Iterable<Uint8Array>> {
-  const headers = { ...get.headers, range: `bytes=${start}-${end - 1}` };
-  const response = await pinnedFetch(new URL(get.url, transfer.gridUrl), { method: get.method, headers, signal });
-  await expectOk(response, 'a range of the model');
-  if (response.status === 206) return response.body ?? [];
-  await response.body?.cancel();
-  throw new TransferError('the store does not serve ranges of the model');
 }

@@ -14,7 +14,7 @@ import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import { Label, Sha256 } from '#contract/primitives.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import { fetchChunked, sizeOf } from './fetch-chunked.ts';
+import { fetchChunkList, fetchRanges, sizeOf } from './fetch-ranges.ts';
 import { filesOf, identityOf, type OfferedModel } from './offered-model.ts';
 import { cachedSlice, downloadSlice, SLICE_NOTE, type SliceFile, sliceKeyOf } from './slice-files.ts';
 
@@ -189,7 +189,7 @@ export class ModelFiles {
     await rm(target, { force: true });
     await this.#reserve(sha256, order.size, keep);
     try {
-      await fetchChunked(order, { part, what }, transfer, onProgress);
+      await fetchRanges(part, await fetchChunkList(order, transfer), { get: order.get, size: order.size, what, transfer, onProgress });
       await rename(part, target);
       const file = await inspect(target, undefined, transfer.signal).catch(async (error: unknown) => {
         await rm(target, { force: true });

@@ -1,9 +1,11 @@
 import { createHash } from 'node:crypto';
 import { readdir, readFile, rm, stat } from 'node:fs/promises';
+import { buffer } from 'node:stream/consumers';
 import { join } from 'node:path';
 
 import { z } from 'zod';
 
+import { objectBytes } from '#agent/bundle/fetch-object.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { fileIdentity } from '#agent/inference/model-file.ts';
 import { writeDurably } from '#agent/session/durable-file.ts';
@@ -14,8 +16,7 @@ import { planSlice, SLICE_FORMAT, type SlicePlan } from '#contract/gguf/slice-pl
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import { fetchSmall, sizeOf } from './fetch-chunked.ts';
-import { fetchRanges } from './fetch-ranges.ts';
+import { fetchRanges, sizeOf } from './fetch-ranges.ts';
 
 /** The suffix of the note beside a slice, which records that the file was verified. Its modification time is the slice's last use. */
 export const SLICE_NOTE = '.slice';
@@ -74,9 +75,9 @@ export async function downloadSlice(path: string, delivery: SliceDelivery, optio
   await rm(`${path}${SLICE_NOTE}`, { force: true });
   // A file that was only touched or restored from a backup is verified again, and not downloaded.
   if ((await sizeOf(path)) > 0) await rename(path, part);
-  const { parts, size, modelLayers } = planOf(await fetchSmall(delivery.table, `${part}.hashes`, transfer), layers);
+  const { parts, size, modelLayers } = planOf(await buffer(objectBytes(delivery.table, transfer)), layers);
   await reserve(size);
-  await fetchRanges(part, parts, { get, transfer, onProgress: (received) => onProgress(received, size) });
+  await fetchRanges(part, parts, { get, what: 'the model', transfer, onProgress: (received) => onProgress(received, size) });
   await rename(part, path);
   const { identity } = await fileIdentity(path);
   await writeDurably(`${path}${SLICE_NOTE}`, JSON.stringify({ identity, modelLayers, slice: { table: delivery.table.sha256, ...layers } }));

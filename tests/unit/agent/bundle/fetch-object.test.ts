@@ -70,7 +70,7 @@ async function storeThat(...answers: Answer[]): Promise<Scene> {
 
 const whole: Answer = (request, response) => {
   const from = Number(/bytes=(\d+)-/.exec(request.headers.range ?? '')?.[1] ?? 0);
-  response.writeHead(from === 0 ? 200 : 206).end(BYTES.subarray(from));
+  response.writeHead(206, { 'content-range': `bytes ${from}-${BYTES.length - 1}/${BYTES.length}` }).end(BYTES.subarray(from));
 };
 const silence: Answer = () => undefined;
 /** Breaks the connection after half of the object. */
@@ -111,6 +111,18 @@ it.each([
   expect((await fetchFrom(transfer)).equals(BYTES)).toBe(true);
   const inTheMiddle = trouble === half || trouble === halfThenSilence;
   if (inTheMiddle) expect(ranges.at(-1), 'resumes where it was interrupted').toMatch(/^bytes=[1-9]\d*-$/);
+});
+
+it('a download from a store that ignores ranges has each byte once', async () => {
+  const { transfer } = await storeThat(half, (_, response) => response.end(BYTES));
+  expect((await fetchFrom(transfer)).equals(BYTES)).toBe(true);
+});
+
+it('an object that is shorter or longer in the store is refused', async () => {
+  const short = await storeThat((_, response) => response.end(BYTES.subarray(0, -1)), status(416));
+  await expect(fetchFrom(short.transfer)).rejects.toMatchObject({ failure: { code: 'damaged-object' } });
+  const long = await storeThat((_, response) => response.end(Buffer.concat([BYTES, BYTES])));
+  await expect(fetchFrom(long.transfer)).rejects.toThrow('larger than the declared');
 });
 
 it('a download that is refused or has the wrong bytes is not retried', async () => {

@@ -95,10 +95,10 @@ describe('model files from the grid', () => {
     expect(statSync(note).mtimeMs).toBe(1_000_000);
   });
 
-  it('resume at the last whole chunk when the connection breaks', async () => {
+  it('resume behind the last byte when the connection breaks', async () => {
     server.cutAfter = CHUNK + 1_000;
     await fetchModel();
-    expect(server.requests.map((r) => r.range)).toEqual(['bytes=0-', `bytes=${CHUNK}-`, `bytes=${2 * CHUNK}-`]);
+    expect(server.requests.map((r) => r.range)).toEqual(['bytes=0-', `bytes=${CHUNK + 1_000}-`, `bytes=${2 * (CHUNK + 1_000)}-`]);
   });
 
   it('download only a corrupt chunk again', async () => {

@@ -1,0 +1,129 @@
+import type { Cancellable } from '#runtime/actor/host.ts';
+
+/** Requests that are repeated after a failure, and the download that continues behind its last byte. */
+
+export interface RetryPolicy {
+  readonly signal: AbortSignal;
+  readonly after: (ms: number, run: () => void) => Cancellable;
+  /** A try without progress for this long is aborted, because its connection may have died silently. */
+  readonly stallMs: number;
+  readonly stallMessage: (ms: number) => string;
+  /** Resolves when the next try may start, or rejects to give up. `failures` counts the tries since the last progress, from 1. */
+  readonly recover: (error: unknown, failures: number) => Promise<void>;
+}
+
+/** One try of a request. */
+export class Try {
+  /** Aborted with the policy's signal, or when the try has stalled. */
+  readonly signal: AbortSignal;
+  readonly #policy: RetryPolicy;
+  readonly #stalled = new AbortController();
+  /** Null after the end: a request body may still be read then, which must not restart the timer. */
+  #timer: Cancellable | null = { cancel() {} };
+
+  constructor(policy: RetryPolicy) {
+    this.#policy = policy;
+    this.signal = AbortSignal.any([policy.signal, this.#stalled.signal]);
+    this.progressed();
+  }
+
+  /** Restarts the stall timer. */
+  progressed(stallMs = this.#policy.stallMs): void {
+    this.#timer?.cancel();
+    this.#timer &&= this.#policy.after(stallMs, () => this.#stalled.abort(new Error(this.#policy.stallMessage(stallMs))));
+  }
+
+  /** Stops the stall timer until the next progress. */
+  suspend(): void {
+    this.#timer?.cancel();
+  }
+
+  end(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+}
+
+/** Repeats `work` from its start until it succeeds. @throws what `policy.recover` throws, or the reason of the policy's signal */
+export async function withRetries<T>(policy: RetryPolicy, work: (one: Try) => Promise<T>): Promise<T> {
+  for (let failures = 1; ; failures += 1) {
+    const one = new Try(policy);
+    try {
+      return await work(one).finally(() => one.end());
+    } catch (error) {
+      policy.signal.throwIfAborted();
+      await policy.recover(error, failures);
+    }
+  }
+}
+
+/** The bytes from `start` up to, but not including, `end`. */
+export interface Span {
+  readonly start: number;
+  readonly end: number;
+  /** The size of the whole file, if it is known. */
+  readonly size?: number | undefined;
+}
+
+/** Sends a GET with this `Range` header, which starts at the byte `from`. It rejects unless the status is 200, 206 or 416. */
+export type RangeRequest = (range: string, signal: AbortSignal, from: number) => Promise<Response>;
+
+/**
+ * Yields each byte of the span once. After a failure it requests the rest; if the server ignores the range, it skips what it has yielded.
+ * The caller checks size and hash, because the file may be shorter or longer than `size`. The caller's own time is no stall.
+ *
+ * @throws as `withRetries`
+ */
+export async function* download(policy: RetryPolicy, request: RangeRequest, { start, end, size }: Span): AsyncGenerator<Uint8Array> {
+  const limit = end === size ? Infinity : end;
+  for (let [next, failures] = [start, 0]; next < end;) {
+    const [from, one] = [next, new Try(policy)];
+    let response: Response | undefined;
+    try {
+      response = await request(`bytes=${from}-${end === size ? '' : end - 1}`, one.signal, from);
+      if (response.status === 416) return;
+      let at = firstByteOf(response, from);
+      for await (const chunk of response.body ?? []) {
+        const fresh = chunk.subarray(next - at, limit - at);
+        at += chunk.length;
+        if (fresh.length > 0) {
+          [next, failures] = [next + fresh.length, 0];
+          one.suspend();
+          yield fresh;
+        }
+        // A response that ends with the span is read to its end, which keeps the connection open for the next request.
+        if (at > limit) return;
+        one.progressed();
+      }
+      if (next === from) return;
+    } catch (error) {
+      one.end();
+      policy.signal.throwIfAborted();
+      if (next < end) await policy.recover(error, (failures += 1));
+    } finally {
+      one.end();
+      await response?.body?.cancel().catch(() => {});
+    }
+  }
+}
+
+function firstByteOf({ status, headers }: Response, wanted: number): number {
+  if (status !== 206) return 0;
+  if (headers.get('content-range')?.startsWith(`bytes ${wanted}-`) === true) return wanted;
+  throw new Error('the server sends another range of the file than the requested one');
+}
+
+/** @throws the signal's reason as soon as it aborts */
+export async function pause({ after, signal }: Pick<RetryPolicy, 'after' | 'signal'>, ms: number): Promise<void> {
+  signal.throwIfAborted();
+  await new Promise<void>((resolve) => {
+    const timer = after(ms, done);
+    function done(): void {
+      timer.cancel();
+      signal.removeEventListener('abort', done);
+      resolve();
+    }
+    signal.addEventListener('abort', done);
+  });
+  signal.throwIfAborted();
+}
