@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { mkdir } from 'node:fs/promises';
+import { chmod, mkdir } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
@@ -70,4 +70,23 @@ it('keeps the typed order of --grid in the table', async () => {
   const { corpgrid } = await userFolder(grid);
   const { stdout } = await corpgrid('run', '--grid', 'years=1', '--grid', 'a=2', '--grid', 'rate=3', '--table', '-', '--', 'true');
   expect(stdout).toMatch(/^shard,years,a,rate,state,.*\r\n0,1,2,3,done/);
+});
+
+it.each<[script: string, command: string[], cause: string]>([
+  ['#!/bin/bash\r\necho hi\r\n', ['./job.sh'], 'it has Windows line ends'],
+  ['#!/bin/bash\r\necho hi\r\n', ['sh', '-c', './job.sh'], 'Windows line ends'],
+  ['#!/bin/bash\r\necho hi\r\n', ['bash', '-c', 'true; ./job.sh'], 'Windows line ends'],
+  ['#!/usr/bin/env bash\r\necho hi\r\n', ['./job.sh'], 'Windows line ends'],
+  ['set -e\r\necho hi\r\n', ['sh', 'job.sh'], 'Windows line ends'],
+  ['if true; then\r\n  for a in b; do\r\n  :; done\r\nfi\r\n', ['bash', 'job.sh'], 'Windows line ends'],
+  ['#!/home/me/venv/bin/python\n', ['./job.sh'], 'the interpreter in its first line, /home/me/venv/bin/python,'],
+  ['#!/bin/sh\n', ['job.sh'], 'write ./job.sh'],
+  ['#!/bin/sh\n', ['sh', '-c', './plain.sh'], 'run chmod +x'],
+  ['#!/bin/bash\nmodule load gcc\n', ['./job.sh'], 'no environment modules'],
+  ['', ['bash', '-c', 'echo > /dev/tcp/weights.invalid/443'], 'the job has no network'],
+])('names the cause when %j fails as %j', async (script, command, cause) => {
+  const { folder, corpgrid } = await userFolder(grid, { 'job.sh': script, 'plain.sh': script });
+  await chmod(path.join(folder, 'job.sh'), 0o755);
+  const { code, stdout } = await corpgrid('run', '--local', '--json', '--', ...command);
+  expect([code, JSON.parse(stdout)]).toMatchObject([1, { reason: expect.stringContaining(cause) }]);
 });

@@ -3,6 +3,7 @@ import type { EnvironmentLayout } from '#contract/environments/built-environment
 
 import { memoryReason, outputReason, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
+import { causeOf, commandProblem, type Surroundings } from './failure-hints.ts';
 import type { ProgramLimits } from './program-limits.ts';
 
 /** Why the driver ended a program, or rejects its result. Only `disk` is a fault of the machine. */
@@ -43,10 +44,14 @@ const INTERPRETER = 'the interpreter in its first line, or the loader that it wa
 const NOT_FOUND = 127;
 
 /** `command` is the first word of the command, or undefined for a module. */
-export function startReason(errno: string, command: string | undefined, layout?: EnvironmentLayout): string {
+export function startReason(errno: string, command: string | undefined, surroundings: Surroundings = {}): string {
+  const layout = surroundings.environment?.layout;
   const name = command === undefined ? 'the program' : JSON.stringify(oneLine(command, 200));
+  const problem = command !== undefined && (errno === 'ENOENT' || errno === 'EACCES') ? commandProblem(command, surroundings) : null;
+  if (problem !== null) return `${name} cannot be started: ${problem}`;
   if (errno === 'EACCES') return `${name} cannot be started: it is not an executable file (chmod +x)`;
-  if (errno === 'E2BIG') return `${name} cannot be started: its arguments and environment are too long`;
+  if (errno === 'E2BIG')
+    return `${name} cannot be started: its arguments and variables exceed the limit of the system: pass a pattern or a list in a file instead`;
   if (errno !== 'ENOENT') return `${name} cannot be started: ${errno}`;
   if (layout === 'root' || (layout === 'prefix' && command?.includes('/') === false))
     return `${command === undefined ? name : `the command ${name}`} was not found: ${IN_ENVIRONMENT[layout]}`;
@@ -57,10 +62,13 @@ export function startReason(errno: string, command: string | undefined, layout?:
 }
 
 /** For a program that ended by itself without success. */
-export function exitReason({ code, signal }: CommandExit, stderr: string, limits: ProgramLimits, layout?: EnvironmentLayout): string {
+export function exitReason({ code, signal }: CommandExit, stderr: string, limits: ProgramLimits, surroundings: Surroundings = {}): string {
+  const layout = surroundings.environment?.layout;
+  const cause = causeOf(code, stderr, surroundings);
   const lines = stderr.split(/[\r\n]+/).filter((line) => line.trim() !== '' && !line.startsWith(JAVA_NOTICE));
   const last = oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
-  const ending = `the program ended with ${signal ?? `exit code ${code}`}${hintFor(code, last, limits, layout === undefined ? INSTALL : IN_ENVIRONMENT[layout])}`;
+  const hint = cause === null ? hintFor(code, last, limits, layout === undefined ? INSTALL : IN_ENVIRONMENT[layout]) : ` (${cause})`;
+  const ending = `the program ended with ${signal ?? `exit code ${code}`}${hint}`;
   return last === '' ? ending : `${ending}; its stderr ends: ${last}`;
 }
 

@@ -61,16 +61,16 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
     ...measured,
   });
 
-  const layout = request.process?.environment?.layout;
   if (cause !== null) return failed(reasonFor(cause, limits), cause === 'disk');
   if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
-  if (end.startError !== null) return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], layout));
+  if (end.startError !== null)
+    return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], request.process));
   if (!isSuccess(end, request)) {
     // A program can kill itself, so its death is the machine's fault only if the kernel confirms a shortage.
     const isOomVictim = (end.signal === 'SIGKILL' || end.code === 128 + 9) && lease.oomKills?.areRecent() === true;
     return isOomVictim
       ? failed('this machine ran out of memory and killed the program', true)
-      : { ...failed(exitReason(end, stderr, limits, layout)), programFailed: true };
+      : { ...failed(exitReason(end, stderr, limits, request.process)), programFailed: true };
   }
   const problem = await collect(lease, request);
   return problem === null ? { ok: true, ...measured, ...(bytes && { bytes }) } : failed(problem);

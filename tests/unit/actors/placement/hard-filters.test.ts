@@ -29,6 +29,14 @@ describe('hard placement filters', () => {
     expect(reputation(['a', {}, { owner: 'present' }], { constraints: { owner: 'any' } })).toBeNull();
   });
 
+  it('keep a command of more than 1,024 words from released agents, which would refuse the message', () => {
+    const block = (words: number, takesLongCommands: boolean) => {
+      const { demand } = job('j', { kind: 'process', module: undefined, run: Array.from({ length: words }, () => 'a') });
+      return reputationBlock({ ...node('a', { kinds: ['process'] }), hasProcessTree: true, takesLongCommands }, demand, undefined, 0);
+    };
+    expect([block(1024, false), block(1025, false), block(1025, true)]).toEqual([null, 'agentVersion', null]);
+  });
+
   it('allow commands on macOS and Windows only if the job names them, and native modules never', () => {
     const command = { kind: 'process', module: undefined, run: ['true'] };
     const blocks = (spec: object) =>

@@ -1,0 +1,97 @@
+import { closeSync, openSync, readSync } from 'node:fs';
+import path from 'node:path';
+
+import { CRLF_PROBLEM, interpreterOf, SCRIPT_START_BYTES, startProblem, USER_FOLDERS } from '#contract/jobs/script-start.ts';
+
+import type { PreparedProcess } from '../driver.ts';
+import { oneLine } from '../one-line.ts';
+
+/** Recognises the failures that come from the difference between a sandbox and the user's own shell, and names their cause. */
+
+export type Surroundings = Partial<Pick<PreparedProcess, 'layers' | 'network' | 'environment'>>;
+
+const SHELL_ONLY = "it is a command of the shell, so write the job's command as bash -c '…'";
+const NO_SCHEDULER = 'the grid has no Slurm: start the program directly, and reserve cores with --cpus';
+const NO_ACTIVATION = 'name the packages with --conda or --pip instead; the job starts with its environment active';
+/** Programs whose installation on the machines would not help. */
+const INSTEAD: ReadonlyMap<string, string> = new Map([
+  ['source', 'sh has no such command: write . instead, or use bash -c'],
+  ['cd', SHELL_ONLY],
+  ['export', 'set variables with --env'],
+  ['module', `the sandbox has no environment modules: ${NO_ACTIVATION}`],
+  ['conda', NO_ACTIVATION],
+  ['srun', NO_SCHEDULER],
+  ['sbatch', NO_SCHEDULER],
+]);
+
+/** Why the command of this name was not found or not started, or null if it is simply not installed. */
+export function commandProblem(command: string, { layers = [], environment }: Surroundings): string | null {
+  const name = path.posix.normalize(command).replace(/^\/work\//, '');
+  for (const { folder, entries } of layers.toReversed()) {
+    const entry = entries.find((each) => each.path === name || each.path.startsWith(`${name}/`));
+    if (entry === undefined) continue;
+    if (entry.path !== name || entry.type === 'folder') return command.includes('/') ? 'it is a folder' : null;
+    if (entry.type !== 'file') return null;
+    if (!command.includes('/')) return `the working directory is not on the PATH, so write ./${name}`;
+    const start = startOf(path.join(folder, name));
+    const problem = startProblem(start, entry.executable);
+    if (problem !== null) return `it ${problem}`;
+    const interpreter = interpreterOf(start);
+    if (interpreter === undefined || interpreter === '/usr/bin/env') return null;
+    return `the interpreter in its first line, ${oneLine(interpreter, 200)}, cannot be started in the sandbox: write #!/usr/bin/env and the name of a program that the job has`;
+  }
+  if (command === 'python' && environment === undefined) return 'write python3, or give the job a Python with --conda python';
+  return INSTEAD.get(command) ?? null;
+}
+
+function startOf(location: string): string {
+  const start = Buffer.alloc(SCRIPT_START_BYTES);
+  try {
+    const file = openSync(location, 'r');
+    try {
+      return start.toString('latin1', 0, readSync(file, start));
+    } finally {
+      closeSync(file);
+    }
+  } catch {
+    return '';
+  }
+}
+
+/** How shells and `env` show a carriage return in a word. Progress bars write bare ones too, but not before these texts. */
+const CARRIAGE_RETURN =
+  /(\r|\\r['’]?|\^M): (command not found|not found|No such file|bad interpreter|invalid option)|(Illegal option|invalid option[^\n]{0,3}) -\r|unexpected token `[^\n]{0,20}(\r|\\r)'|: -\r: invalid/;
+/** As dash and Bash report a command that they could not start. */
+const NOT_STARTED =
+  /: ([^\s:]+): (?:command not found|not found|No such file or directory|Permission denied|cannot execute[^\n]*|[^\s:]+: bad interpreter[^\n]*)\s*$/;
+const NO_LOOKUP =
+  /Name or service not known|Temporary failure (in name resolution|resolving)|(Could not|Couldn't|unable to|Failed to) resolve (host|')|getaddrinfo (ENOTFOUND|EAI_AGAIN)|UnknownHostException|Network is unreachable|dial tcp: lookup|failed to lookup address|nodename nor servname|couldn't connect to 'https?:/i;
+const HOST =
+  /(?:host='|resolve host(?:name| address)?:? ['‘]?|ENOTFOUND |EAI_AGAIN |UnknownHostException: |tcp: lookup |connect to 'https:\/\/)([a-z\d-]{1,63}(?:\.[a-z\d-]{1,63}){1,8})/i;
+const NO_PACKAGE = /ModuleNotFoundError: No module named|there is no package called/;
+const PRIVATE_PATH = new RegExp(`['" ](${USER_FOLDERS})/`);
+/** Only the last lines count, because a program may have recovered from an earlier error. */
+const LAST_LINES = 12;
+
+/** The cause that a program's exit code and stderr point to, or null. */
+export function causeOf(code: number | null, stderr: string, surroundings: Surroundings): string | null {
+  const lines = stderr.trimEnd().split('\n').slice(-LAST_LINES);
+  const [text, last] = [`${lines.join('\n')}${stderr.includes('\r\n') ? '\r' : ''}`, lines.slice(-3).join('\n')];
+  if (CARRIAGE_RETURN.test(text)) return `a script ${CRLF_PROBLEM}`;
+  const command = code === 126 || code === 127 ? NOT_STARTED.exec(last)?.[1] : undefined;
+  const problem = command === undefined ? null : commandProblem(command, surroundings);
+  if (problem !== null) return `${JSON.stringify(command)} cannot be started: ${problem}`;
+  if (NO_LOOKUP.test(text)) return networkCause(text, surroundings);
+  if (/\bsudo: |are you root\?|must be (run as )?root/i.test(last))
+    return 'a job never runs as root: name the software that it needs with --conda, --pip or --image';
+  if (/Read-only file system/i.test(last))
+    return 'a job can write only to its working directory and /tmp, and not to the files of --input, --mount or its environment';
+  if (NO_PACKAGE.test(last)) return 'the job lacks a package: name it with --pip or --conda, or with --pip . if it is your own project';
+  const folder = /No such file|Permission denied/i.test(last) ? PRIVATE_PATH.exec(last)?.[1] : undefined;
+  return folder === undefined ? null : `the sandbox does not have your ${folder}: send files with --input, and use relative paths`;
+}
+
+function networkCause(stderr: string, { network }: Surroundings): string {
+  if (network !== undefined) return 'the job reaches hosts only through the proxy in HTTPS_PROXY, which this program did not use';
+  return `the job has no network: allow a host with --allow-host ${HOST.exec(stderr)?.[1] ?? 'HOST'}, or send the data with --input`;
+}

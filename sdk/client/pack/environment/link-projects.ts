@@ -1,0 +1,80 @@
+import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import type { FileWork } from '#contract/jobs/job-file.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { GridError } from '#runtime/errors.ts';
+import { path, sha256Of } from '#runtime/files/file-platform.ts';
+import { encodeListing, type FileEntry, sortEntries } from '#runtime/files/file-set.ts';
+
+import { counted } from '../amounts.ts';
+import { pathBelow } from '../find-inputs.ts';
+import { bytesObject } from '../packed-object.ts';
+import type { Packing } from '../packing.ts';
+import type { PythonProject } from './python-project.ts';
+
+/**
+ * Gives a job what an editable installation of its own projects would: their modules on PYTHONPATH, their version and their commands. The
+ * code stays in the working directory, so an edit does not rebuild the environment.
+ */
+
+/** A job with an environment runs on Linux, where this is the working directory. */
+const WORK = '/work';
+const GENERATED = '.corpgrid-python';
+const ENTRY_POINT = /^\s*([\w.]+)\s*:\s*([\w.]+)/;
+
+export interface LinkedProjects {
+  /** They replace the variables of the same names. */
+  readonly variables: Readonly<Record<string, string>>;
+  readonly bundle: Bundle | undefined;
+}
+
+/** `env` are the job's own variables. @throws GridError BAD_SPEC if a project is not in the working directory */
+export function linkProjects(
+  packing: Packing,
+  job: FileWork,
+  projects: readonly PythonProject[],
+  env: Readonly<Record<string, string>>,
+): LinkedProjects {
+  const files = new Map(projects.flatMap(generatedFiles));
+  const roots = projects.flatMap(({ importRoots }) => importRoots.map((root) => placeInShard(packing, job, root)));
+  const paths = [env['PYTHONPATH'] ?? '', ...roots, files.size === 0 ? '' : `${WORK}/${GENERATED}`].filter((each) => each !== '');
+  const hasCommands = [...files.keys()].some((name) => name.startsWith('bin/'));
+  const programs = env['PATH'] ?? `${ENVIRONMENT_PATH}/bin:/usr/bin:/bin:/usr/local/bin`;
+  return {
+    variables: { PYTHONPATH: [...new Set(paths)].join(':'), ...(hasCommands && { PATH: `${WORK}/${GENERATED}/bin:${programs}` }) },
+    bundle: files.size === 0 ? undefined : bundleOf(packing, files),
+  };
+}
+
+function placeInShard({ folder, options }: Packing, { workdir = '.' }: FileWork, root: string): string {
+  const below = workdir === false ? null : pathBelow(path.resolve(folder, workdir), path.resolve(folder, root));
+  if (below !== null) return below === '' ? WORK : `${WORK}/${below}`;
+  throw new GridError('BAD_SPEC', `the project’s code in ${root} is not in the working directory`, {
+    path: 'workdir',
+    fix: `give ${options.fromFlags === true ? '--workdir' : '`workdir`'} a folder that contains the project`,
+  });
+}
+
+function generatedFiles({ metadata, scripts }: PythonProject): [name: string, text: string][] {
+  if (metadata === undefined) return [];
+  const { name, version } = metadata;
+  const commands = Object.entries(scripts).flatMap(([command, entry]): [string, string][] => {
+    const [, module, callable] = ENTRY_POINT.exec(entry) ?? [];
+    if (module === undefined || !/^\w[\w.-]*$/.test(command)) return [];
+    const call = `sys.exit(importlib.import_module("${module}").${callable}())`;
+    return [[`bin/${command}`, `#!${ENVIRONMENT_PATH}/bin/python\nimport importlib, sys\nif __name__ == "__main__":\n    ${call}\n`]];
+  });
+  const record = `${name.replaceAll(/[-.]/g, '_')}-${version}.dist-info/METADATA`;
+  return [[record, `Metadata-Version: 2.1\nName: ${name}\nVersion: ${version}\n`], ...commands];
+}
+
+function bundleOf(packing: Packing, files: ReadonlyMap<string, string>): Bundle {
+  const contents = new Map(Array.from(files, ([name, text]) => [`${GENERATED}/${name}`, Buffer.from(text)]));
+  const entries = sortEntries(
+    Array.from(contents, ([name, bytes]): FileEntry => {
+      return { type: 'file', path: name, size: bytes.length, sha256: sha256Of(bytes), executable: name.startsWith(`${GENERATED}/bin/`) };
+    }),
+  );
+  const object = bytesObject(Buffer.concat([encodeListing(entries), ...entries.flatMap((entry) => contents.get(entry.path) ?? [])]));
+  packing.parts.push({ label: 'project metadata', contents: counted(entries.length, 'file'), objects: [object] });
+  return { object: object.ref, readOnly: true };
+}
