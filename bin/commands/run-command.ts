@@ -51,7 +51,7 @@ export function runCommand(program: Command): void {
     .optionsGroup('Environment (default: what the PEP 723 header of a Python script asks for, or else the machine’s programs):')
     .option('--conda <packages>', 'conda packages, as in python=3.12,numpy, or an environment.yml; repeatable', repeated)
     .option('--channel <name>', 'a conda channel to search before the builder’s own; repeatable', repeated)
-    .option('--pip <packages>', 'Python packages, or a requirements.txt; repeatable', repeated)
+    .option('--pip <packages>', 'Python packages, a requirements.txt, or . for your own project; repeatable', repeated)
     .option('--npm <packages>', 'npm packages, a package.json or a package-lock.json; repeatable', repeated)
     .option('--image <reference>', 'a container image; without a command, its entrypoint runs', once)
     .option('--lock <file>', 'exactly the packages that `corpgrid environments lock` printed', once)

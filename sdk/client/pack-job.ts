@@ -168,6 +168,7 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
     const environment = await packEnvironment(packing, job);
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = await packBundles(packing, job, source.files);
+    if (environment?.bundle !== undefined) bundles.push(environment.bundle);
     const { shards, fields = [] } = await source.pack();
     const stdin = await packStdin(packing, job);
     const { workdir: _workdir, inputs: _inputs, ...settings } = job;
@@ -178,7 +179,7 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
       quorum: overrides.quorum ?? job.quorum,
       trust: overrides.quorum === undefined ? job.trust : countedTrust(job.trust, overrides.quorum),
       environment: environment?.request,
-      ...(environment && Object.keys(environment.variables).length > 0 && { env: { ...environment.variables, ...job.env } }),
+      ...(environment && Object.keys(environment.variables).length > 0 && { env: environment.variables }),
       bundles: bundles.length === 0 ? undefined : bundles,
       ...(stdin && { stdin }),
       module,

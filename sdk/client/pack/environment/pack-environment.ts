@@ -3,20 +3,25 @@ import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import { packageName } from '#contract/environments/packages.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path } from '#runtime/files/file-platform.ts';
 
 import { atField, type Packing } from '../packing.ts';
 import { condaChannels, condaPackage, readCondaFile } from './conda-file.ts';
 import { readNpm } from './npm-project.ts';
+import { linkProjects } from './link-projects.ts';
 import { PackageFiles, parsed } from './package-files.ts';
-import { pipRequirement, RequirementsReader } from './requirements-file.ts';
+import { normalName, type PythonProject, readPythonProject } from './python-project.ts';
+import { type LocalRequirement, localRequirement, pipRequirement, RequirementsReader } from './requirements-file.ts';
 import { readScriptHeader, scriptOf, type ScriptNeeds } from './script-header.ts';
 
 export interface PackedEnvironment {
   readonly request: EnvironmentRequest;
-  /** The `variables` of an environment.yml. */
+  /** The job's variables, with those of an environment.yml and those that find its own projects. */
   readonly variables: Readonly<Record<string, string>>;
+  /** The files that an installation of its own projects would have generated. */
+  readonly bundle?: Bundle | undefined;
 }
 
 const DEFAULT_CUDA = '12';
@@ -37,8 +42,12 @@ export async function packEnvironment(packing: Packing, job: FileWork): Promise<
     atField(`environment.${name}`, work(new PackageFiles(packing, `environment.${name}`)));
   const lists: Lists = { conda: [], channels: [], pip: [], pipConstraints: [] };
   await read('channels', async () => lists.channels.push(...condaChannels(channels, 'the channel')));
-  const variables = await read('conda', (files) => addConda(files, conda, lists));
-  await read('pip', (files) => addPip(files, pip, lists));
+  const locals: LocalRequirement[] = [];
+  const variables = { ...(await read('conda', (files) => addConda(files, conda, lists, locals))), ...job.env };
+  await read('pip', (files) => addPip(files, pip, lists, locals));
+  const projects = await read(pip.length === 0 ? 'conda' : 'pip', (files) => addProjects(files, locals, lists));
+  // A file without requirements still asks for Python.
+  if (pip.length + projects.length > 0 && lists.pip.length === 0) addHeader({ python: undefined, pip: [] }, lists);
   const { cuda = job.resources?.gpu !== undefined && lists.conda.length > 0 ? DEFAULT_CUDA : undefined } = job.environment;
   const request = {
     ...withoutEmpty(lists),
@@ -47,19 +56,36 @@ export async function packEnvironment(packing: Packing, job: FileWork): Promise<
     ...(image !== undefined && { image: image.trim().replace(/^docker:\/\//, '') }),
     ...(lock !== undefined && { lock: await read('lock', async (files) => parsed(EnvironmentLock, await files.json(lock), lock)) }),
   };
-  return { request, variables };
+  if (projects.length === 0) return { request, variables };
+  const linked = linkProjects(packing, job, projects, variables);
+  return { request, variables: { ...variables, ...linked.variables }, bundle: linked.bundle };
 }
 
 function withoutEmpty(lists: Partial<Lists>): Partial<Lists> {
   return Object.fromEntries(Object.entries(lists).flatMap(([name, list]) => (list.length === 0 ? [] : [[name, [...new Set(list)]]])));
 }
 
-function addRequirements({ found }: RequirementsReader, lists: Lists): void {
+async function addProjects(files: PackageFiles, locals: readonly LocalRequirement[], lists: Lists): Promise<PythonProject[]> {
+  const isLocked = lists.pip.some((line) => line.includes(' --hash'));
+  const reader = new RequirementsReader(files);
+  const projects: PythonProject[] = [];
+  for (const local of locals) projects.push(await readPythonProject(files, local, isLocked));
+  for (const file of projects.flatMap(({ requirementFiles }) => requirementFiles)) await reader.readFile(file);
+  addRequirements(reader, lists, []);
+  // The index may have an unrelated package with the name of one of the projects.
+  const own = new Set(projects.flatMap(({ metadata }) => (metadata === undefined ? [] : normalName(metadata.name))));
+  lists.pip = lists.pip.concat(projects.flatMap(({ pip }) => pip)).filter((line) => !own.has(normalName(line)));
+  for (const { python } of projects) if (python !== undefined) addHeader({ python, pip: [] }, lists);
+  return projects;
+}
+
+function addRequirements({ found, projects }: RequirementsReader, lists: Lists, locals: LocalRequirement[]): void {
+  locals.push(...projects);
   lists.pip = lists.pip.concat(found.pip);
   lists.pipConstraints = lists.pipConstraints.concat(found.pipConstraints);
 }
 
-async function addConda(files: PackageFiles, names: readonly string[], lists: Lists): Promise<Record<string, string>> {
+async function addConda(files: PackageFiles, names: readonly string[], lists: Lists, locals: LocalRequirement[]): Promise<Record<string, string>> {
   const variables: Record<string, string> = {};
   for (const name of names) {
     if (name.endsWith('.txt'))
@@ -71,7 +97,7 @@ async function addConda(files: PackageFiles, names: readonly string[], lists: Li
     const file = await readCondaFile(files, name);
     const reader = new RequirementsReader(files);
     await reader.readSection(file.pip, name);
-    addRequirements(reader, lists);
+    addRequirements(reader, lists, locals);
     lists.conda = lists.conda.concat(file.conda);
     lists.channels = lists.channels.concat(file.channels);
     Object.assign(variables, file.variables);
@@ -79,22 +105,22 @@ async function addConda(files: PackageFiles, names: readonly string[], lists: Li
   return variables;
 }
 
-async function addPip(files: PackageFiles, names: readonly string[], lists: Lists): Promise<void> {
+async function addPip(files: PackageFiles, names: readonly string[], lists: Lists, locals: LocalRequirement[]): Promise<void> {
   const reader = new RequirementsReader(files);
   for (const name of names) {
     // Packages such as discord.py have the name of a script.
     const header = name.endsWith('.py') && (name.includes('/') || files.exists(name)) ? await requireHeader(files, name) : null;
+    const local = localRequirement(name, 'the package');
     if (header !== null) addHeader(header, lists);
     else if (/\.(txt|in)$/i.test(name)) await reader.readFile(name);
     else if (/\.(toml|lock|cfg)$/.test(name) && files.exists(name)) {
       throw new GridError('BAD_SPEC', `${name} is not a requirements file`, {
-        fix: 'write one with `uv export --no-emit-project` or `pip freeze`',
+        fix: 'name the folder of the project, such as ., or write a requirements file with `uv export` or `pip freeze`',
       });
-    } else lists.pip.push(pipRequirement(name, 'the package'));
+    } else if (local !== null) locals.push(local);
+    else lists.pip.push(pipRequirement(name, 'the package'));
   }
-  addRequirements(reader, lists);
-  // A file without requirements still asks for Python.
-  if (names.length > 0 && lists.pip.length === 0) addHeader({ python: undefined, pip: [] }, lists);
+  addRequirements(reader, lists, locals);
 }
 
 async function requireHeader(files: PackageFiles, name: string): Promise<ScriptNeeds> {
@@ -110,7 +136,7 @@ function addHeader({ python, pip }: ScriptNeeds, lists: Pick<Lists, 'conda' | 'p
   if (wanted !== undefined && !lists.conda.some((name) => packageName(name) === 'python')) lists.conda.push(wanted);
 }
 
-async function fromScript(packing: Packing, { run, workdir, constraints }: FileWork): Promise<PackedEnvironment | undefined> {
+async function fromScript(packing: Packing, { run, workdir, constraints, env = {} }: FileWork): Promise<PackedEnvironment | undefined> {
   const script = run === undefined ? undefined : scriptOf(run);
   if (script === undefined || path.isAbsolute(script) || constraints?.os?.some((os) => os !== 'linux') === true) return undefined;
   const name = typeof workdir === 'string' ? path.join(workdir, script) : script;
@@ -121,5 +147,5 @@ async function fromScript(packing: Packing, { run, workdir, constraints }: FileW
   if (header === null) return undefined;
   const lists = { conda: [], pip: [] };
   addHeader(header, lists);
-  return { request: withoutEmpty(lists), variables: {} };
+  return { request: withoutEmpty(lists), variables: env };
 }

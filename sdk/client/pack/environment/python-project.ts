@@ -87,7 +87,8 @@ export async function readPythonProject(files: PackageFiles, local: LocalRequire
   };
 }
 
-function normalName(requirement: string): string {
+/** The name in a requirement, as PEP 503 compares it. */
+export function normalName(requirement: string): string {
   return packageName(requirement).replaceAll(/[-_.]+/g, '-');
 }
 

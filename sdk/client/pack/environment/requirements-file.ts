@@ -10,6 +10,23 @@ export interface Requirements {
   readonly pipConstraints: string[];
 }
 
+/** A folder with a project of the user's own, as in `-e .[test]`. */
+export interface LocalRequirement {
+  /** Relative to the job's folder, or absolute. */
+  readonly folder: string;
+  readonly extras: readonly string[];
+  readonly where: string;
+}
+
+/** Null if the line does not name a folder. pip takes a bare name for one only after `-e`. */
+export function localRequirement(line: string, where: string): LocalRequirement | null {
+  const [, editable, value = ''] = /^(-e[ =]*|--editable[ =]+)?(.*)$/s.exec(line.trim()) ?? [];
+  const given = value.replace(/^(["'])(.*)\1$/, '$2').replace(/^file:(\/\/)?/, '');
+  const [, folder = '', extras = ''] = /^(.*?)(?:\[([\w\s,.-]*)\])?$/s.exec(given) ?? [];
+  if (/:\/\/|\.(whl|tar\.gz|zip|txt|in|py)$/.test(folder) || !(editable === undefined ? /^[./]/ : /./).test(folder)) return null;
+  return { folder, extras: extras.match(/[\w.-]+/g) ?? [], where };
+}
+
 const MAX_DEPTH = 16;
 const OPTION = /^(--[\w-]+|-\w)[ =]*(.*)$/;
 /** They change how pip works, but not which packages are wanted. */
@@ -21,7 +38,7 @@ const PYPI = /^https:\/\/pypi\.(python\.)?org\/simple\/?$/;
 export function pipRequirement(text: string, where: string): string {
   const line = text.replaceAll(/\s+/g, ' ').trim();
   if (/^(\.|\/|~|\w:\\)/.test(line) || /^[^@]*\.(whl|tar\.gz|zip)$/.test(line) || /^[\w+]+:\/\//.test(line)) {
-    const fix = 'name a package of the index, or write NAME @ https://…; your own code belongs in the working directory';
+    const fix = 'name a package of the index, or write NAME @ https://…; for your own code, name the folder of its project';
     throw new GridError('BAD_SPEC', `${where}: ${quoted(line)} is a path or an address, not a package`, { fix });
   }
   return parsed(PipRequirement, line, `${where}: ${quoted(line)}`);
@@ -45,10 +62,13 @@ interface Origin {
   readonly file: string;
   readonly kind: keyof Requirements;
   readonly depth: number;
+  /** conda runs pip in the folder of an environment.yml, so the projects of its section are relative to that. */
+  readonly isSection?: boolean;
 }
 
 export class RequirementsReader {
   readonly found: Requirements = { pip: [], pipConstraints: [] };
+  readonly projects: LocalRequirement[] = [];
   readonly #files: PackageFiles;
 
   constructor(files: PackageFiles) {
@@ -68,10 +88,12 @@ export class RequirementsReader {
 
   /** The `pip` section of an environment.yml. */
   async readSection(lines: readonly string[], file: string): Promise<void> {
-    for (const [, text] of logicalLines(lines)) await this.#read(text, `the pip section of ${file}`, { file, kind: 'pip', depth: 0 });
+    for (const [, text] of logicalLines(lines)) await this.#read(text, `the pip section of ${file}`, { file, kind: 'pip', depth: 0, isSection: true });
   }
 
-  async #read(text: string, where: string, { file, kind, depth }: Origin): Promise<void> {
+  async #read(text: string, where: string, { file, kind, depth, isSection }: Origin): Promise<void> {
+    const local = kind === 'pip' ? localRequirement(text, where) : null;
+    if (local !== null) return void this.projects.push(isSection === true ? { ...local, folder: besides(file, local.folder) } : local);
     const [, option, value = ''] = OPTION.exec(text) ?? [];
     if (option === undefined) return void this.found[kind].push(pipRequirement(text, where));
     const named = besides(file, value.replace(/^(["'])(.*)\1$/, '$2').replace(/^file:/, ''));
@@ -81,7 +103,7 @@ export class RequirementsReader {
     if (IGNORED.includes(option)) return this.#files.warn(`${where}: ${option} is ignored`);
     const fix = SOURCES.includes(option)
       ? 'remove the line: packages come from the indexes that the builder’s uv is configured with'
-      : 'remove the line; your own code belongs in the working directory';
+      : 'remove the line. Write NAME @ git+https://… for a repository, and -e FOLDER for a project in the working directory';
     throw new GridError('BAD_SPEC', `${where}: the option ${option} is not supported`, { fix });
   }
 }

@@ -63,12 +63,17 @@ export function readScriptHeader(
     }
   }
   return {
-    python: range === undefined ? undefined : condaPackage(`python${range.replaceAll(/\s/g, '').replace(/^(?=\d)/, '=')}`, where),
+    python: pythonOf(range, where),
     pip: dependencies.map((line) => pipRequirement(line, where)),
   };
 }
 
-function tomlOf(text: string, where: string): unknown {
+/** The conda package for a `requires-python`. */
+export function pythonOf(range: string | undefined, where: string): string | undefined {
+  return range === undefined ? undefined : condaPackage(`python${range.replaceAll(/\s/g, '').replace(/^(?=\d)/, '=')}`, where);
+}
+
+export function tomlOf(text: string, where: string): unknown {
   try {
     return parse(text);
   } catch (cause) {

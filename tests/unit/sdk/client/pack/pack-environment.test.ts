@@ -110,7 +110,7 @@ tool @ git+https://git.example/tool.git@v1#subdirectory=py
 describe('a file that cannot be installed', () => {
   test.each([
     ['--extra-index-url https://other.example/simple', /line 2 of r\.txt: the option --extra-index-url is not supported/],
-    ['-e .', /the option -e is not supported/],
+    ['-e git+https://git.example/a.git#egg=a', /the option -e is not supported/],
     ['a==1 --config-settings x=y', /only --hash/],
     ['a @ file:///tmp/a', /a local path/],
     ['a @ git+https://secret@git.example/a.git', /^(?!.*secret).*contains credentials/],
