@@ -18,6 +18,8 @@ function parse(text: string): Range[] | string {
   const ranges: Range[] = [];
   for (const part of text.split(',').map((each) => each.trim())) {
     const [, first, last = first, step = '1'] = RANGE.exec(part) ?? [];
+    if (first === undefined && /%\d+$/.test(part))
+      return `${JSON.stringify(part)} has a limit after %: set that with --max-parallel or maxParallel`;
     if (first === undefined) return `${JSON.stringify(part)} is not an index or a range: write it like 0-9,15 or 0-100:10`;
     if (Number(last) < Number(first)) return `the range ${part} ends before it starts`;
     if (Number(step) === 0) return `the step of ${part} is 0`;

@@ -4,7 +4,7 @@ const SHELLS: ReadonlySet<string> = new Set(['sh', 'bash', 'dash', 'ash', 'ksh',
 /** Shell options that are followed by an argument. */
 const TAKES_ARGUMENT = /^([-+][A-Za-z]*[oO]|--rcfile|--init-file)$/;
 
-function isShell(word: string): boolean {
+export function isShell(word: string): boolean {
   return SHELLS.has(word.slice(word.lastIndexOf('/') + 1));
 }
 

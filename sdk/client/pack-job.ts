@@ -9,6 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import { path, realpathSync } from '#runtime/files/file-platform.ts';
 
 import { listed } from './pack/amounts.ts';
+import { reviewCommand } from './pack/command-review.ts';
 import { withRealParent } from './pack/find-inputs.ts';
 import { packBundles } from './pack/pack-bundles.ts';
 import { packModules } from './pack/pack-module.ts';
@@ -198,7 +199,7 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
       bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),
       locations: [...packing.locations, ...source.files.map(({ location }) => location)],
       leftOut: [...new Map(packing.leftOut.map((entry) => [entry.path, entry])).values()].sort(byPath),
-      warnings: [...warnings, ...packing.warnings, ...placeholderWarnings(spec, fields)],
+      warnings: [...warnings, ...packing.warnings, ...placeholderWarnings(spec, fields), ...reviewCommand(packing, job, source.files)],
       close: () => packing.close(),
     };
   } catch (error) {

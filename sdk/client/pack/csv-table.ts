@@ -5,6 +5,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { counted, listed, sizeText } from './amounts.ts';
 import { columnNameOf, type CsvLayout, extentOf, layoutOf, linesOf } from './csv-layout.ts';
+import { CsvReview } from './csv-review.ts';
 import type { Packing } from './packing.ts';
 import { lineError, readLines, type TextSource } from './read-lines.ts';
 import { TableWriter } from './table-writer.ts';
@@ -31,12 +32,14 @@ export async function packCsv(packing: Packing, source: TextSource, wanted: read
   const table = new TableWriter(packing, name);
   const unnamed = new Set<number>();
   let header: Header | undefined;
+  let review: CsvReview | undefined;
   for await (const records of readRecords(source, wanted)) {
     for (const { line, cells } of records) {
       const extent = extentOf(cells);
       if (extent === 0) continue;
       if (header === undefined) {
         header = headerOf({ line, cells }, source, wanted);
+        review = new CsvReview(name, header.names, wanted);
         continue;
       }
       const { names, positions } = header;
@@ -52,6 +55,7 @@ export async function packCsv(packing: Packing, source: TextSource, wanted: read
         if (cells[at]?.trim() !== '' && !positions.includes(at)) unnamed.add(at + 1);
       }
       table.add({ values, line });
+      review?.add({ values, line });
     }
     packing.step = `reading ${name}: ${counted(table.count, 'row')}`;
     await packing.pause();
@@ -61,6 +65,7 @@ export async function packCsv(packing: Packing, source: TextSource, wanted: read
     throw new GridError('BAD_SPEC', message, { fix: 'write the column names in the first line, and one row for each shard below it' });
   }
   for (const column of unnamed) warn(`column ${column} of ${name} has no name in line ${header.line}, so its values are left out`);
+  for (const text of review?.warnings() ?? []) warn(text);
   return table.finish('row', header.names, []);
 }
 

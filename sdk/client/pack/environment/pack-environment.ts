@@ -85,7 +85,12 @@ function addRequirements({ found, projects }: RequirementsReader, lists: Lists, 
   lists.pipConstraints = lists.pipConstraints.concat(found.pipConstraints);
 }
 
-async function addConda(files: PackageFiles, names: readonly string[], lists: Lists, locals: LocalRequirement[]): Promise<Record<string, string>> {
+async function addConda(
+  files: PackageFiles,
+  names: readonly string[],
+  lists: Lists,
+  locals: LocalRequirement[],
+): Promise<Record<string, string>> {
   const variables: Record<string, string> = {};
   for (const name of names) {
     if (name.endsWith('.txt'))

@@ -20,7 +20,10 @@ const PyProject = z.object({
   project: z
     .object({
       name: z.string().regex(/^[A-Za-z\d][\w.-]*$/, 'expected a name of letters, digits, ., - and _'),
-      version: z.string().regex(/^\w[\w.+!-]*$/, 'expected a version such as 1.0').optional(),
+      version: z
+        .string()
+        .regex(/^\w[\w.+!-]*$/, 'expected a version such as 1.0')
+        .optional(),
       'requires-python': z.string().optional(),
       dependencies: Texts.default([]),
       'optional-dependencies': z.record(z.string(), Texts).default({}),

@@ -88,7 +88,8 @@ export class RequirementsReader {
 
   /** The `pip` section of an environment.yml. */
   async readSection(lines: readonly string[], file: string): Promise<void> {
-    for (const [, text] of logicalLines(lines)) await this.#read(text, `the pip section of ${file}`, { file, kind: 'pip', depth: 0, isSection: true });
+    for (const [, text] of logicalLines(lines))
+      await this.#read(text, `the pip section of ${file}`, { file, kind: 'pip', depth: 0, isSection: true });
   }
 
   async #read(text: string, where: string, { file, kind, depth, isSection }: Origin): Promise<void> {

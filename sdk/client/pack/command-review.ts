@@ -1,0 +1,186 @@
+import type { FileWork } from '#contract/jobs/job-file.ts';
+import { isShell, scriptPositions } from '#contract/jobs/nested-shell.ts';
+import { placeholdersIn, resolverOf } from '#contract/jobs/placeholders.ts';
+import { CRLF_PROBLEM, interpreterOf, startProblem, USER_FOLDERS } from '#contract/jobs/script-start.ts';
+import { templatesOf } from '#contract/jobs/shard-command.ts';
+import { isExecutable } from '#runtime/files/executable.ts';
+import { openSync, path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
+import { globMatcher, literalStartOf } from '#runtime/files/glob.ts';
+
+import { listed } from './amounts.ts';
+import { pathBelow } from './find-inputs.ts';
+import type { Packing } from './packing.ts';
+import { gridWarnings } from './value-doubts.ts';
+import { type FoundFile, isFolder } from './walk-files.ts';
+
+/** Warns of what works in the user's shell or under another scheduler, but not in a shard. Each rule is a guess, so none refuses the job. */
+
+const SCRIPT_BYTES = 64 * 1024;
+/** Further words are usually more files of the same kind. */
+const MAX_WORDS = 200;
+const WRAPPER = /^(\w+=.*|exec|env|time|nice|nohup|then|do|else)$/;
+const INTERPRETER = /^(python[\d.]*|Rscript|julia|node|perl|ruby)$/;
+const DIRECTIVE = /^#(SBATCH|PBS|BSUB|\$) +-/m;
+const TASK_VARIABLE = /\b(SLURM_ARRAY_TASK_ID|PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/;
+/** Those of GNU parallel, Snakemake, HTCondor and Slurm. */
+const OTHER_PLACEHOLDER = /(?<!\$)\{(\d?(\.|\/|\/\.|\/\/)?|#|(wildcards|params|input|output)\.\w+)\}|\$\((Process|ProcId|Item)\)|%a\b/;
+/** An absolute path below one of these may mean the shard's own. */
+const SHARD_FOLDERS = /^\/(work|tmp|usr(\/.*)?)?$/;
+const USER_PATH = new RegExp(`^(?:${USER_FOLDERS})/`);
+
+/** A job's command, and the local files that it is sent. */
+interface Reviewed {
+  readonly packing: Packing;
+  readonly job: FileWork;
+  /** The local folder that stands for the shard's working directory. */
+  readonly root: string;
+  readonly sent: ReadonlySet<string>;
+}
+
+/** Call it when the job's files are listed. */
+export function reviewCommand(packing: Packing, job: FileWork, shardFiles: readonly FoundFile[]): string[] {
+  const values = 'grid' in job.shards ? gridWarnings(job.shards.grid) : [];
+  if (job.run === undefined) return values;
+  const root = path.resolve(packing.folder, typeof job.workdir === 'string' ? job.workdir : '.');
+  const reviewed = { packing, job, root, sent: new Set([...packing.locations, ...shardFiles.map(({ location }) => location)]) };
+  const commands = isFolder(root) ? commandsOf(job.run) : [];
+  const scripts = commands.flatMap((words) => scriptOf(reviewed, words) ?? []);
+  const text = [...templatesOf(job).slice(0, MAX_WORDS), ...scripts.map(({ start }) => start)].join('\n');
+  const isForLinux = job.constraints?.os?.includes('win32') !== true;
+  return [
+    ...values,
+    ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' ')))) : []),
+    ...unsentWarnings(reviewed, [...commands.flat(), ...Object.values(job.env ?? {})]),
+    ...habitWarnings(job, text),
+  ];
+}
+
+/** The words of each simple command. Shell text is split roughly, and without the files that it redirects output to. */
+function commandsOf(run: string | readonly string[]): string[][] {
+  const split = (script: string): string[][] =>
+    script
+      .replaceAll(/>+\s*\S+/g, '')
+      .split(/[;&|\n()]+/, MAX_WORDS)
+      .map((command) => command.replaceAll(/["']/g, '').match(/[^\s<]+/g) ?? []);
+  if (typeof run === 'string') return split(run);
+  const words = run.slice(0, MAX_WORDS);
+  const scripts = scriptPositions(words);
+  return [words.filter((_, n) => !scripts.has(n)), ...words.flatMap((word, n) => (scripts.has(n) ? split(word) : []))];
+}
+
+function realOf(location: string): string | null {
+  try {
+    return realpathSync(location);
+  } catch {
+    return null;
+  }
+}
+
+interface Script {
+  readonly name: string;
+  readonly startedBy: 'system' | 'shell' | 'interpreter';
+  /** Its first bytes, as Latin-1. */
+  readonly start: string;
+  readonly isExecutable: boolean;
+}
+
+function scriptOf({ root, sent }: Reviewed, command: readonly string[]): Script | null {
+  const [program = '', ...words] = command.slice(
+    Math.max(
+      0,
+      command.findIndex((word) => !WRAPPER.test(word)),
+    ),
+  );
+  const isRead = isShell(program) || program === 'source' || program === '.';
+  const startedBy = isRead ? 'shell' : INTERPRETER.test(path.basename(program)) ? 'interpreter' : 'system';
+  const name = startedBy === 'system' ? program : (words.find((word) => !word.startsWith('-')) ?? '');
+  const location = realOf(path.resolve(root, name));
+  if (location === null || !sent.has(location) || isFolder(location) || (startedBy === 'system' && !name.includes('/'))) return null;
+  const file = openSync(location);
+  try {
+    const bytes = Buffer.alloc(SCRIPT_BYTES);
+    const start = bytes.toString('latin1', 0, file.read(bytes, bytes.length, 0));
+    return { name, startedBy, start, isExecutable: isExecutable(location, file.stat().mode) };
+  } finally {
+    file.close();
+  }
+}
+
+/** `isRepaired`: the command changes modes or line ends itself. */
+function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Script, isRepaired: boolean): string[] {
+  const interpreter = startedBy === 'system' ? interpreterOf(start) : undefined;
+  const shellProblem = startedBy === 'shell' && /^[^\n]*\r\n/.test(start) ? CRLF_PROBLEM : null;
+  const problem = isRepaired ? null : startedBy === 'system' ? startProblem(start, mayStart) : shellProblem;
+  const directive = DIRECTIVE.exec(start)?.[1];
+  return [
+    problem !== null && `${name} ${problem}`,
+    USER_PATH.test(interpreter ?? '') &&
+      `${name} starts with #!${interpreter}, which a shard does not have. Write #!/usr/bin/env and a program’s name`,
+    directive !== undefined &&
+      `the #${directive} lines of ${name} are ignored. The options for them are --array, --cpus, --gpus, --memory and --time`,
+  ].filter((warning) => warning !== false);
+}
+
+/** Words that name a file or folder that exists here, but not in a shard. */
+function unsentWarnings(reviewed: Reviewed, words: readonly string[]): string[] {
+  const { packing, job, root } = reviewed;
+  const names = [...new Set(words.map((word) => word.replace(/^-[\w-]+=/, '')))];
+  const input = packing.options.fromFlags === true ? '--input' : '`inputs`';
+  const isOwn = (name: string): boolean => !SHARD_FOLDERS.test(root) && path.isAbsolute(name) && pathBelow(root, name) !== null;
+  const isElsewhere = (name: string): boolean =>
+    name.startsWith('/data/') ? job.mounts === undefined : name.startsWith('../') || USER_PATH.test(name) || isOwn(name);
+  // An image has its own folders, and an earlier job may supply any file.
+  const hasOwnRoot = job.environment !== false && (job.environment?.image ?? job.environment?.lock) !== undefined;
+  const outside = hasOwnRoot ? [] : names.filter((name) => isElsewhere(name) && realOf(path.resolve(root, name)) !== null);
+  const unsent = 'from' in job && job.from !== undefined ? [] : names.filter((name) => isUnsent(reviewed, name));
+  return [
+    outside.length > 0 &&
+      `the command names ${listed(outside)}, but a shard has only its working directory. Use a relative path, and send what is outside with ${input}`,
+    unsent.length > 0 && `the command names ${listed(unsent)}, which is not uploaded. If the command reads it, send it with ${input}`,
+  ].filter((warning) => warning !== false);
+}
+
+function isUnsent({ packing, job: { outputs = [] }, root, sent }: Reviewed, word: string): boolean {
+  const name = path.isAbsolute(word) ? null : pathBelow(root, path.resolve(root, word));
+  const location = name === null || name === '' ? null : realOf(path.resolve(root, name));
+  if (name === null || location === null || sent.has(location) || packing.options.outFolders?.includes(location) === true) return false;
+  const isWritten = (start: string): boolean => `${start}/`.startsWith(`${name}/`) || name.startsWith(`${start}/`);
+  if (globMatcher(outputs)(name) || outputs.map(literalStartOf).some(isWritten)) return false;
+  if (statSync(location).isFile()) return true;
+  // The name of a folder is often a word with another meaning, as in `make build`.
+  return (
+    word.includes('/') &&
+    packing.leftOut.some((entry) => entry.path === `${name}/`) &&
+    ![...sent].some((file) => pathBelow(location, file) !== null)
+  );
+}
+
+/** `text` is the command and the scripts that it starts. */
+function habitWarnings(job: FileWork, text: string): string[] {
+  const { run = '', shards, env = {}, outputs = [] } = job;
+  const templates = templatesOf(job);
+  const placeholders = templates.flatMap(placeholdersIn).filter((name) => /^\p{L}[^.]*$/u.test(name));
+  const readsVariables = text.includes('CORPGRID_');
+  const variable = TASK_VARIABLE.exec(text)?.[1];
+  const isSweepWithoutValues = !('count' in shards || 'jsonl' in shards) && placeholders.length === 0 && !readsVariables;
+  const other = isSweepWithoutValues ? OTHER_PLACEHOLDER.exec(templates.join(' '))?.[0] : undefined;
+  const names = 'grid' in shards && !readsVariables ? Object.keys(shards.grid) : [];
+  const used = new Set(templates.flatMap(placeholdersIn).map(resolverOf(names)));
+  const unused = names.filter((name) => !used.has(name));
+  const words = typeof run === 'string' ? [] : run;
+  const operator = words.find((word, n) => word === '&&' || word === '2>&1' || (word === '>' && outputs.includes(words[n + 1] ?? '')));
+  return [
+    variable !== undefined &&
+      !(variable in env) &&
+      !text.includes(`${variable}=`) &&
+      `a shard has no ${variable}. For an array, set it with --env '${variable}={index}'`,
+    other !== undefined &&
+      `${other} is not a placeholder here and stays as typed. Write ${'each' in shards ? '{file}, {name} or {stem}' : 'array' in shards ? '{index}' : 'a parameter’s name in braces'}`,
+    unused.length > 0 &&
+      `the command does not use ${listed(unused.map((name) => `{${name}}`))}, so shards repeat each other unless the program reads CORPGRID_PARAM_NAME`,
+    words.includes(':::') &&
+      !words.includes('parallel') &&
+      '::: is passed to the program as typed. Use --each for files and --grid for values',
+    operator !== undefined && `${operator} is passed to the program as typed, because no shell reads the command. Write it as sh -c '…'`,
+  ].filter((warning) => warning !== false);
+}
