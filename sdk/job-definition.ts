@@ -16,6 +16,8 @@ interface CoercedFields {
   readonly inputs?: OneOrMore;
   /** Globs of the files to collect from each shard. Without them, a shard's result is its standard output. */
   readonly outputs?: OneOrMore;
+  /** The ids of jobs whose output files are in the working directory. `each` then matches those instead of local files. */
+  readonly from?: OneOrMore;
   readonly env?: Readonly<Record<string, Scalar>>;
   /** Default: one shard. */
   readonly shards?:

@@ -1,6 +1,6 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
-import { type JobSpec, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { type JobSpec, maxErrorOf, needsOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 
 import type { JobTally } from './job-tally.ts';
 import { programOf } from './program.ts';
@@ -21,6 +21,9 @@ export type JobOutline = Pick<
   | 'hasOutputs'
   | 'inherited'
   | 'reused'
+  | 'from'
+  | 'needs'
+  | 'shardsUnknown'
 >;
 
 /** A job as lists show it. */
@@ -48,6 +51,7 @@ export const SETTLED_MS = 5 * 60_000;
 export function outlineOf(spec: JobSpec): JobOutline {
   const maxError = maxErrorOf(spec);
   const quorum = quorumOf(spec);
+  const needs = needsOf(spec).filter((id) => spec.from?.includes(id) !== true);
   return {
     name: spec.name,
     shards: shardCount(spec),
@@ -61,6 +65,9 @@ export function outlineOf(spec: JobSpec): JobOutline {
     ...(spec.outputs !== undefined && { hasOutputs: true }),
     ...(spec.retryOf !== undefined && { inherited: { job: spec.retryOf, shards: spec.inheritedShards ?? 0 } }),
     ...(spec.reusedShards !== undefined && { reused: spec.reusedShards }),
+    ...(spec.from && { from: spec.from }),
+    ...(needs.length > 0 && { needs }),
+    ...('each' in spec.shards && { shardsUnknown: true }),
   };
 }
 

@@ -1,10 +1,14 @@
 import type { AccessFields } from '#contract/jobs/job-access.ts';
+import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
-type Program = Pick<JobSpec, 'module' | 'run' | 'env' | 'stdin' | 'bundles' | 'builtEnvironment' | 'build' | 'outputs' | 'okExitCodes'> &
+type Program = Pick<
+  JobSpec,
+  'module' | 'run' | 'env' | 'stdin' | 'bundles' | 'received' | 'builtEnvironment' | 'build' | 'outputs' | 'okExitCodes'
+> &
   AccessFields;
 
 const settings = new WeakMap<Program, ObjectRef | null>();
@@ -13,7 +17,8 @@ const settings = new WeakMap<Program, ObjectRef | null>();
 export function settingsOf(spec: Program): ObjectRef | null {
   const known = settings.get(spec);
   if (known !== undefined) return known;
-  const { build, run, env, stdin, bundles, outputs, okExitCodes, network, mounts, secrets } = spec;
+  const { build, run, env, stdin, outputs, okExitCodes, network, mounts, secrets } = spec;
+  const bundles = spec.received === undefined ? spec.bundles : bundlesOf(spec);
   // The id covers every file of an environment, however its archive was compressed.
   const environment = spec.builtEnvironment?.id;
   const given = Object.entries({ environment, build, run, env, stdin, bundles, outputs, okExitCodes, network, mounts, secrets }).filter(

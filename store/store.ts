@@ -140,7 +140,10 @@ export interface Store
   activateJob(id: string, epoch: number): Promise<ActiveJob | null>;
   /** Changes the job's state if it is one of `from`. Cancelling or failing also releases its open attempts and stops claims. */
   moveJob(id: string, epoch: number, from: readonly JobState[], to: JobState, reason: string | null, at: number): Promise<boolean>;
-  /** Replaces the spec of a queued job with one whose `needs` are resolved. Returns false if the job is not queued. */
+  /**
+   * Replaces the spec of a queued job with one whose dependencies are resolved. If the stored spec has `each`, the job's shards are replaced
+   * too. Returns false if the job is not queued.
+   */
   resolveSpec(id: string, epoch: number, spec: JobSpec): Promise<boolean>;
   /** Lets the merge shard be claimed (blocked → pending). */
   unblockMerge(id: string, epoch: number): Promise<boolean>;

@@ -1,4 +1,5 @@
 import { isRevoked } from '#actors/environments/build-result.ts';
+import { awaitedSources } from '#contract/jobs/job-sources.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -55,7 +56,8 @@ export async function specAgain(store: NeedsStore & Pick<Store, 'findDevice'>, {
   if (needs.length > 0 && (await store.historyOf(id, { index: null, limit: 1, trouble: false })).length > 0) return alone;
   const gone = new Set<string>();
   for (const need of needsOf(spec)) if ((await store.findJob(need))?.tenant !== tenant) gone.add(need);
-  const missed = [...gone].find((need) => state === 'failed' || ('outputsOf' in spec.shards && spec.shards.outputsOf === need));
+  const read = [...awaitedSources(spec), ...('outputsOf' in spec.shards ? [spec.shards.outputsOf] : [])];
+  const missed = [...gone].find((need) => state === 'failed' || read.includes(need));
   if (missed !== undefined) {
     throw new GridError('NOT_FOUND', `job ${id} needs job ${missed}, which is deleted`, {
       fix: "submit that job again, then submit this job's file with the new id",

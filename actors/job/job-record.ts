@@ -1,6 +1,7 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
-import type { JobState } from '#contract/jobs/job-states.ts';
+import { shardCount } from '#contract/jobs/job-spec.ts';
+import { type JobState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { ActiveJob, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
@@ -31,8 +32,8 @@ export class JobRecord {
   votes: number;
   /** The number of shards that a trusted device decided. Known once the job is sealed. */
   byTrusted: number | undefined;
-  readonly shards: ShardTable;
-  readonly progress: JobProgress;
+  shards: ShardTable;
+  progress: JobProgress;
   readonly #options: JobRecordOptions;
   /** Unique among the incarnations of this job's actor: an epoch belongs to one process, whose clock is monotonic. */
   readonly #incarnation: string;
@@ -67,8 +68,19 @@ export class JobRecord {
 
   /** Applies a change that the caller stores. */
   update(change: Partial<JobRow>): void {
+    const hadEach = 'each' in this.row.spec.shards;
     this.row = { ...this.row, ...change };
+    if (hadEach && !('each' in this.row.spec.shards)) this.#replaceShards();
     this.publish();
+  }
+
+  /** The files of the job's sources have determined its shards. */
+  #replaceShards(): void {
+    const count = shardCount(this.row.spec);
+    this.shards = new ShardTable(new Uint8Array(count).fill(SHARD_STATES.indexOf('pending')));
+    this.progress = new JobProgress(count);
+    // The gap makes clients read a new snapshot.
+    this.#seq += 1;
   }
 
   summary(): JobSummary {

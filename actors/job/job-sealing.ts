@@ -37,14 +37,13 @@ export interface JobSealingOptions {
 export function createJobSealing(options: JobSealingOptions): () => void {
   const { context, services, job, epoch, quorum, placement } = options;
   const { store, log } = services;
-  const { shards } = job;
   const { id } = job.row;
   let isStepping = false;
   let reviews = 0;
 
   function advance(): void {
     if (isStepping) return;
-    const next = nextStep(job.row.spec, job.state, shards);
+    const next = nextStep(job.row.spec, job.state, job.shards);
     if (next === 'none') return;
     isStepping = true;
     context.pipe(next === 'seal' ? seal() : unblockMerge(), (result) => {
@@ -65,7 +64,7 @@ export function createJobSealing(options: JobSealingOptions): () => void {
       epoch,
       quorum,
       lastWord: reviews >= MAX_REVIEWS,
-      isPartial: shards.count('failed') > 0,
+      isPartial: job.shards.count('failed') > 0,
       onReopened: options.onReopened,
     });
     reviews += 1;
@@ -83,7 +82,7 @@ export function createJobSealing(options: JobSealingOptions): () => void {
   async function unblockMerge(): Promise<void> {
     if ((await review()) === null) return;
     await store.unblockMerge(id, epoch);
-    shards.set(mapShardCount(job.row.spec), 'pending');
+    job.shards.set(mapShardCount(job.row.spec), 'pending');
     placement.wake(id);
   }
 
@@ -95,15 +94,15 @@ export function createJobSealing(options: JobSealingOptions): () => void {
       return void (await job.move(['sealing'], 'failed', 'a map result was corrected after the merge had run: submit the job again'));
     // A client that sees the job end must find its logs.
     await options.reports.flush();
-    const failure = await failureSummary(store, job.row, shards, options.commands);
-    if (failure !== undefined && shards.settled === 0) return void (await job.move(['sealing'], 'failed', failure));
+    const failure = await failureSummary(store, job.row, job.shards, options.commands);
+    if (failure !== undefined && job.shards.settled === 0) return void (await job.move(['sealing'], 'failed', failure));
     const at = context.clock.wall();
     const manifest = makeManifest(job.row, evidence.sealed, epoch, { key: services.key, at });
     if (!(await store.seal(manifest, epoch, failure))) throw new Error(`job ${id} could not be sealed: a shard is not provisional`);
     if (!evidence.sealed.plain) job.byTrusted = (await services.retrying(() => store.tallyJobs([id]))).get(id)?.byTrusted;
-    if (failure === undefined) shards.setAll('provisional', 'sealed');
+    if (failure === undefined) job.shards.setAll('provisional', 'sealed');
     job.update({ ...(failure === undefined ? { state: 'done' } : { state: 'failed', reason: failure }), finishedAt: at });
-    log.info({ job: id, shards: shards.states.length, votes: job.votes }, 'job sealed');
+    log.info({ job: id, shards: job.shards.states.length, votes: job.votes }, 'job sealed');
   }
 
   return advance;

@@ -72,15 +72,16 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   /** Checks that the job's dependencies exist and can still succeed, and takes the number of its inputs from them. */
   async function counted(spec: JobSpec, tenant: string): Promise<JobSpec> {
     const path = (id: string): string => {
-      const at = spec.needs?.indexOf(id) ?? -1;
-      return at < 0 ? 'shards.outputsOf' : `needs[${at}]`;
+      const field = (['from', 'needs'] as const).find((name) => spec[name]?.includes(id));
+      return field === undefined ? 'shards.outputsOf' : `${field}[${spec[field]?.indexOf(id)}]`;
     };
+    let { shards } = spec;
     for (const id of needsOf(spec)) {
       const job = await store.findJob(id);
-      const fix = '`corpgrid jobs` lists them';
+      const fix = `\`corpgrid jobs\` lists them; a job that was deleted, or that belongs to another tenant than ${tenant}, cannot be used`;
       if (job === null || job.tenant !== tenant) throw new GridError('NOT_FOUND', `${path(id)}: no job ${id}`, { path: path(id), fix });
       if (job.state === 'failed' || job.state === 'cancelled') {
-        const again = 'submit that job again, and use the new id';
+        const again = `\`corpgrid jobs ${id}\` says why; retry it or submit it again, and use the new id`;
         throw new GridError('CONFLICT', `${path(id)}: job ${id} is ${job.state}: it will never be done`, { path: path(id), fix: again });
       }
       if (!('outputsOf' in spec.shards) || spec.shards.outputsOf !== id) continue;
@@ -92,9 +93,9 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
           fix: count > MAX_INLINE_SHARDS ? 'give that job a merge step, or fewer shards' : 'omit shards.count',
         });
       }
-      return { ...spec, shards: { outputsOf: id, count } };
+      shards = { outputsOf: id, count };
     }
-    return spec;
+    return shards === spec.shards ? spec : { ...spec, shards };
   }
 
   async function rowOf(id: string, tenant: string | null): Promise<JobRow> {

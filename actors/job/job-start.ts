@@ -4,6 +4,7 @@ import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
 import { checkNeeds, withInputs } from './job-needs.ts';
 import type { JobContext, JobRecord } from './job-record.ts';
 import type { JobServices } from './job.store.ts';
+import { receiveSources } from './receive-sources.ts';
 import { findReusable } from './reuse.ts';
 
 /** A job that needs other jobs polls them this often, even without a notification: they may belong to another coordinator. */
@@ -58,6 +59,9 @@ export function createJobStart({ context, services, job, epoch, onBuildCreated, 
       if (job.row.reason !== wait.reason) await job.move(['queued'], 'queued', wait.reason);
       return;
     }
+    const reception = await receiveSources(services, job.row, context.clock.wall());
+    if (reception.type === 'broken') return void (await job.move(['queued'], 'failed', reception.reason));
+    if (!(await replaceSpec(reception.spec))) return reload();
     if (!(await replaceSpec(await withInputs(services, job.row.spec, context.clock.wall())))) return reload();
     if (job.row.spec.cache === true && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
     await beforeStart();
@@ -86,8 +90,9 @@ export function createJobStart({ context, services, job, epoch, onBuildCreated, 
     const row = await services.store.findJob(job.row.id);
     if (row === null) return;
     if (row.spec.reusedShards !== job.row.spec.reusedShards) {
-      for (const { index } of await services.store.reusedVotes(row.id, null)) job.shards.set(index, 'provisional');
+      const reused = await services.store.reusedVotes(row.id, null);
       job.update({ spec: row.spec });
+      for (const { index } of reused) job.shards.set(index, 'provisional');
     }
     if (job.state === 'queued') job.update(row);
   }

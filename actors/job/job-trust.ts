@@ -1,5 +1,6 @@
 import type { AppTrust, TrustRegistry } from '#actors/quorum/trust-registry.ts';
 import { accessNeedsOf } from '#contract/agent/access-order.ts';
+import { awaitedSources } from '#contract/jobs/job-sources.ts';
 import { type JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
 import { kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
@@ -12,7 +13,7 @@ export interface JobTrust {
   update(spec: JobSpec): Promise<void>;
 }
 
-/** The built environment is part of the program, so a job that still waits for one gets a page that forwards to the current program's. */
+/** The built environment and the sources' files are part of the program, so a job that waits for them gets a page that forwards to the current one. */
 export async function openJobTrust(registry: TrustRegistry, spec: JobSpec, tenant: string): Promise<JobTrust> {
   const pageOf = (of: JobSpec): Promise<AppTrust> =>
     registry.page(
@@ -25,7 +26,8 @@ export async function openJobTrust(registry: TrustRegistry, spec: JobSpec, tenan
       accessNeedsOf(of, tenant),
     );
   let current = await pageOf(spec);
-  if (spec.environment === undefined || spec.builtEnvironment !== undefined) return { page: current, update: () => Promise.resolve() };
+  const hasEnvironment = spec.environment === undefined || spec.builtEnvironment !== undefined;
+  if (hasEnvironment && awaitedSources(spec).length === 0) return { page: current, update: () => Promise.resolve() };
   const page = new Proxy(current, {
     get(_first, name) {
       const member: unknown = Reflect.get(current, name);

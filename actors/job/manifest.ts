@@ -158,6 +158,7 @@ export function makeManifest(job: JobRow, { root, plain }: Sealed, epoch: number
     module: programOf(job.spec).sha256,
     mergeModule: job.spec.merge?.module.sha256 ?? null,
     ...(job.spec.builtEnvironment && { environment: job.spec.builtEnvironment.id }),
+    ...(job.spec.received && { sources: [...job.spec.received.sources] }),
     spec: specDigestOf(job.spec, sha256),
     shards: shardCount(job.spec),
     quorum: quorumOf(job.spec),

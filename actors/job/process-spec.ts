@@ -1,4 +1,5 @@
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
+import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
@@ -30,12 +31,12 @@ export async function processSpecOf(
   address: Address,
   tenant: string,
 ): Promise<ProcessSpec> {
-  const { shards, bundles = [], builtEnvironment: built, okExitCodes = [0], resources = {} } = spec;
+  const { shards, builtEnvironment: built, okExitCodes = [0], resources = {} } = spec;
   const { argv, env, outputs } = shardCommandOf(spec, index, row);
   const order: ProcessSpec = {
     ...(spec.run !== undefined && { argv }),
     env,
-    bundles: await Promise.all(bundles.map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),
+    bundles: await Promise.all(bundlesOf(spec).map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),

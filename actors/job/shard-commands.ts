@@ -37,10 +37,12 @@ export interface ShardCommands {
 
 export function createShardCommands({ services, clock, job, mergeInput, isTrusted }: ShardCommandsArgs): ShardCommands {
   const { store, objects, log } = services;
-  const { shards } = job().spec;
-  const rows = 'table' in shards ? new TableRows(objects, shards.table) : null;
-  const rowOf = async (index: number): Promise<TableRow | null> =>
-    rows === null || isMergeShard(job().spec, index) ? null : rows.row(index);
+  let rows: TableRows | undefined;
+  async function rowOf(index: number): Promise<TableRow | null> {
+    const { spec } = job();
+    if (!('table' in spec.shards) || isMergeShard(spec, index)) return null;
+    return (rows ??= new TableRows(objects, spec.shards.table)).row(index);
+  }
   const grant = createAccessGranter(services, clock);
   const tools: CommandTools = {
     objects,
@@ -55,6 +57,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
    * The object is verified first, so a device's report alone deletes nothing. A table's file is part of a pack, which is the stored object.
    */
   async function removeDamaged(index: number, sha256: string): Promise<boolean> {
+    const { shards } = job().spec;
     const data = (await rowOf(index))?.data;
     const pack = data?.sha256 === sha256 && 'table' in shards ? shards.table.packs[data.pack] : undefined;
     return deleteDamaged(objects, pack?.sha256 ?? sha256);

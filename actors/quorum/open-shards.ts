@@ -8,7 +8,7 @@ const CLOSED: ReadonlySet<ShardState> = new Set(['provisional', 'sealed', 'faile
 
 /** Which shards of a job accept votes. It needs one byte per shard. */
 export class OpenShards {
-  readonly #open: Uint8Array;
+  #open: Uint8Array;
   readonly #ids = new Map<number, number>();
   readonly #coreOnly = new Set<number>();
 
@@ -20,6 +20,11 @@ export class OpenShards {
       this.leased(index, id);
       if (coreOnly) this.#coreOnly.add(index);
     }
+  }
+
+  /** A job with `each` learns the number of its shards before the first one is leased. */
+  resize(count: number): void {
+    if (count !== this.#open.length) this.#open = new Uint8Array(count).fill(1);
   }
 
   has(index: number): boolean {

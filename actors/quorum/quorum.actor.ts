@@ -1,7 +1,7 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { IncomingVotes, OutputOffer } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { comparatorOf, maxErrorOf, needsDistinctOwners, quorumOf } from '#contract/jobs/job-spec.ts';
+import { comparatorOf, maxErrorOf, needsDistinctOwners, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 import { fenceText, MIB, type ObjectRef } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -208,7 +208,10 @@ export const quorumActor = defineActor({
         ballots.close(index);
         ballots.forget(index);
       },
-      inputs: (inputs) => void (claims.inputs = inputs),
+      inputs(inputs) {
+        claims.inputs = inputs;
+        open.resize(shardCount(inputs.spec));
+      },
       leased(attempts) {
         for (const attempt of attempts) ballots.leased(attempt);
       },

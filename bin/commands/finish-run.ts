@@ -36,7 +36,7 @@ export async function finishRun(
     printJob(submitted);
     return print(`  results: ${returnCommand(submitted.id, options)}`);
   }
-  note(`job ${submitted.id}${submitted.shards === 1 ? '' : `; live output: corpgrid logs ${submitted.id} --follow`}`);
+  note(`job ${submitted.id}${isSingle(submitted) ? '' : `; live output: corpgrid logs ${submitted.id} --follow`}`);
   await deliver(client, submitted, { ...options, cancels: true });
 }
 
@@ -95,11 +95,15 @@ export function download(
   );
 }
 
+function isSingle({ shards, shardsUnknown }: JobSummary): boolean {
+  return shards === 1 && shardsUnknown !== true;
+}
+
 type Progress = ProgressOptions & { readonly signal: AbortSignal };
 
 async function followToEnd(client: GridClient, job: JobSummary, options: Progress): Promise<JobSummary | ResultsChanged> {
   try {
-    return job.shards === 1 ? await followWithLogs(client, job, options) : await showJobProgress(client, job.id, options);
+    return isSingle(job) ? await followWithLogs(client, job, options) : await showJobProgress(client, job.id, options);
   } catch (error) {
     if (error instanceof ResultsChanged) return error;
     throw error;

@@ -45,6 +45,7 @@ export function runCommand(program: Command): void {
     .option('--no-workdir', 'start with an empty working directory')
     .option('--input <path...>', 'a read-only file or folder for every shard; repeatable')
     .option('--stdin', 'read standard input to its end, and give it to every shard')
+    .option('--from <job>', 'start with the output files of this job, which --each then matches; waits for it; repeatable', repeated)
     .option('--output <glob>', 'files to collect from each shard; repeatable', repeated)
     .option('--out <dir>', 'where the outputs are downloaded (default: ./results)')
     .option('--table <file.csv>', 'write each shard’s parameters, exit code, time and result fields as one table; - for stdout')

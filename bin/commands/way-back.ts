@@ -17,7 +17,7 @@ export interface Destinations {
   readonly table?: string | undefined;
 }
 
-function shellWord(text: string): string {
+export function shellWord(text: string): string {
   return /^[\p{L}\p{N}_./:=+,@-]+$/u.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 }
 

@@ -19,7 +19,10 @@ export function jobLines(job: JobSummary, waiting: string | null = null): string
   const unverified = job.verified ? '' : ' (unverified: nobody checked the results)';
   const reasons = job.reasons.map(({ reason, shards }) => `${shards > 1 && job.state !== 'failed' ? `${shards} shards: ` : ''}${reason}`);
   const details = [
-    `${job.waiting?.status ?? job.state}: ${accepted} of ${job.shards} shards accepted, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
+    job.shardsUnknown === true
+      ? `${job.state}: no shards have been made from the files of its sources`
+      : `${job.waiting?.status ?? job.state}: ${accepted} of ${job.shards} shards accepted, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
+    job.from === undefined ? [] : `from: ${job.from.join(', ')}`,
     progressNote(job) ?? [],
     job.inherited === undefined ? [] : `${job.inherited.shards} results are inherited from job ${job.inherited.job}`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,

@@ -42,6 +42,12 @@ export const JobSummary = z.strictObject({
   inherited: z.strictObject({ job: JobId, shards: z.number().int() }).optional(),
   /** With `cache`, once the job has started: the number of shards whose results come from earlier jobs. Their votes are not in `votes`. */
   reused: z.number().int().optional(),
+  /** The jobs whose output files it starts with. */
+  from: z.array(JobId).optional(),
+  /** The other jobs that it waits or waited for. */
+  needs: z.array(JobId).optional(),
+  /** Present until the files of its sources determine the number of its shards. `shards` is 1 meanwhile. */
+  shardsUnknown: z.literal(true).optional(),
   environment: JobEnvironment.optional(),
   /** While it runs: the share of its work that is done, including what programs report. `secondsLeft` is null until a rate is known. */
   progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable() }).optional(),

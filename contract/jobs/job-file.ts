@@ -122,6 +122,13 @@ const Work = {
   /** The shard that combines all outputs into one result. It runs the job's module unless it names another. */
   merge: z.strictObject({ module: ModulePaths.optional(), args: Arguments, kernel: KernelSettings.optional() }).optional(),
   needs: z.array(NeededJob).max(MAX_NEEDS).optional(),
+  /** The jobs whose output files are in the working directory. `each` then matches those instead of local files. */
+  from: z
+    .preprocess(
+      asList,
+      z.array(NeededJob, 'expected a job, or a list such as [split, index]').min(1, 'expected at least one job').max(MAX_NEEDS),
+    )
+    .optional(),
   limits: Limits.prefault({}),
   quorum: z.number().int().min(1).max(9).optional(),
   trust: Trust.optional(),

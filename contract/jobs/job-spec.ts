@@ -8,6 +8,7 @@ import { Comparator } from './comparator.ts';
 import { KernelLaunch, KernelSettings } from './gpu-kernel.ts';
 import { indexCount, IndexRanges } from './index-ranges.ts';
 import { ACCESS_FIELDS, hasEffects, withEffectDefaults } from './job-access.ts';
+import { awaitedSources, type Received, SourcePatterns } from './job-sources.ts';
 import { checkKernelJob, type KernelFields, type Refuse } from './kernel-rules.ts';
 import { ClassBy } from './machine-class.ts';
 import { combinationOf, gridSize, longestValues, ParameterGrid } from './parameter-grid.ts';
@@ -61,7 +62,8 @@ export type Limits = z.infer<typeof Limits>;
 
 /**
  * The source of the map shards: a count; one shard per input object, which is its standard input; one per parameter combination, index or
- * table row; or one per output of another job (a merged result counts as one), which becomes `inputs` when that job is done.
+ * table row; or one per output of another job (a merged result counts as one), which becomes `inputs` when that job is done; or one per
+ * matching file of the jobs in `from`, which becomes a `table` when they are done.
  */
 export const Shards = z.union(
   [
@@ -74,13 +76,14 @@ export const Shards = z.union(
     z.strictObject({ array: IndexRanges }),
     z.strictObject({ table: ShardTable }),
     z.strictObject({ grid: ParameterGrid }),
+    z.strictObject({ each: SourcePatterns }),
     z.strictObject({
       outputsOf: JobId,
       /** Set by the coordinator to the number of outputs of that job. */
       count: z.number().int().min(1).max(MAX_INLINE_SHARDS).optional(),
     }),
   ],
-  { error: 'expected `count`, `inputs`, `array`, `table`, `grid` or `outputsOf`' },
+  { error: 'expected `count`, `inputs`, `array`, `table`, `grid`, `each` or `outputsOf`' },
 );
 
 /** The backoff before a failed shard is retried. It doubles with each failure, up to the maximum. */
@@ -174,6 +177,7 @@ const PROCESS_FIELDS = [
   'bundles',
   'workdir',
   'inputs',
+  'from',
   'network',
   'mounts',
   'secrets',
@@ -201,14 +205,14 @@ function hasNoProcessFields(fields: KindFields, refuse: Refuse): void {
 
 const MISSING_MODULE = 'is missing: name the file to run, or give a command in `run`';
 
-function fitsProcess({ module, run, args, merge, outputs, stdin }: KindFields, refuse: Refuse): void {
+function fitsProcess({ module, run, args, merge, outputs, stdin, from }: KindFields, refuse: Refuse): void {
   if (stdin !== undefined && run === undefined) refuse(['stdin'], 'belongs to `run`: give a module its input with `shards`');
   if (run === undefined && module === undefined) refuse(['module'], MISSING_MODULE);
   if (run !== undefined && module !== undefined) refuse(['run'], '`run` replaces `module`: leave one of the two out');
   if (run !== undefined && args.length > 0) refuse(['args'], '`args` belongs to `module`: write the arguments in `run`');
   if (merge !== undefined && (run !== undefined || outputs !== undefined)) {
-    refuse(['merge'], 'cannot be combined with `run` or `outputs`: use a second job with `shards: { outputsOf: … }`');
-  }
+    refuse(['merge'], 'cannot be combined with `run` or `outputs`: use a second job with `from: [this job]`');
+  } else if (merge !== undefined && from !== undefined) refuse(['merge'], 'cannot be combined with `from`: merge in a further job');
 }
 
 function hasNoKernel({ kernel, merge }: KindFields, refuse: Refuse): void {
@@ -271,6 +275,8 @@ const Fields = z.strictObject({
   deadlineSeconds: DeadlineSeconds.optional(),
   /** Jobs that must be done before this one begins. It fails when one of them fails or is cancelled. */
   needs: z.array(JobId).max(MAX_NEEDS).optional(),
+  /** Jobs whose output files this one starts with. It waits for them as with `needs`. */
+  from: z.array(JobId).min(1).max(MAX_NEEDS).optional(),
   /** Default: the tenant of the API key. Naming another tenant requires an admin key. */
   tenant: Label.optional(),
   resources: Resources.optional(),
@@ -288,6 +294,9 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
     context.addIssue({ code: 'custom', path, message: 'it contains U+0000 or an unpaired surrogate, which cannot be stored' });
   if (spec.kind !== 'process' && writesInputFiles(spec)) {
     context.addIssue({ code: 'custom', path: ['shards'], message: 'only `kind: process` has a working directory for input files' });
+  }
+  if ('each' in shards && spec.from === undefined) {
+    context.addIssue({ code: 'custom', path: ['shards', 'each'], message: 'matches the output files of other jobs: name them in `from`' });
   }
   if (hasEffects(spec) && (quorumOf(spec) > 1 || (spec.trust !== undefined && 'maxError' in spec.trust))) {
     const message = 'a job with a network or secrets runs each shard once, because it may have effects: use a quorum of 1';
@@ -338,6 +347,8 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly reusedShards?: number | undefined;
   /** With `environment`, the coordinator sets this when it has found or started the build. `builder` comes with `builtEnvironment`. */
   readonly environmentBuild?: { readonly environment: string; readonly job: string; readonly builder?: string } | undefined;
+  /** With `from`, the coordinator sets this when the job starts. */
+  readonly received?: Received | undefined;
   /** Only the coordinator creates such jobs. The one shard builds this environment instead of running a command. */
   readonly build?: BuildOrder | undefined;
 };
@@ -413,7 +424,9 @@ export function quorumOf({ quorum, trust }: Pick<JobSpec, 'quorum' | 'trust'>): 
   return 'maxError' in trust ? 1 : trust.quorum;
 }
 
+/** A job with `each` counts as one shard until it has the files of its sources. */
 export function mapShardCount({ shards }: Pick<JobSpec, 'shards'>): number {
+  if ('each' in shards) return 1;
   if ('inputs' in shards) return shards.inputs.length;
   if ('grid' in shards) return gridSize(shards.grid);
   if ('array' in shards) return indexCount(shards.array);
@@ -462,6 +475,7 @@ function filled(template: string, shards: number, index: number, values: Readonl
 }
 
 /** The job's dependencies, without duplicates. */
-export function needsOf({ needs = [], shards }: Pick<JobSpec, 'needs' | 'shards'>): string[] {
-  return [...new Set([...needs, ...('outputsOf' in shards ? [shards.outputsOf] : [])])];
+export function needsOf(spec: Pick<JobSpec, 'needs' | 'shards' | 'from' | 'received'>): string[] {
+  const { needs = [], shards } = spec;
+  return [...new Set([...needs, ...('outputsOf' in shards ? [shards.outputsOf] : []), ...awaitedSources(spec)])];
 }

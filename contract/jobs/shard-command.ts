@@ -51,7 +51,7 @@ function valuesOf(spec: Template, index: number, row: TableRow | null): Readonly
     ['shard', String(index)],
     ['shards', String(mapShardCount(spec))],
   ]);
-  if ('table' in spec.shards && spec.shards.table.placeFiles === true) {
+  if ('each' in spec.shards || ('table' in spec.shards && spec.shards.table.placeFiles === true)) {
     const path = row?.path ?? '';
     const name = path.slice(path.lastIndexOf('/') + 1);
     // A program would take a path that starts with a hyphen for an option.

@@ -19,6 +19,8 @@ export function objectsOfSpec(spec: JobSpec): NamedObject[] {
     for (const [i, ref] of spec.shards.table.packs.entries()) named.push({ path: `shards.table.packs[${i}]`, ref });
   }
   for (const [i, { object }] of (spec.bundles ?? []).entries()) named.push({ path: `bundles[${i}].object`, ref: object });
+  for (const [i, { object }] of (spec.received?.bundles ?? []).entries())
+    named.push({ path: `received.bundles[${i}].object`, ref: object });
   if (spec.builtEnvironment) named.push({ path: 'builtEnvironment.archive', ref: spec.builtEnvironment.archive });
   return named;
 }

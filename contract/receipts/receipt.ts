@@ -4,6 +4,7 @@ import { canonicalJson } from '#runtime/identity/canonical.ts';
 
 import { fromHex, toHex } from '../hex.ts';
 import { Comparator, groupsOf, readComparable } from '../jobs/comparator.ts';
+import { SealedSource } from '../jobs/job-sources.ts';
 import type { JobSpec } from '../jobs/job-spec.ts';
 import { ClassBy, MachineClass } from '../jobs/machine-class.ts';
 import { DeviceId, Fence, fenceText, INLINE_LIMIT, Label, MAX_SHARDS, ObjectRef, PublicKey, Sha256, Signature } from '../primitives.ts';
@@ -111,6 +112,8 @@ const MANIFEST = {
   mergeModule: Sha256.nullable(),
   /** The id of the job's environment, if it has one. The votes cover it as part of the job's settings. */
   environment: Sha256.optional(),
+  /** The jobs whose output files this one started with. The votes cover those files as part of their input. */
+  sources: z.array(SealedSource).min(1).max(64).optional(),
   /** Computed by `specDigestOf`. */
   spec: Sha256,
   /** The number of shards including the merge shard, which is the size of the tree. */

@@ -18,6 +18,7 @@ import { packStdin } from './pack/pack-stdin.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import { type LeftOut, type PackedPart, Packing, type PackOptions, withPath } from './pack/packing.ts';
 import { readBounded } from './pack/read-bounded.ts';
+import { optionsOfSteps } from './pack/step-options.ts';
 import { byPath, isFolder } from './pack/walk-files.ts';
 
 /** Settings that replace those of the job file. `root` is an absolute path. */
@@ -25,6 +26,8 @@ export interface PackOverrides {
   readonly name?: string;
   readonly quorum?: number;
   readonly root?: string;
+  /** Applies to the jobs with `run` that do not set `cache` themselves. */
+  readonly cache?: boolean;
 }
 
 export interface PackedJob {
@@ -82,12 +85,15 @@ export async function packJobs(
   const ids = new Map(Object.keys(parsed.jobs).map((key) => [key, newId()]));
   const idOf = (other: string, at: string): string => ids.get(other) ?? jobIdAt(other, at);
   const packed: PackedJob[] = [];
-  for (const key of inOrder(parsed)) {
+  const keys = inOrder(parsed);
+  const optionsOf = await optionsOfSteps(file, parsed, warnings);
+  for (const key of keys) {
     const work = parsed.jobs[key];
     const id = ids.get(key);
     if (work === undefined || id === undefined) continue;
     try {
-      packed.push(await packWork({ ...work, version: parsed.version, name: work.name ?? key }, { ...shared, id, idOf }));
+      const context = { ...shared, id, idOf, options: { ...options, ...optionsOf.get(key) } };
+      packed.push(await packWork({ ...work, version: parsed.version, name: work.name ?? key }, context));
     } catch (error) {
       for (const job of packed) job.close();
       throw error instanceof GridError && error.path !== undefined ? withPath(error, `jobs.${key}.${error.path}`) : error;
@@ -125,8 +131,8 @@ function jobIdAt(text: string, at: string): string {
   });
 }
 
-function namedBy({ needs = [], shards }: FileWork): string[] {
-  return [...needs, ...('outputsOf' in shards ? [shards.outputsOf] : [])];
+function namedBy({ needs = [], from = [], shards }: FileWork): string[] {
+  return [...needs, ...from, ...('outputsOf' in shards ? [shards.outputsOf] : [])];
 }
 
 /** The keys of the jobs, each after those that it needs. */
@@ -138,7 +144,7 @@ function inOrder({ jobs }: JobsFile): string[] {
     if (above.includes(key)) {
       const circle = [...above.slice(above.indexOf(key)), key].join(' needs ');
       throw new GridError('BAD_SPEC', `${circle}: these jobs depend on each other, so none can start`, {
-        path: `jobs.${key}.needs`,
+        path: `jobs.${key}.${work.from?.includes(above[above.indexOf(key) + 1] ?? key) === true ? 'from' : 'needs'}`,
         fix: 'remove one of these dependencies',
       });
     }
@@ -159,12 +165,14 @@ interface Context {
   readonly warnings: readonly string[];
 }
 
-async function packWork(job: JobFile, { folder, id, idOf, overrides, options, warnings }: Context): Promise<PackedJob> {
+async function packWork(given: JobFile, { folder, id, idOf, overrides, options, warnings }: Context): Promise<PackedJob> {
+  const job = overrides.cache === true && given.run !== undefined ? { ...given, cache: given.cache ?? true } : given;
   const packing = new Packing(realpathSync(folder), { ...options, outFolders: (options.outFolders ?? []).map(withRealParent) });
   try {
     const { module, mergeModule, languages } = await packModules(packing, job);
     const merge = job.merge && { ...job.merge, module: mergeModule };
     const needs = job.needs?.map((name, n) => idOf(name, `needs[${n}]`));
+    const from = job.from && [...new Set(job.from.map((name, n) => idOf(name, `from[${n}]`)))];
     const { packEnvironment } = await import('./pack/environment/pack-environment.ts');
     const environment = await packEnvironment(packing, job);
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
@@ -188,6 +196,7 @@ async function packWork(job: JobFile, { folder, id, idOf, overrides, options, wa
       ...(languages && { kernel: { ...job.kernel, languages } }),
       shards,
       needs,
+      from,
     });
     const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
     return {

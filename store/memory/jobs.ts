@@ -114,6 +114,10 @@ export function jobMethods(connection: Connection, tables: Tables): Jobs {
         if (job?.row.state !== 'queued') return false;
         await tx.lock('job', [id], 'no key update');
         if (job.row.state !== 'queued') return false;
+        if ('each' in job.row.spec.shards && !('each' in spec.shards)) {
+          for (const shard of job.shards) tx.remove(tables.shards, shard.id);
+          tx.set<MemoryJob>(job, newShards(tx, tables, { id, spec }));
+        }
         tx.set<MemoryJob>(job, { row: { ...job.row, spec: structuredClone(spec) } });
         return true;
       }),
@@ -275,7 +279,11 @@ export function bySubmission(a: Submitted, b: Submitted): number {
   return a.row.submittedAt - b.row.submittedAt || (a.row.id < b.row.id ? -1 : 1);
 }
 
-function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, submittedKey, spec, at, inherited }: NewJob): MemoryJob {
+function newShards(
+  tx: Transaction,
+  tables: Tables,
+  { id, spec, inherited }: Pick<NewJob, 'id' | 'spec' | 'inherited'>,
+): Pick<MemoryJob, 'shards' | 'started'> {
   const shards = Array.from({ length: shardCount(spec) }, (_, index): ShardUnderChange => {
     const state = index < mapShardCount(spec) ? 'pending' : 'blocked';
     return { id: (tables.shardIds += 1), job: id, index, state, wanted: quorumOf(spec), failures: 0, output: null, coreOnly: false };
@@ -285,6 +293,11 @@ function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, subm
     if (shard !== undefined) shards[index] = { ...shard, state: 'provisional', wanted: 0, output, decided };
   }
   for (const shard of shards) tx.put(tables.shards, shard.id, shard);
+  return { shards, started: takesAnyMachine(spec) && inherited === undefined && spec.cache !== true ? 0 : mapShardCount(spec) };
+}
+
+function newJob(tx: Transaction, tables: Tables, given: NewJob): MemoryJob {
+  const { id, tenant, submittedBy, submittedKey, spec, at } = given;
   const row: JobRow = {
     id,
     partition: partitionOf(id),
@@ -297,8 +310,7 @@ function newJob(tx: Transaction, tables: Tables, { id, tenant, submittedBy, subm
     submittedAt: at,
     finishedAt: null,
   };
-  const started = takesAnyMachine(spec) && inherited === undefined && spec.cache !== true ? 0 : mapShardCount(spec);
-  const job: MemoryJob = { row, shards, started, votes: [], reused: [], logs: [], reports: new Map() };
+  const job: MemoryJob = { row, ...newShards(tx, tables, given), votes: [], reused: [], logs: [], reports: new Map() };
   tx.put(tables.jobs, id, job);
   return job;
 }

@@ -43,7 +43,7 @@ export type MemoryAudit = Mutable<AuditRow>;
 export interface MemoryJob {
   row: JobRow;
   /** By index. */
-  readonly shards: readonly ShardUnderChange[];
+  shards: readonly ShardUnderChange[];
   /** Shards from this index on would have no rows in PostgreSQL. See `hasRow`. */
   started: number;
   /** In arrival order. */

@@ -49,7 +49,7 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
  * except in jobs that restrict devices, or inherit or reuse shards. This also rejects the id of a deleted job, which only a statement after the
  * insert of the job's row can detect reliably.
  */
-async function insertShards(tx: Tx, { id, spec, inherited }: NewJob): Promise<void> {
+export async function insertShards(tx: Tx, { id, spec, inherited }: Pick<NewJob, 'id' | 'spec' | 'inherited'>): Promise<void> {
   const unbegun = takesAnyMachine(spec) && inherited === undefined && spec.cache !== true ? mapShardCount(spec) : 0;
   const { rows } = await sql`
     with ids as materialized (

@@ -5,20 +5,29 @@ import { type JobSpec, maxErrorOf } from '#contract/jobs/job-spec.ts';
 import { partitionOf } from '../partition.ts';
 import { programOf } from '../program.ts';
 import { commandHashOf } from '../reused-shards.ts';
+import { insertShards } from './create-job.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { isJobId } from './rows.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
-/** A single-row update needs no lock beforehand. */
+/** No other transaction locks the pending shards of a queued job, so the job's row may be locked before them. */
 export async function resolveSpec(db: Database, id: string, epoch: number, spec: JobSpec): Promise<boolean> {
   if (!isJobId(id)) return false;
   return inTransaction(db, async (tx) => {
     await holdEpochs(tx, [[partitionOf(id), epoch]]);
-    const { rows } = await sql`
+    const { rows } = await sql<{ has_each: boolean }>`
+      select spec -> 'shards' -> 'each' is not null as has_each from jobs where id = ${id} and state = 'queued' for no key update
+    `.execute(tx);
+    const [stored] = rows;
+    if (stored === undefined) return false;
+    await sql`
       update jobs set spec = ${JSON.stringify(spec)}::json, command_hash = ${commandHashOf(spec)}, outline = null,
         app = ${maxErrorOf(spec) === null ? null : programOf(spec).sha256}
-      where id = ${id} and state = 'queued' returning id
+      where id = ${id}
     `.execute(tx);
-    return rows.length === 1;
+    if (!stored.has_each || 'each' in spec.shards) return true;
+    await sql`with unbegun as (delete from unbegun_shards where job_id = ${id}) delete from job_shards where job_id = ${id}`.execute(tx);
+    await insertShards(tx, { id, spec });
+    return true;
   });
 }

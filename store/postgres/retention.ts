@@ -14,6 +14,8 @@ const NEEDED = sql`
   union all
   select j.spec -> 'shards' ->> 'outputsOf', j.id from jobs j where j.state in ${OPEN} and j.spec -> 'shards' ->> 'outputsOf' is not null
   union all
+  select source, j.id from jobs j, json_array_elements_text(j.spec -> 'from') source where j.state in ${OPEN} and j.spec -> 'received' is null
+  union all
   select j.retry_of::text, j.id from jobs j where j.retry_of is not null
 `;
 const NOT_NEEDED = sql`not exists (select from needs n where n.needed = j.id::text)`;

@@ -259,6 +259,24 @@ export function storeJobsContract(open: OpenStore): void {
     await expect(scene.store.resolveSpec(JOB, scene.epoch(), resolved)).rejects.toThrow(StaleEpoch);
   });
 
+  it.each([{}, { cache: true, module: undefined, run: 'true' }])(
+    'replaces the shards of a job with `each` once, when its spec gets a table: %j',
+    async (settings) => {
+      const scene = await Scene.open(open);
+      await scene.queuedJob({}, { id: jobId(2) });
+      const { spec } = await scene.queuedJob({ ...settings, kind: 'process', from: [jobId(2)], shards: { each: ['*'] } });
+      expect(await scene.store.resolveSpec(JOB, scene.epoch(), { ...spec, name: 'still waiting' })).toBe(true);
+      expect(await scene.store.shardsOf(JOB)).toHaveLength(1);
+      const resolved = { ...spec, shards: { table: { object: object('a'), count: 3, columns: [], packs: [] } } };
+      expect(await scene.store.resolveSpec(JOB, scene.epoch(), resolved)).toBe(true);
+      const shards = await scene.store.shardsOf(JOB);
+      expect(shards).toMatchObject([0, 1, 2].map((index) => ({ index, state: 'pending' })));
+      expect(await scene.store.resolveSpec(JOB, scene.epoch(), resolved)).toBe(true);
+      expect(await scene.store.shardsOf(JOB)).toEqual(shards);
+      expect((await scene.store.tallyJobs([JOB])).get(JOB)?.counts.pending).toBe(3);
+    },
+  );
+
   describe('a merge shard', () => {
     it('is claimed only after it was unblocked, once', async () => {
       const scene = await Scene.open(open);

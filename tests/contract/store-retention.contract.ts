@@ -88,6 +88,18 @@ export function storeRetentionContract(open: OpenStore): void {
       expect(await store.votesOf(B, null)).toEqual([]);
     });
 
+    it('skips a source until the job that waits for it has its files', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      await scene.runningJob({}, { id: A });
+      await done(scene, A);
+      const { spec } = await scene.queuedJob({ kind: 'process', from: [A] }, { id: C });
+      expect(await store.neededBy(A)).toBe(C);
+      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 10 })).toEqual([]);
+      await store.resolveSpec(C, scene.epoch(C), { ...spec, received: { sources: [], bundles: [] } });
+      expect(await store.deleteJobs({ ids: [A] })).toEqual([A]);
+    });
+
     it('skips open jobs, and jobs that an open job needs or reads', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

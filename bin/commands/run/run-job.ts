@@ -12,6 +12,7 @@ import { listed } from '#sdk/client/pack/amounts.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
+import { findSources } from './find-sources.ts';
 import { checkWritable, writtenPaths } from './destinations.ts';
 import type { RunOptions } from './run-options.ts';
 import { standardInput, warnOfUnreadInput } from './standard-input.ts';
@@ -20,7 +21,8 @@ const USAGE = "put the options first, then --, then the command: corpgrid run --
 
 /** `corpgrid run`. `operands` are all words that are not options; `typed` are all words as they were typed. */
 export async function runJob(operands: readonly string[], typed: readonly string[], options: RunOptions): Promise<void> {
-  const { written, job } = jobOfFlags(commandOf(operands, typed, options), options);
+  const command = commandOf(operands, typed, options);
+  const { written, job } = jobOfFlags(command, { ...options, ...(options.from && { from: await findSources(options) }) });
   const json = options.json === true;
   if (options.print === true) {
     const { stringify } = await import('yaml');

@@ -145,7 +145,10 @@ async function packWorkdir(
       prefix: '',
       isFiltered: true,
       // Where an input is placed below a link, a real folder takes the place of the link.
-      isSentOtherwise: (location, file, entry) => locations.has(location) || (entry.isSymbolicLink() && parents.has(file)),
+      isSentOtherwise: (location, file, entry) =>
+        locations.has(location) ||
+        (entry.isSymbolicLink() && parents.has(file)) ||
+        (given === undefined && !entry.isDirectory() && isLeftToOtherSteps(packing, file)),
       check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
     });
     addOutputFolders(tree, root, job);
@@ -154,6 +157,14 @@ async function packWorkdir(
   }
   await warnOfEarlierResults(packing, tree.files, given !== undefined);
   return isEmpty(tree) ? null : packTree(packing, WORKDIR, tree);
+}
+
+function isLeftToOtherSteps({ options: { pipeline }, leftOut }: Packing, file: string): boolean {
+  if (pipeline === undefined) return false;
+  if (file === pipeline.file) return true;
+  if (!pipeline.isOfOthers(file)) return false;
+  leftOut.push({ path: file, reason: `is used only by other steps than ${pipeline.step}` });
+  return true;
 }
 
 async function packWorkdirArchive(packing: Packing, location: string, name: string): Promise<PackedObject | null> {

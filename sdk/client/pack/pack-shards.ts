@@ -43,6 +43,7 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
   if (root !== undefined) {
     throw new GridError('BAD_SPEC', 'this job has no folder of input files', { path: 'shards', fix: 'leave --root out' });
   }
+  if ('each' in shards && job.from !== undefined) return { files: [], pack: () => Promise.resolve({ shards }) };
   if ('each' in shards)
     return fileTable(await atField('shards.each', listShardFolders(packing, await findEach(packing, shards.each))), true, 'shards.each');
 

@@ -11,6 +11,8 @@ export interface PackOptions {
   readonly fromFlags?: boolean;
   /** Opens what `stdin: -` stands for. */
   readonly standardInput?: () => AsyncIterable<Uint8Array>;
+  /** For a step of a pipeline: the job file, and the files that only other steps use. Its default working directory has neither. */
+  readonly pipeline?: { readonly step: string; readonly file: string | null; readonly isOfOthers: (file: string) => boolean };
   /** Called a few times a second during long work, with a description of the current step. */
   readonly onProgress?: (step: string) => void;
 }

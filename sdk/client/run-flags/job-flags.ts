@@ -8,6 +8,8 @@ export interface JobFlags {
   readonly workdir?: string | false;
   readonly input?: readonly string[];
   readonly stdin?: boolean;
+  /** Job ids. */
+  readonly from?: readonly string[];
   readonly output?: readonly string[];
   readonly env?: readonly string[];
   readonly conda?: readonly string[];

@@ -1,0 +1,109 @@
+import { createHash } from 'node:crypto';
+import { buffer } from 'node:stream/consumers';
+
+import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { encodeListing, type Entry } from '#runtime/files/file-set.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import type { ByteRange, Objects } from '#runtime/objects/objects.ts';
+
+/** The job fails with this message. Any other error is a fault of the moment, and the start is tried again. */
+export class UnusableSources extends Error {}
+
+/** An object of a source is missing, or has other bytes than its hash. */
+export class LostOutput extends Error {}
+
+/** An entry whose contents begin at `offset` in `object`. */
+export interface Stored {
+  readonly entry: Entry;
+  readonly object: ObjectRef;
+  readonly offset: number;
+}
+
+/** Objects up to this size are read once and kept, until the budget is used. Files in other objects cost a request each. */
+const KEPT = { objectBytes: 16 * MIB, totalBytes: 64 * MIB };
+const CHUNK_BYTES = 256 * 1024;
+
+/** Reads the outputs of a job's sources, and stores the objects that are made from them. Memory use does not depend on their size. */
+export class SourceBytes {
+  readonly #objects: Objects;
+  readonly #grant: (object: ObjectRef) => Promise<void>;
+  readonly #kept = new Map<string, Buffer>();
+  #keptBytes = 0;
+
+  /** `grant` gives a new object to the job's tenant, and protects it from the sweep until the job's spec names it. */
+  constructor(objects: Objects, grant: (object: ObjectRef) => Promise<void>) {
+    this.#objects = objects;
+    this.#grant = grant;
+  }
+
+  async put(parts: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<ObjectRef> {
+    const object = await this.#objects.put(inChunks(parts));
+    await this.#grant(object);
+    return object;
+  }
+
+  /** @throws LostOutput */
+  async *stream({ sha256 }: ObjectRef, range?: ByteRange): AsyncGenerator<Uint8Array> {
+    try {
+      const opened = await this.#objects.open(sha256, range);
+      if (opened === null) throw new LostOutput();
+      yield* opened.stream as AsyncIterable<Uint8Array>;
+    } catch (error) {
+      throw error instanceof GridError && error.status < 500 ? new LostOutput() : error;
+    }
+  }
+
+  /** @throws LostOutput */
+  async whole(object: ObjectRef): Promise<Buffer> {
+    const bytes = await buffer(this.stream(object));
+    if (sha256Hex(bytes) !== object.sha256) throw new LostOutput();
+    return bytes;
+  }
+
+  /** The contents of a file, checked against its hash. @throws UnusableSources */
+  async *contents({ entry, object, offset }: Stored): AsyncGenerator<Uint8Array> {
+    if (entry.type !== 'file' || entry.size === 0) return;
+    try {
+      const kept = (await this.#keep(object))?.subarray(offset, offset + entry.size);
+      const hash = createHash('sha256');
+      for await (const chunk of kept ? [kept] : this.stream(object, { first: offset, last: offset + entry.size - 1 })) {
+        hash.update(chunk);
+        yield chunk;
+      }
+      if (hash.digest('hex') !== entry.sha256) throw new LostOutput();
+    } catch (error) {
+      if (!(error instanceof LostOutput)) throw error;
+      throw new UnusableSources(`the file ${entry.path} of a source is damaged or missing in the store: run that job again`);
+    }
+  }
+
+  /** The file set of these entries, which are in path order. */
+  async *fileSet(files: readonly Stored[]): AsyncGenerator<Uint8Array> {
+    yield encodeListing(files.map(({ entry }) => entry));
+    for (const file of files) yield* this.contents(file);
+  }
+
+  async #keep(object: ObjectRef): Promise<Buffer | undefined> {
+    const known = this.#kept.get(object.sha256);
+    if (known !== undefined || object.size > KEPT.objectBytes || this.#keptBytes + object.size > KEPT.totalBytes) return known;
+    const bytes = await this.whole(object);
+    this.#kept.set(object.sha256, bytes);
+    this.#keptBytes += bytes.length;
+    return bytes;
+  }
+}
+
+/** Joins small parts, because the store writes each chunk with a system call. */
+async function* inChunks(parts: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let held: Uint8Array[] = [];
+  let size = 0;
+  for await (const part of parts) {
+    held.push(part);
+    size += part.length;
+    if (size < CHUNK_BYTES) continue;
+    yield Buffer.concat(held);
+    [held, size] = [[], 0];
+  }
+  if (size > 0) yield Buffer.concat(held);
+}

@@ -1,0 +1,138 @@
+import { createHash } from 'node:crypto';
+
+import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
+import { MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
+import { encodeListing } from '#runtime/files/file-set.ts';
+import { globMatcher } from '#runtime/files/glob.ts';
+import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
+
+import { type SourceBytes, UnusableSources } from './source-bytes.ts';
+import type { SourceFile } from './source-files.ts';
+
+/** Makes the shards of `each` from the files of a job's sources. */
+
+/** The input of one shard: a file, or a folder with the files below it. */
+export interface SourceItem {
+  readonly path: string;
+  readonly isFolder: boolean;
+  readonly files: readonly SourceFile[];
+}
+
+const MAX_NAMED_FILES = 5;
+const PACK_BYTES = 64 * MIB;
+
+/** In path order. @throws UnusableSources if a pattern matches nothing */
+export function matchSources(files: readonly SourceFile[], patterns: readonly string[]): SourceItem[] {
+  const folders = new Map<string, SourceFile[]>();
+  for (const file of files) {
+    for (const parent of parentsOf(file.path)) (folders.get(parent) ?? folders.set(parent, []).get(parent))?.push(file);
+  }
+  const items = new Map<string, SourceItem>();
+  for (const pattern of patterns) {
+    const matches = globMatcher([pattern]);
+    const ofFolders = [...folders].filter(([path]) => matches(path)).map(([path, below]) => ({ path, isFolder: true, files: below }));
+    const ofFiles = files
+      .filter(({ path, entry }) => entry.type === 'file' && matches(path))
+      .map((file) => ({ path: file.path, isFolder: false, files: [file] }));
+    const [found, others] = pattern.endsWith('/') ? [ofFolders, ofFiles] : [ofFiles, ofFolders];
+    if (found.length === 0) throw noMatch(pattern, files, others.length > 0);
+    for (const item of found) items.set(item.path, item);
+  }
+  return [...items.values()].sort((a, b) => comparePaths(a.path, b.path));
+}
+
+function noMatch(pattern: string, files: readonly SourceFile[], matchesOtherKind: boolean): UnusableSources {
+  const isForFolders = pattern.endsWith('/');
+  const start = `no ${isForFolders ? 'folder' : 'file'} of its sources matches ${pattern}`;
+  if (files.length === 0) return new UnusableSources(`${start}: they wrote no files, so check their \`outputs\``);
+  const named = files.slice(0, MAX_NAMED_FILES).map(({ path }) => path);
+  const more = files.length > named.length ? ` and ${files.length - named.length} more` : '';
+  const otherKind = isForFolders
+    ? '; for one shard for each file, remove the last /'
+    : `; for the files in a folder, write '${pattern}/*', and for one shard for each folder, '${pattern}/'`;
+  const stdout = files.some(({ output }) => output.entries === 0) ? '; a job without `outputs` passes only its standard output' : '';
+  return new UnusableSources(`${start}: they have ${named.join(', ')}${more}${matchesOtherKind ? otherKind : stdout}`);
+}
+
+/** A row refers to its file inside the source's output, so no bytes are copied. Only folders, and files of too many outputs, are. */
+export async function tableOf(bytes: SourceBytes, items: readonly SourceItem[]): Promise<ShardTable> {
+  const objects = new Set(items.flatMap(({ isFolder, files }) => (isFolder ? [] : files.map(({ object }) => object.sha256))));
+  const copiesFiles = objects.size > MAX_PACKS / 2;
+  const packs = new Map<string, { readonly index: number; readonly object: ObjectRef }>();
+  const indexOf = (object: ObjectRef): number => {
+    const index = packs.get(object.sha256)?.index ?? packs.size;
+    packs.set(object.sha256, { index, object });
+    return index;
+  };
+  const data = new Map<SourceItem, TableRow['data']>();
+  const copied: SourceItem[] = [];
+  for (const item of items) {
+    const [file] = item.files;
+    if (sizeOf(item) === 0) continue;
+    if (item.isFolder || copiesFiles || file?.entry.type !== 'file') copied.push(item);
+    else data.set(item, { pack: indexOf(file.object), offset: file.offset, size: file.entry.size, sha256: file.entry.sha256 });
+  }
+  const total = copied.reduce((sum, item) => sum + sizeOf(item), 0);
+  for (const group of groupBySize(copied, sizeOf, Math.min(OBJECT_LIMIT, Math.max(PACK_BYTES, (4 * total) / MAX_PACKS)))) {
+    const { object, places } = await writePack(bytes, group);
+    for (const [item, place] of places) data.set(item, { pack: indexOf(object), ...place });
+  }
+  function* lines(): Generator<Uint8Array> {
+    for (const item of items) {
+      const entry = item.files[0]?.entry;
+      const executable = !item.isFolder && entry?.type === 'file' && entry.executable;
+      const row: TableRow = { path: item.path, ...(executable && { executable }), ...(item.isFolder && { extract: true }) };
+      yield Buffer.from(`${JSON.stringify({ ...row, data: data.get(item) })}\n`);
+    }
+  }
+  const object = await bytes.put(lines());
+  return { object, count: items.length, columns: [], packs: Array.from(packs.values(), (pack) => pack.object), placeFiles: true };
+}
+
+async function writePack(bytes: SourceBytes, items: readonly SourceItem[]) {
+  const places = new Map<SourceItem, { offset: number; size: number; sha256: string }>();
+  async function* parts(): AsyncGenerator<Uint8Array> {
+    let end = 0;
+    for (const item of items) {
+      if (sizeOf(item) > OBJECT_LIMIT) {
+        throw new UnusableSources(
+          `the folder ${item.path} of its sources is larger than ${OBJECT_LIMIT / MIB} MiB, the limit of a shard's input`,
+        );
+      }
+      const [offset, hash] = [end, createHash('sha256')];
+      for (const source of item.isFolder ? [bytes.fileSet(item.files)] : item.files.map((file) => bytes.contents(file))) {
+        for await (const chunk of source) {
+          hash.update(chunk);
+          end += chunk.length;
+          yield chunk;
+        }
+      }
+      places.set(item, { offset, size: end - offset, sha256: hash.digest('hex') });
+    }
+  }
+  return { object: await bytes.put(parts()), places };
+}
+
+export function bytesOf({ entry }: SourceFile): number {
+  return entry.type === 'file' ? entry.size : 0;
+}
+
+function sizeOf({ isFolder, files }: SourceItem): number {
+  return files.reduce((sum, file) => sum + bytesOf(file), isFolder ? encodeListing(files.map(({ entry }) => entry)).length : 0);
+}
+
+/** Cuts the list wherever the next item would not fit. An item above the limit is a group by itself. */
+export function groupBySize<T>(items: readonly T[], size: (item: T) => number, limit: number): T[][] {
+  const groups: T[][] = [];
+  let free = 0;
+  for (const item of items) {
+    const bytes = size(item);
+    if (groups.length === 0 || bytes > free) {
+      groups.push([]);
+      free = limit;
+    }
+    groups.at(-1)?.push(item);
+    free -= bytes;
+  }
+  return groups;
+}

@@ -1,0 +1,94 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import { followJob, isOver } from '#sdk/client/follow-job.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { counted } from '#sdk/client/pack/amounts.ts';
+
+import { createBuildLog } from './build-log.ts';
+import { progressNote } from './job-progress.ts';
+import { note, onOneLine } from './print.ts';
+import { createStepLines } from './step-lines.ts';
+
+/** The steps that `job` depends on. */
+export function stepsBefore(job: JobSummary, steps: readonly JobSummary[]): JobSummary[] {
+  return steps.filter(({ id }) => job.from?.includes(id) === true || job.needs?.includes(id) === true);
+}
+
+/** The step whose end kept `job` from starting, if there is one. */
+export function blockerOf(job: JobSummary, steps: readonly JobSummary[]): JobSummary | undefined {
+  const before = job.state === 'failed' ? stepsBefore(job, steps).find((step) => step.state !== 'done' && isOver(step)) : undefined;
+  return before && (blockerOf(before, steps) ?? before);
+}
+
+/** What a step is doing, without its name. `why` says why no shard is running. */
+export function stepStatus(job: JobSummary, steps: readonly JobSummary[], why: string | null): string {
+  const { state, shards, counts, reused = 0 } = job;
+  const blocker = blockerOf(job, steps);
+  if (blocker !== undefined) return `not run: ${blocker.name} ${blocker.state === 'failed' ? 'failed' : 'was cancelled'}`;
+  const awaited = stepsBefore(job, steps).filter((step) => step.state !== 'done');
+  if (state === 'queued' && awaited.length > 0) return `waits for ${awaited.map(({ name }) => name).join(', ')}`;
+  if (state === 'queued') return why === null ? 'starting' : `starting: ${why}`;
+  if (job.shardsUnknown === true) return state;
+  const parts = [
+    state,
+    `${counts.provisional + counts.sealed} of ${counted(shards, 'shard')}`,
+    reused === 0 ? [] : `${reused} reused`,
+    counts.failed === 0 ? [] : `${counts.failed} failed`,
+    isOver(job) ? [] : (why ?? progressNote(job) ?? []),
+  ];
+  return parts.flat().join(', ');
+}
+
+/** Follows all steps to their ends, with one line for each on stderr. */
+export async function showPipelineProgress(
+  client: GridClient,
+  submitted: readonly JobSummary[],
+  signal: AbortSignal,
+): Promise<JobSummary[]> {
+  const steps = [...submitted];
+  const whys = steps.map((): string | null => null);
+  const width = Math.min(40, Math.max(...steps.map(({ name }) => name.length))) + 1;
+  const lines = createStepLines(steps.length);
+  const buildLog = createBuildLog(client, () => lines.clear());
+  const failure = new AbortController();
+  let isUnreachable = false;
+
+  function draw(): void {
+    for (const [n, job] of steps.entries()) {
+      // Its line depends on the end of an earlier step, which is about to be reported.
+      const shownAs = isOver(job) && stepsBefore(job, steps).some((step) => !isOver(step)) ? { ...job, state: 'queued' as const } : job;
+      const isLost = isUnreachable && !isOver(job);
+      const status = isLost ? 'the grid does not answer, trying again ...' : stepStatus(shownAs, steps, whys[n] ?? null);
+      const isBrief = status === 'starting' && !process.stderr.isTTY;
+      if (!isBrief)
+        lines.update(n, `${`${job.name}:`.padEnd(width)} ${status}`, isLost ? 'lost' : shownAs.state.replace('sealing', 'running'));
+    }
+  }
+
+  function follow({ id }: JobSummary, n: number): Promise<JobSummary> {
+    function onProgress({ job, why }: { job: JobSummary; why: string | null }): void {
+      buildLog.update(job);
+      if (job.warning !== steps[n]?.warning && !isOver(job)) {
+        lines.clear();
+        note(onOneLine(`warning: ${job.name}: ${job.warning}`));
+      }
+      [steps[n], whys[n], isUnreachable] = [job, why, false];
+      draw();
+    }
+    function onUnreachable(): void {
+      isUnreachable = true;
+      draw();
+    }
+    return followJob(client, id, { onProgress, onUnreachable }, AbortSignal.any([signal, failure.signal]));
+  }
+
+  try {
+    draw();
+    const ended = await Promise.all(submitted.map(follow));
+    await buildLog.end('finish');
+    return ended;
+  } catch (error) {
+    failure.abort();
+    await buildLog.end('stop');
+    throw error;
+  }
+}

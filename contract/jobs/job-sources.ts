@@ -1,0 +1,56 @@
+import { z } from 'zod';
+
+import { Sha256 } from '../primitives.ts';
+import type { Bundle } from './process-fields.ts';
+
+/**
+ * A job with `from` starts with the output files of other jobs, its sources. When they are done, the coordinator turns those files into
+ * bundles and a shard table, so an agent runs such a job like one with local files.
+ */
+
+/** The coordinator holds the list of these files in memory while the job starts. */
+export const MAX_SOURCE_FILES = 100_000;
+
+/** One shard for each file of the sources that matches, or folder if the pattern ends in `/`. */
+export const SourcePatterns = z
+  .array(
+    z
+      .string()
+      .min(1)
+      .max(4096)
+      .refine(
+        (pattern) => !pattern.startsWith('/') && !pattern.split('/').includes('..'),
+        'with `from`, a pattern matches the outputs of those jobs: write it relative to their working directory',
+      ),
+  )
+  .min(1)
+  .max(64, 'with `from`, expected at most 64 patterns: use a wildcard, in quotes');
+
+/** A source as a manifest names it. `manifest` is the hash of that job's own manifest, whose root covers its outputs. */
+export const SealedSource = z.strictObject({ job: z.uuid(), manifest: Sha256 });
+export type SealedSource = z.infer<typeof SealedSource>;
+
+/** What a job took from its sources. */
+export interface Received {
+  readonly sources: readonly SealedSource[];
+  /** The files that all shards get. */
+  readonly bundles: readonly Bundle[];
+  /** The patterns that the job's shard table has replaced. */
+  readonly each?: readonly string[] | undefined;
+}
+
+interface Fields {
+  readonly from?: readonly string[] | undefined;
+  readonly received?: Received | undefined;
+  readonly bundles?: readonly Bundle[] | undefined;
+}
+
+/** The sources whose files the job has not taken yet. Afterwards it no longer depends on them. */
+export function awaitedSources({ from = [], received }: Fields): readonly string[] {
+  return received === undefined ? from : [];
+}
+
+/** The file sets that every shard finds. The sources' files come last, so they replace uploaded files with the same path. */
+export function bundlesOf({ bundles = [], received }: Fields): Bundle[] {
+  return [...bundles, ...(received?.bundles ?? [])];
+}
