@@ -24,6 +24,7 @@ import { link } from './link.ts';
 import { longChat } from './long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
+import { pipeline } from './pipeline.ts';
 import { placement } from './placement.ts';
 import { prefix } from './prefix.ts';
 import { soak } from './soak.ts';
@@ -58,6 +59,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   'long-chat': longChat,
   machine,
   'memory-ledger': memoryLedger,
+  pipeline,
   placement,
   prefix,
   soak,

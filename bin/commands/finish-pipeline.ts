@@ -1,9 +1,10 @@
 import path from 'node:path';
 
 import { exitFor, failureLines, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
-import { blockerOf, showPipelineProgress, stepsBefore } from '#bin/terminal/pipeline-progress.ts';
+import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
 import { fileNameOf, foldedName } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -23,7 +24,7 @@ export interface PipelineDelivery {
 }
 
 /** The steps that no other step uses, each with the folder for its outputs: `out` for a single one, and else a folder of its name in it. */
-export function lastSteps(steps: readonly JobSummary[], out: string): Map<string, string> {
+function lastSteps(steps: readonly JobSummary[], out: string): Map<string, string> {
   const used = new Set(steps.flatMap((step) => stepsBefore(step, steps)));
   const last = steps.filter((step) => !used.has(step));
   const taken = new Set<string>();

@@ -3,6 +3,7 @@ import { readFile, stat } from 'node:fs/promises';
 import type { Command } from 'commander';
 
 import { EXIT, print, printJson } from '#bin/terminal/print.ts';
+import type { SealedSource } from '#contract/jobs/job-sources.ts';
 import { PublicKey } from '#contract/primitives.ts';
 import { SignedKeyList } from '#contract/receipts/former-keys.ts';
 import { Receipt, type ReceiptVerdict, verifyReceipt } from '#contract/receipts/receipt.ts';
@@ -13,6 +14,7 @@ import { verify } from '#runtime/identity/verify.ts';
 import { ResultsCheck } from '#sdk/client/results/check-results.ts';
 import { JsonTooLarge, MAX_WHOLE_JSON_BYTES, readJsonArray } from '#sdk/client/results/json-array-file.ts';
 import { receiptsIn } from '#sdk/client/results/results-folder.ts';
+import { type SourceVerdict, verifySources } from '#sdk/client/results/source-receipts.ts';
 
 const MAX_NAMED_FILES = 5;
 
@@ -107,12 +109,14 @@ export function verifyCommand(program: Command): void {
       const inHand = await readInHand(options);
       const verdicts: ReceiptVerdict[] = [];
       const environments = new Set<string>();
+      const named = new Map<string, SealedSource>();
       let shards: number | undefined;
       for await (const receipt of readReceipts(isFolder ? receiptsIn(given) : given)) {
         const manifest = Receipt.safeParse(receipt).data?.manifest;
         shards ??= manifest?.shards;
         const verdict = isAnswerReceipt(receipt) ? verifyAnswerReceipt(receipt, tools, inHand) : verifyReceipt(receipt, tools);
         if (verdict.ok && manifest?.environment !== undefined) environments.add(manifest.environment);
+        for (const source of (verdict.ok && manifest?.sources) || []) named.set(source.manifest, source);
         const output = (await files?.output(receipt)) ?? null;
         verdicts.push(output === null ? verdict : { ...verdict, ok: verdict.ok && output.ok, checks: [...verdict.checks, output] });
       }
@@ -122,11 +126,15 @@ export function verifyCommand(program: Command): void {
       if (isFolder && shards !== undefined && verdicts.length < shards) {
         warnings.push(`the job has ${shards} shards, and ${shards - verdicts.length} of them have no receipt here`);
       }
+      const sources = await verifySources(isFolder ? given : null, [...named.values()], tools);
+      for (const { job, state } of sources) {
+        if (state === 'absent') warnings.push(`it started with the files of job ${job}, whose receipts are not here`);
+      }
       const others = (await files?.others()) ?? [];
       if (others.length > 0) {
-        const named = others.slice(0, MAX_NAMED_FILES).map((name) => JSON.stringify(name));
+        const first = others.slice(0, MAX_NAMED_FILES).map((name) => JSON.stringify(name));
         warnings.push(
-          `no receipt covers ${others.length} of the files in this folder: ${named.join(', ')}${others.length > named.length ? ', …' : ''}`,
+          `no receipt covers ${others.length} of the files in this folder: ${first.join(', ')}${others.length > first.length ? ', …' : ''}`,
         );
       }
       if (options.json) {
@@ -137,6 +145,7 @@ export function verifyCommand(program: Command): void {
           unproven,
           warnings,
           ...(environments.size > 0 && { environments: [...environments] }),
+          ...(sources.length > 0 && { sources }),
           verdicts,
         });
       } else {
@@ -144,11 +153,19 @@ export function verifyCommand(program: Command): void {
         for (const warning of warnings) print(`warning: ${warning}`);
         for (const name of unproven) print(`${name}: no receipt proves this file`);
         for (const id of environments) print(`environment: ${id}`);
+        printSources(sources);
         const outputs = isFolder && bad === 0 && unproven.length === 0 ? `, and each proves its output in ${given}` : '';
         print(`${verdicts.length - bad} of ${verdicts.length} receipts are valid${outputs}`);
       }
-      if (bad > 0 || unproven.length > 0) process.exitCode = EXIT.failed;
+      if (bad > 0 || unproven.length > 0 || sources.some(({ state }) => state === 'invalid')) process.exitCode = EXIT.failed;
     });
+}
+
+function printSources(sources: readonly SourceVerdict[]): void {
+  for (const { job, state, receipts, problem } of sources) {
+    if (state === 'valid') print(`earlier step ${job}: ${receipts} of ${receipts} receipts are valid`);
+    if (state === 'invalid') print(`earlier step ${job} is NOT proven: ${problem}`);
+  }
 }
 
 /** Prints each distinct failure once, with the first affected receipt and the number of others. */

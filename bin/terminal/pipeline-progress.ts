@@ -1,4 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import { heldBySteps, stepsBefore } from '#contract/api/step-status.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
@@ -8,24 +9,11 @@ import { progressNote } from './job-progress.ts';
 import { note, onOneLine } from './print.ts';
 import { createStepLines } from './step-lines.ts';
 
-/** The steps that `job` depends on. */
-export function stepsBefore(job: JobSummary, steps: readonly JobSummary[]): JobSummary[] {
-  return steps.filter(({ id }) => job.from?.includes(id) === true || job.needs?.includes(id) === true);
-}
-
-/** The step whose end kept `job` from starting, if there is one. */
-export function blockerOf(job: JobSummary, steps: readonly JobSummary[]): JobSummary | undefined {
-  const before = job.state === 'failed' ? stepsBefore(job, steps).find((step) => step.state !== 'done' && isOver(step)) : undefined;
-  return before && (blockerOf(before, steps) ?? before);
-}
-
 /** What a step is doing, without its name. `why` says why no shard is running. */
-export function stepStatus(job: JobSummary, steps: readonly JobSummary[], why: string | null): string {
+function stepStatus(job: JobSummary, steps: readonly JobSummary[], why: string | null): string {
   const { state, shards, counts, reused = 0 } = job;
-  const blocker = blockerOf(job, steps);
-  if (blocker !== undefined) return `not run: ${blocker.name} ${blocker.state === 'failed' ? 'failed' : 'was cancelled'}`;
-  const awaited = stepsBefore(job, steps).filter((step) => step.state !== 'done');
-  if (state === 'queued' && awaited.length > 0) return `waits for ${awaited.map(({ name }) => name).join(', ')}`;
+  const held = heldBySteps(job, steps);
+  if (held !== null) return held;
   if (state === 'queued') return why === null ? 'starting' : `starting: ${why}`;
   if (job.shardsUnknown === true) return state;
   const parts = [

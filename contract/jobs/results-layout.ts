@@ -11,7 +11,8 @@ import type { ShardReport } from '../api/shard-reports.ts';
  *   shards.json      each shard's input, outcome, usage and files
  *   receipts.json    the receipts of the shards that have a result, if the job was sealed
  *   partial.json     in place of the receipts, for a job that was stopped: which outputs are there and which are missing
- *   .corpgrid-*      the client's own: outputs of earlier jobs that were kept, the jobs that read them, and downloads in progress
+ *   .corpgrid-*      the client's own: outputs of earlier jobs that were kept, the jobs that read them, the receipts of the job's
+ *                    sources, and downloads in progress
  */
 
 export const RECORDS = { shards: 'shards.json', receipts: 'receipts.json', partial: 'partial.json' } as const;
@@ -19,10 +20,11 @@ const HIDDEN_PREFIX = '.corpgrid-';
 export const STAGING_PREFIX = `${HIDDEN_PREFIX}download-`;
 export const KEPT_RECORD = `${HIDDEN_PREFIX}kept.json`;
 export const INPUTS_RECORD = `${HIDDEN_PREFIX}inputs`;
+export const SOURCE_PREFIX = `${HIDDEN_PREFIX}source-`;
 
 /** Whether a file or folder with this name is one that the client keeps in a results folder for itself. */
 export function isClientRecord(name: string): boolean {
-  return name === KEPT_RECORD || name === INPUTS_RECORD || name.startsWith(STAGING_PREFIX);
+  return name === KEPT_RECORD || name === INPUTS_RECORD || name.startsWith(STAGING_PREFIX) || name.startsWith(SOURCE_PREFIX);
 }
 
 export function shardName(shard: number): string {

@@ -79,6 +79,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/jobs/:id/archive': { id: 'createArchiveLink', summary: 'Get a link to all results of a finished job', description: 'Returns `{ url }`, which is valid for one minute and needs no key.', ...job },
     'GET /api/archives/:id': { id: 'getArchive', summary: 'Download all results as a .tar.gz from such a link', ...job, query: archives.SignedLink, response: ['application/gzip'] },
     'GET /api/jobs/:id/table': { id: 'getTable', summary: 'Get the parameters, outcomes and results of all shards as one table', description: 'With `format=csv` the response is a CSV file. `limit` is the most rows.', ...job, query: TableQuery, response: ResultTable },
+    'GET /api/jobs/:id/pipeline': { id: 'getPipeline', summary: 'List a job and the jobs that `from` and `needs` connect it with', ...job, response: z.array(JobSummary) },
     'GET /api/jobs/:id/reuse': { id: 'explainReuse', summary: 'Explain why a job with `cache` reused nothing', ...job, response: ReuseReport },
     'GET /api/jobs/:id/logs': { id: 'getLogs', summary: 'Read a page of the shards’ stdout and stderr', ...job, query: jobs.Logs },
     'GET /api/jobs/:id/log': { id: 'listJobEvents', summary: 'List the events of a job’s attempts', ...job, query: jobs.History },

@@ -4,6 +4,7 @@ import type { FastifyInstance, FastifyReply } from 'fastify';
 import { z } from 'zod';
 
 import { whyNotReused } from '#actors/job/explain-reuse.ts';
+import { pipelineOf } from '#actors/job/pipeline-of.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
 import { MAX_UPDATE_WAIT_MS } from '#contract/api/job-update.ts';
 import type { ReuseReport } from '#contract/api/reuse-report.ts';
@@ -151,6 +152,11 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, host,
   app.get('/api/jobs/:id/why', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     return jobs.why(parse(ById, request.params).id, null, tenantScope(by));
+  });
+
+  app.get('/api/jobs/:id/pipeline', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    return pipelineOf(jobs, await jobs.summary(parse(ById, request.params).id, tenantScope(by)));
   });
 
   app.get('/api/jobs/:id/reuse', async (request): Promise<ReuseReport> => {

@@ -11,6 +11,7 @@ import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { mustRun, stagesOf } from '#tests/support/split-grid.ts';
 
 import { chatWith, type ChatReport } from './chat.ts';
+import { runPipeline } from './pipeline.ts';
 import { differenceFromTiles } from './render-check.ts';
 import { runJob, type JobReport } from './run-job.ts';
 import { createSteps } from './steps.ts';
@@ -18,8 +19,9 @@ import { runSweep, type SweepReport } from './sweep.ts';
 import { firstDifference, wordTableByPipeline } from './word-count-check.ts';
 
 /**
- * The end-to-end demo. It starts a coordinator and three agents as processes, and runs a Python sweep, a word count over all Markdown files
- * below a folder, a path-traced picture, and chats with a whole and a split model. It checks each result, and exits with 0 if all checks pass.
+ * The end-to-end demo. It starts a coordinator and three agents as processes, and runs a Python sweep, a pipeline, a word count over all
+ * Markdown files below a folder, a path-traced picture, and chats with a whole and a split model. It checks each result, and exits with 0 if all
+ * checks pass.
  */
 
 const ROOT = path.dirname(path.dirname(import.meta.dirname));
@@ -32,6 +34,7 @@ interface Report {
   readonly agents: number;
   readonly jobs: { readonly wordCount: JobReport; readonly render: JobReport };
   readonly sweep: SweepReport;
+  readonly pipeline: SweepReport;
   readonly chat: ChatReport;
   readonly splitChat: ChatReport;
 }
@@ -108,6 +111,11 @@ async function runDemo(grid: Grid): Promise<boolean> {
     note(report.detail);
     return report;
   });
+  const pipeline = await step('pipeline: split a file, sum each part, and merge the sums', async (note) => {
+    const report = await runPipeline(grid);
+    note(report.detail);
+    return report;
+  });
   const wordCountReport = await wordCount(grid);
   const renderReport = await render(grid);
   const chat = await step('chat: stream a completion through the OpenAI API', async (note) => {
@@ -129,10 +137,11 @@ async function runDemo(grid: Grid): Promise<boolean> {
   const ok =
     Object.values(jobs).every((j) => j.check === 'passed' && j.fewestVotes >= 2 && j.receiptsVerified === j.shards) &&
     sweep.check !== 'failed' &&
+    pipeline.check !== 'failed' &&
     chat.check === 'passed' &&
     splitChat.check === 'passed';
   const seconds = Math.round((performance.now() - started) / 100) / 10;
-  const report: Report = { ok, seconds, url: grid.url, agents: grid.agents.length, jobs, sweep, chat, splitChat };
+  const report: Report = { ok, seconds, url: grid.url, agents: grid.agents.length, jobs, sweep, pipeline, chat, splitChat };
   if (values.json === true) process.stdout.write(`${JSON.stringify(report, null, 2)}\n`);
   out.write(ok ? `\nAll checks passed in ${seconds} s.\n` : '\nA check FAILED; the lines above say which.\n');
   return ok;

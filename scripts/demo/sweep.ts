@@ -15,12 +15,18 @@ export interface SweepReport {
   readonly detail: string;
 }
 
+/** The report of a step that this machine cannot run, because it has no sandbox for commands or lacks `program`. Otherwise null. */
+export async function notRunnable(grid: Grid, program: string): Promise<SweepReport | null> {
+  const hasSandbox = (await grid.client.devices()).some(({ kinds }) => kinds?.includes('process') === true);
+  const lacking = hasSandbox ? (existsSync(program) ? null : program) : 'a sandbox for commands (Linux with bubblewrap)';
+  if (lacking === null) return null;
+  return { check: process.env['CORPGRID_REQUIRE'] ? 'failed' : 'not run', detail: `not run: this machine lacks ${lacking}` };
+}
+
 /** Runs examples/sweep with `corpgrid run`, and compares each curve with that of the same script run directly. */
 export async function runSweep(grid: Grid): Promise<SweepReport> {
-  const hasSandbox = (await grid.client.devices()).some(({ kinds }) => kinds?.includes('process') === true);
-  const lacking = hasSandbox ? (existsSync(PYTHON) ? null : PYTHON) : 'a sandbox for commands (Linux with bubblewrap)';
-  if (lacking !== null)
-    return { check: process.env['CORPGRID_REQUIRE'] ? 'failed' : 'not run', detail: `not run: this machine lacks ${lacking}` };
+  const skipped = await notRunnable(grid, PYTHON);
+  if (skipped !== null) return skipped;
 
   const cwd = path.join(grid.folder, 'sweep');
   await cp(EXAMPLE, cwd, { recursive: true, filter: (source) => path.basename(source) !== 'results' });

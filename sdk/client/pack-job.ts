@@ -33,6 +33,8 @@ export interface PackOverrides {
 export interface PackedJob {
   readonly id: string;
   readonly spec: JobSpec;
+  /** Its key, if it is a step of a pipeline. */
+  readonly step?: string | undefined;
   /** All objects that the spec names, each once. They are readable until `close`. */
   readonly objects: readonly PackedObject[];
   /** The same objects, grouped by what the user named. */
@@ -139,7 +141,7 @@ function namedBy({ needs = [], from = [], shards }: FileWork): string[] {
 function inOrder({ jobs }: JobsFile): string[] {
   const done = new Set<string>();
   const visit = (key: string, above: readonly string[]): void => {
-    const work = jobs[key];
+    const work = Object.hasOwn(jobs, key) ? jobs[key] : undefined;
     if (work === undefined || done.has(key)) return;
     if (above.includes(key)) {
       const circle = [...above.slice(above.indexOf(key)), key].join(' needs ');
@@ -202,6 +204,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     return {
       id,
       spec,
+      step: options.pipeline?.step,
       objects: [...objects.values()],
       parts: packing.parts,
       files: source.files.length,

@@ -1,5 +1,6 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
 import type { GridApi } from './grid-api.ts';
@@ -58,11 +59,21 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
         }),
     });
     const submitted: JobSummary[] = [];
-    for (const { id, spec } of jobs) submitted.push(await client.submit({ id, spec }));
+    for (const { id, spec, step } of jobs) {
+      submitted.push(await client.submit({ id, spec }).catch((error: unknown) => Promise.reject(namingStep(error, step))));
+    }
     return submitted;
   } finally {
     for (const job of jobs) job.close();
   }
+}
+
+/** The grid knows only the one job, so its error does not say which step of the file it refused. */
+function namingStep(error: unknown, step: string | undefined): unknown {
+  if (step === undefined || !(error instanceof GridError) || error.path === undefined) return error;
+  const { code, message, path, fix } = error;
+  const text = message.startsWith(`${path}: `) ? message.slice(path.length + 2) : message;
+  return new GridError(code, text, { path: `jobs.${step}.${path}`, cause: error, ...(fix !== undefined && { fix }) });
 }
 
 function distinct(objects: readonly PackedObject[]): PackedObject[] {

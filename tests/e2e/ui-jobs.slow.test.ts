@@ -88,6 +88,37 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
   const commandField = (page: Page) => page.getByRole('textbox', { name: 'Command' });
   const logOf = (page: Page) => page.getByRole('region', { name: 'Log lines' });
 
+  it('show a pipeline as a graph, and the shards of a step once its source has made them', async () => {
+    const hold = await submit({ name: 'prepare', run: ['sleep', '600'] });
+    const split = await submit({ name: 'split', run: 'touch a b c', outputs: '*', workdir: false });
+    const sum = await submit({ name: 'sum', from: split, shards: { each: '*' }, run: 'echo 1 > {name}.sum', outputs: '*.sum' });
+    const merge = await submit({ name: MARKUP, from: [sum, split], needs: [hold], shards: { each: '*.sum' }, run: ['true'] });
+    const page = await go(`/jobs/${merge}`);
+    const steps = page.getByRole('list', { name: 'Steps' });
+    await steps.getByRole('link', { name: 'sum done, 3 of 3 shards' }).waitFor();
+    expect(await steps.locator('[aria-current]').innerText()).toContain('waits for prepare');
+    await page.getByText('This job has no shards yet').waitFor();
+    await checkView(page, 'pipeline');
+    await grid.client.control(hold, 'cancel');
+    await steps.getByText('not run: prepare was cancelled').waitFor();
+
+    const later = await submit({
+      name: 'later',
+      from: split,
+      needs: [await submit({ run: ['sleep', '3'] })],
+      shards: { each: '*' },
+      run: ['true'],
+    });
+    const other = await go(`/jobs/${later}`);
+    await other.getByText('3 of 3 accepted').waitFor();
+    await checkView(other, 'pipeline-done');
+    await other
+      .getByRole('list', { name: 'Steps' })
+      .getByRole('link', { name: /^split/ })
+      .click();
+    await other.getByRole('heading', { name: 'split' }).waitFor();
+  });
+
   it('say why jobs wait, as the CLI does, and export the list', async () => {
     const ahead = await submit({ name: 'long render', run: ['sh', '-c', 'echo progress 40% >&2; sleep 600'], shards: { count: 2 } });
     await expect.poll(async () => (await grid.client.job(ahead)).counts.leased).toBe(2);

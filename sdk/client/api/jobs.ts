@@ -36,6 +36,8 @@ export function jobRoutes({ get, post, remove, open }: Verbs) {
     why: (id: string, index?: number) => get<WhyPending>(`${job(id)}/${index === undefined ? '' : `shards/${index}/`}why`),
     control: (id: string, action: 'pause' | 'resume' | 'cancel') => post<JobSummary>(`${job(id)}/${action}`),
     deleteJob: (id: string) => remove<unknown>(job(id)),
+    /** The job and the jobs that `from` and `needs` connect it with, oldest first. */
+    pipeline: (id: string) => get<JobSummary[]>(`${job(id)}/pipeline`),
     reuse: (id: string) => get<ReuseReport>(`${job(id)}/reuse`),
 
     outputs: (id: string) => get<{ index: number; ref: ObjectRef }[]>(`${job(id)}/outputs`),

@@ -23,23 +23,31 @@ export interface StepFiles {
 }
 
 /** Programs that read a file which their command does not name. */
-const IMPLIED: Readonly<Record<string, readonly string[]>> = {
-  make: ['Makefile', 'makefile', 'GNUmakefile'],
-  npm: ['package.json'],
-  just: ['justfile'],
-  snakemake: ['Snakefile'],
-};
+const IMPLIED = new Map([
+  ['make', ['Makefile', 'makefile', 'GNUmakefile']],
+  ['npm', ['package.json']],
+  ['just', ['justfile']],
+  ['snakemake', ['Snakefile']],
+]);
 const MODULE_ENDINGS = ['.py', '/__init__.py', '/__main__.py', '.js', '.mjs', '.cjs', '.ts', '.R', '.rb', '.pm', '.jl', '.lua'];
 const DATA = /\.(csv|tsv|txt|jsonl|md|log)$/i;
 const IMPORT = /\b(import|require|require_relative|use|include|source|load)\b|\s-m\s/;
 const MAX_SCRIPT_BYTES = 256 * 1024;
 const MAX_SCRIPTS = 200;
 
-/** The words that could be paths. A placeholder or a shell variable becomes `*`. */
+/** The words that could be paths. A placeholder or a shell variable inside a word becomes `*`. */
 function wordsOf(text: string): string[] {
-  const words = text.replaceAll(/\$?\{[\w ]*\}|\$\w+|%[sd]/g, '*').match(/[\p{L}\p{N}_.*?/+@-]{1,255}/gu) ?? [];
+  const marked = text.replaceAll(/\$?\{[\w ]*\}|\$\w+|%[sd]/g, '\0').match(/[\p{L}\p{N}_.*?/+@\0-]{1,255}/gu) ?? [];
+  const words = marked.flatMap((word) => (/^[\0./]*$/.test(word) ? [] : word.replaceAll(/\0+/g, '*')));
   const quoted = Array.from(text.matchAll(/"([^"\n]{1,255})"|'([^'\n]{1,255})'/g), ([, double, single]) => double ?? single ?? '');
   return [...words, ...quoted].map((word) => word.replace(/^(\.\/)+/, '').replace(/\/+$/, ''));
+}
+
+/** The files that the imports of a script may mean. */
+function modulesOf(text: string): string[] {
+  const words = text.split('\n').flatMap((line) => (IMPORT.test(line) ? wordsOf(line) : []));
+  const paths = words.map((word) => word.replaceAll(/(?<=\w)\./g, '/').replace(/^\.(?=\w)/, ''));
+  return paths.flatMap((name) => MODULE_ENDINGS.map((ending) => name + ending));
 }
 
 function isFile(location: string): boolean {
@@ -51,45 +59,54 @@ function isFile(location: string): boolean {
   }
 }
 
-async function scriptAt(location: string): Promise<string> {
-  if (DATA.test(location) || (statIfExists(location)?.size ?? 0) > MAX_SCRIPT_BYTES) return '';
+/** Null if the file is large or binary. A file that cannot be read is reported when it is packed. */
+async function textAt(location: string): Promise<string | null> {
   const decoder = new TextDecoder();
   let text = '';
-  for await (const chunk of readChunks(location)) text += decoder.decode(chunk, { stream: true });
-  return text.includes('\0') ? '' : text;
+  try {
+    if ((statIfExists(location)?.size ?? 0) > MAX_SCRIPT_BYTES) return null;
+    for await (const chunk of readChunks(location)) text += decoder.decode(chunk, { stream: true });
+  } catch {
+    return null;
+  }
+  return text.includes('\0') ? null : text;
+}
+
+function tableOf({ shards }: FileWork): string[] {
+  return 'csv' in shards ? [shards.csv] : 'jsonl' in shards ? [shards.jsonl] : [];
 }
 
 /** Patterns for the local files that the step's fields name. */
-function declaredBy({ inputs = [], shards, from, stdin }: FileWork): string[] {
+function declaredBy(step: FileWork): string[] {
+  const { inputs = [], shards, from, stdin } = step;
   const each = 'each' in shards && from === undefined ? shards.each : [];
-  const table = 'csv' in shards ? [shards.csv] : 'jsonl' in shards ? [shards.jsonl] : [];
-  return [...inputs, ...each, ...table, ...(stdin === undefined ? [] : [stdin])];
+  const files = 'files' in shards ? shards.files.include.map((pattern) => `${shards.files.root}/${pattern}`) : [];
+  return [...inputs, ...each, ...files, ...tableOf(step), ...(stdin === undefined ? [] : [stdin])];
+}
+
+/** The command, and the values that its placeholders can have. A table that is too large to search may name any file. */
+async function commandOf(folder: string, step: FileWork): Promise<string[]> {
+  const grid = 'grid' in step.shards ? Object.values(step.shards.grid).flat().map(String) : [];
+  const tables = await Promise.all(tableOf(step).map(async (name) => (await textAt(path.resolve(folder, name))) ?? '*'));
+  return [...templatesOf({ ...step, outputs: [] }), ...grid, ...tables];
 }
 
 export async function stepFilesOf(folder: string, step: FileWork): Promise<StepFiles> {
-  const command = templatesOf({ ...step, outputs: [] });
-  const words = new Set(command);
+  const command = await commandOf(folder, step);
+  const words = new Set<string>();
   const named = new Set<string>();
-  const texts = [{ text: command.join(' '), base: folder }];
-  for (const { text, base } of texts) {
-    const imported = text.split('\n').flatMap((line) => (IMPORT.test(line) ? wordsOf(line) : []));
-    const modules = imported.flatMap((word) =>
-      MODULE_ENDINGS.map((ending) => word.replaceAll(/(?<=\w)\./g, '/').replace(/^\.(?=\w)/, '') + ending),
-    );
-    const own = [...wordsOf(text), ...(base === folder ? command : [])];
+  const texts = [{ text: command.join(' '), base: folder, isCommand: true }];
+  for (const { text, base, isCommand } of texts) {
     // In a script, a lone `*` is more often a product than a pattern.
-    for (const word of [...own, ...modules]) if (text === texts[0]?.text || /[\p{L}\p{N}]/u.test(word)) words.add(word);
-    for (const name of new Set([
-      ...own,
-      ...modules,
-      ...own.flatMap((word) => (Object.hasOwn(IMPLIED, word) ? (IMPLIED[word] ?? []) : [])),
-    ])) {
+    const own = isCommand ? [...wordsOf(text), ...command] : wordsOf(text).filter((word) => /[\p{L}\p{N}]/u.test(word));
+    for (const name of new Set([...own, ...modulesOf(text), ...own.flatMap((word) => IMPLIED.get(word) ?? [])])) {
+      words.add(name);
       for (const location of new Set([path.resolve(folder, name), path.resolve(base, name)])) {
         const file = pathBelow(folder, location);
         if (file === null || named.has(file) || !isFile(location)) continue;
         named.add(file);
-        // A file that cannot be read is reported when it is packed.
-        if (texts.length < MAX_SCRIPTS) texts.push({ text: await scriptAt(location).catch(() => ''), base: path.dirname(location) });
+        const script = DATA.test(file) || texts.length === MAX_SCRIPTS ? null : await textAt(location);
+        if (script !== null) texts.push({ text: script, base: path.dirname(location), isCommand: false });
       }
     }
   }

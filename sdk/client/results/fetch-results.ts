@@ -12,6 +12,7 @@ import { currentUpdate, isOver } from '../job-updates.ts';
 import { resumingOpener } from './resume-output.ts';
 import { type ResultSource, type SavedResults, saveResults } from './save-results.ts';
 import type { OpenOutput } from './shard-output.ts';
+import { saveSourceReceipts } from './source-receipts.ts';
 import type { Staging } from './staging.ts';
 
 export interface FetchedResults extends Partial<Pick<SavedResults, 'files' | 'relocated' | 'empty' | 'kept' | 'edited'>> {
@@ -87,6 +88,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     staging,
     onOutput: (number) => options.onOutput?.(number, total),
   });
+  await saveSourceReceipts(client, job, folder, signal);
   return {
     folder,
     outputs,

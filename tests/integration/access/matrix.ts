@@ -105,6 +105,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs/:id/updates': { ...job, query: { from: '0' } },
   'GET /api/jobs/:id/why': job,
   'GET /api/jobs/:id/reuse': job,
+  'GET /api/jobs/:id/pipeline': job,
   'GET /api/jobs/:id/table': { ...job, query: { format: 'json', limit: '10' } },
   'GET /api/jobs/:id/lock': { ...job, status: 409 },
   'GET /api/jobs/:id/shards/:index': job,

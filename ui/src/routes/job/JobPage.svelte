@@ -24,6 +24,7 @@
   import ShardList from './ShardList.svelte';
   import ShardPanel from './ShardPanel.svelte';
   import ShardSection from './ShardSection.svelte';
+  import StepGraph from './StepGraph.svelte';
   import ResultTable from './table/ResultTable.svelte';
   import TilePicture from './TilePicture.svelte';
 
@@ -85,6 +86,11 @@
   {/if}
   {#if summary}
     <JobProgress {summary} />
+    <StepGraph {summary} />
+  {/if}
+  {#if summary?.shardsUnknown}
+    <p class="quiet">This job has no shards{summary.finishedAt === null ? ' yet' : ''}: it gets one for each matching file of its sources.</p>
+  {:else if summary}
     <div class="columns">
       <div class="left">
         {#if summary.view?.kind === 'tiles'}

@@ -45,16 +45,18 @@
 </script>
 
 <div class="progress">
-  <SegmentBar {segments} label={segmentsText(segments, labels)} />
-  <p class="figures">
-    <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} accepted</span>
-    {#each figures as figure (figure.label)}<span class:bad={figure.label === 'failed'}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
-    <span><b>{count(summary.votes)}</b> {summary.votes === 1 ? 'vote' : 'votes'}</span>
-    <span>{summary.finishedAt === null ? `${took} so far` : `took ${took}`}</span>
-    {#if progress && progress.fraction > 0}
-      <span class="running">{percent(progress.fraction, 1)} done{progress.secondsLeft === null ? '' : `, about ${duration(Math.max(1, progress.secondsLeft) * 1_000)} left`}</span>
-    {/if}
-  </p>
+  {#if !summary.shardsUnknown}
+    <SegmentBar {segments} label={segmentsText(segments, labels)} />
+    <p class="figures">
+      <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} accepted</span>
+      {#each figures as figure (figure.label)}<span class:bad={figure.label === 'failed'}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
+      <span><b>{count(summary.votes)}</b> {summary.votes === 1 ? 'vote' : 'votes'}</span>
+      <span>{summary.finishedAt === null ? `${took} so far` : `took ${took}`}</span>
+      {#if progress && progress.fraction > 0}
+        <span class="running">{percent(progress.fraction, 1)} done{progress.secondsLeft === null ? '' : `, about ${duration(Math.max(1, progress.secondsLeft) * 1_000)} left`}</span>
+      {/if}
+    </p>
+  {/if}
   {#if summary.waiting}
     {@const { status, text, ahead } = summary.waiting}
     <Notice tone={status === 'unplaceable' ? 'warn' : 'note'} role="status">

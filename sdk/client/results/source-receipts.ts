@@ -1,0 +1,85 @@
+import { existsSync } from 'node:fs';
+import { readdir, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { JobSummary } from '#contract/api/live.ts';
+import type { SealedSource } from '#contract/jobs/job-sources.ts';
+import { SOURCE_PREFIX } from '#contract/jobs/results-layout.ts';
+import { type Manifest, Receipt, type ReceiptChecks, verifyReceipt } from '#contract/receipts/receipt.ts';
+import { canonicalJson } from '#runtime/identity/canonical.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { rename } from '#runtime/os/rename.ts';
+
+import { retrying } from '../follow.ts';
+import { bytesOf, type GridClient } from '../grid-client.ts';
+import { nullIfNotFound } from '../legacy/poll-job.ts';
+import { readJsonArray } from './json-array-file.ts';
+
+/** The receipts of the jobs before a job with `from`. A results folder has one file for each, so that the chain can be verified offline. */
+
+const fileOf = (job: string): string => `${SOURCE_PREFIX}${job}.json`;
+
+/** Replaces the files of an earlier download. A source that was deleted has no receipts any more. */
+export async function saveSourceReceipts(client: GridClient, job: JobSummary, folder: string, signal?: AbortSignal): Promise<void> {
+  for (const name of await readdir(folder)) if (name.startsWith(SOURCE_PREFIX)) await rm(path.join(folder, name), { force: true });
+  const sources = new Set(job.from);
+  for (const id of sources) {
+    const file = path.join(folder, fileOf(id));
+    async function save(): Promise<void> {
+      const source = await client.job(id);
+      await writeFile(`${file}.part`, bytesOf(await client.openReceipts(id), signal));
+      await rename(`${file}.part`, file);
+      for (const earlier of source.from ?? []) sources.add(earlier);
+    }
+    await retrying(save, signal).catch(nullIfNotFound);
+  }
+}
+
+export interface SourceVerdict {
+  readonly job: string;
+  /** The number of valid receipts. */
+  readonly receipts: number;
+  /** `absent`: the folder has no receipts of this job, so the jobs before it are unknown too. */
+  readonly state: 'valid' | 'invalid' | 'absent';
+  readonly problem?: string;
+}
+
+/** Checks every shard of the sources that a verified manifest names, and of their sources in turn. Without a folder, all are absent. */
+export async function verifySources(
+  folder: string | null,
+  sources: readonly SealedSource[],
+  tools: ReceiptChecks,
+): Promise<SourceVerdict[]> {
+  const verdicts: SourceVerdict[] = [];
+  const due = new Map(sources.map((source) => [source.manifest, source.job]));
+  for (const [hash, job] of due) {
+    const file = folder === null ? null : path.join(folder, fileOf(job));
+    if (file === null || !existsSync(file)) {
+      verdicts.push({ job, receipts: 0, state: 'absent' });
+      continue;
+    }
+    const checked = await checkFile(file, hash, tools).catch(() => 'its receipts cannot be read');
+    if (typeof checked === 'string') {
+      verdicts.push({ job, receipts: 0, state: 'invalid', problem: checked });
+      continue;
+    }
+    verdicts.push({ job, receipts: checked.shards, state: 'valid' });
+    for (const source of checked.sources ?? []) due.set(source.manifest, source.job);
+  }
+  return verdicts;
+}
+
+/** The manifest with this hash if the file proves all its shards, and otherwise the problem. */
+async function checkFile(file: string, hash: string, tools: ReceiptChecks): Promise<Manifest | string> {
+  const shards = new Set<number>();
+  let manifest: Manifest | undefined;
+  for await (const document of readJsonArray(file)) {
+    const failed = verifyReceipt(document, tools).checks.find(({ ok }) => !ok);
+    if (failed !== undefined) return `receipt ${shards.size}: ${failed.name}: ${failed.detail}`;
+    const receipt = Receipt.parse(document);
+    ({ manifest } = receipt);
+    if (sha256Hex(Buffer.from(canonicalJson(manifest))) !== hash) return 'its receipts have another manifest than the later job names';
+    shards.add(receipt.leaf.shard);
+  }
+  return manifest?.shards === shards.size ? manifest : 'some of its shards have no receipt';
+}

@@ -1,0 +1,91 @@
+import { randomUUID } from 'node:crypto';
+import path from 'node:path';
+
+import { describe, expect, it, onTestFinished } from 'vitest';
+
+import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
+import { bundlesOf, type Files, folderWith, refusalOf } from '#tests/support/packed-jobs.ts';
+
+async function pack(jobs: object, files: Files = {}): Promise<readonly PackedJob[]> {
+  const folder = await folderWith({ ...files, 'steps.json': JSON.stringify({ version: 1, jobs }) });
+  const packed = await packJobs(path.join(folder, 'steps.json'), randomUUID);
+  onTestFinished(() => packed.forEach((job) => job.close()));
+  return packed;
+}
+
+async function workdirsOf(jobs: object, files: Files): Promise<string[][]> {
+  return Promise.all((await pack(jobs, files)).map(async (job) => Object.keys((await bundlesOf(job))[0] ?? {})));
+}
+
+describe('the default working directory of a step', () => {
+  it('lacks the job file and what only other steps use, and has what no step is known to use', async () => {
+    const jobs = {
+      a: { run: 'python3 code/a.py {file}', shards: { each: 'raw/*' }, outputs: ['*'] },
+      b: { from: 'a', run: ['make'] },
+    };
+    const files = {
+      'code/a.py': 'import helper\nx = 2 * 3',
+      'code/helper.py': '',
+      'raw/1': '',
+      Makefile: 'all:\n\tsh b.sh',
+      'b.sh': '',
+      notes: '',
+    };
+    expect(await workdirsOf(jobs, files)).toEqual([
+      ['code/a.py', 'code/helper.py', 'notes'],
+      ['Makefile', 'b.sh', 'notes'],
+    ]);
+  });
+
+  it.each([
+    ['a pattern', 'cat */*.csv', ''],
+    ['its folder', 'ls data/', ''],
+    ['a placeholder', 'cat data/{shard}.csv', ''],
+    ['the folder in a script', 'python3 b.py', 'os.listdir("data")'],
+    ['its name in a script', 'python3 b.py', "open(base / 'x.csv')"],
+    ['a pattern in a script', 'python3 b.py', "Path().rglob('*.csv')"],
+  ])('has a file of another step if it may mean it by %s', async (_, run, script) => {
+    const jobs = { a: { run: 'cat data/x.csv', outputs: ['*'] }, b: { from: 'a', run } };
+    expect((await workdirsOf(jobs, { 'data/x.csv': '', 'b.py': script }))[1]).toContain('data/x.csv');
+  });
+
+  it.each([{ grid: { file: ['x.cfg'] } }, { csv: 'rows.csv' }])('has a file of another step that a value of %j names', async (shards) => {
+    const jobs = { a: { run: 'cat x.cfg y.cfg', outputs: ['*'] }, b: { from: 'a', run: 'cat {file}', shards } };
+    const [, files] = await workdirsOf(jobs, { 'x.cfg': '', 'y.cfg': '', 'rows.csv': 'file\nx.cfg\n' });
+    expect(files).toEqual(['rows.csv', 'x.cfg']);
+  });
+
+  it('is the whole folder with `workdir`, and in a file without `from`', async () => {
+    const a = { run: 'sh a.sh', outputs: ['*'] };
+    for (const b of [{ from: 'a', workdir: '.' }, { needs: ['a'] }])
+      expect((await workdirsOf({ a, b: { ...b, run: 'true' } }, { 'a.sh': '' }))[1]).toEqual(['a.sh', 'steps.json']);
+  });
+});
+
+describe('`from` in a job file', () => {
+  const a = { run: 'true', outputs: ['*'] };
+
+  it('becomes ids, and leaves `each` to the grid', async () => {
+    const [first, second] = await pack({ b: { from: ['a', 'a'], shards: { each: 'p/*' }, run: 'cat {file} {stem}' }, a });
+    expect(second).toMatchObject({ spec: { from: [first?.id], shards: { each: ['p/*'] } }, warnings: [] });
+  });
+
+  it('warns of a source without `outputs`, unless the step reads its standard output', async () => {
+    const warningsOf = async (run: string) => (await pack({ a: { run: 'true' }, b: { from: 'a', run } }))[1]?.warnings;
+    expect(await warningsOf('cat sums/x')).toEqual([expect.stringContaining('jobs.a.outputs is missing')]);
+    expect(await warningsOf('cat shard-*')).toEqual([]);
+  });
+
+  it.each([
+    ['jobs.b.from[0]', /there is no job c in this file/, { from: 'c' }],
+    ['jobs.b.from[0]', /there is no job constructor/, { from: 'constructor' }],
+    ['jobs.b.from', /depend on each other/, { from: 'b' }],
+    ['jobs.b.from', /at least one job/, { from: [] }],
+    ['jobs.b.from', /a list such as/, { from: { job: 'a' } }],
+    ['jobs.b.shards.each[0]', /relative to their working directory/, { from: 'a', shards: { each: '../x' } }],
+    ['jobs.b.from', /only `kind: process`/, { from: 'a', run: undefined, module: 'a.wasm' }],
+  ])('is refused at %s: %s', async (field, message, fields) => {
+    const error = await refusalOf(pack({ a, b: { run: 'true', ...fields } }));
+    expect(error).toMatchObject({ code: 'BAD_SPEC', path: field, message: expect.stringMatching(message) });
+  });
+});
