@@ -75,7 +75,7 @@ const rules = [
         PROTOCOL,
         // Helpers that two actors share are kept beside their main user.
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
-        '^actors/(environments|ownership)/',
+        '^actors/(environments|ownership|pools)/',
         '^actors/model-download/range-hashes\\.ts$',
         '^actors/model-pool/(choose-context|model-need)\\.ts$',
         '^actors/tenant/attempt-key\\.ts$',

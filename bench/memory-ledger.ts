@@ -339,7 +339,7 @@ class World {
         };
         waiting.add(context.self);
         context.onStop(() => void waiting.delete(context.self));
-        pool.acquire({ owner: context.self, key: id, exclude: [] });
+        pool.acquire({ owner: context.self, key: id, scope: { tenant: 'bench' }, exclude: [] });
         return handlersOf(GenerationProtocol, {
           replica({ device }) {
             at = machines.find((m) => m.name === device);

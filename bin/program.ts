@@ -30,6 +30,7 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
   ],
   'Devices:': [
     ['devices cluster pardon drain undrain revoke', async () => (await import('./commands/device-commands.ts')).deviceCommands],
+    ['pools', async () => (await import('./commands/pool-commands.ts')).poolCommands],
     ['trust', async () => (await import('./commands/trust-command.ts')).trustCommand],
     ['release update', async () => (await import('./commands/update-commands.ts')).updateCommands],
   ],

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { createDeviceService } from '#actors/device/device-service.ts';
 import { createJobService } from '#actors/job/job-service.ts';
+import { PoolService } from '#actors/pools/pool-service.ts';
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { createGateway } from '#gateway/gateway.ts';
 
@@ -42,6 +43,7 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
     diskFull,
     devices: grid.devices,
     deviceService: createDeviceService({ store, devices: grid.allDevices, placement: allPlacement, clock: host.clock }),
+    pools: new PoolService({ store, devices: grid.allDevices, clock: host.clock }),
     tenants: grid.tenants,
     knownKeys: grid.knownKeys,
     models: grid.allModels,

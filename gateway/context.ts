@@ -11,6 +11,7 @@ import type { ModelDownloadRef } from '#actors/model-download/model-download.pro
 import type { FoundModels } from '#actors/model-pool/found-models.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
+import type { PoolService } from '#actors/pools/pool-service.ts';
 import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { KnownKeys } from '#actors/tenant/known-keys.ts';
@@ -20,6 +21,7 @@ import type { Host } from '#runtime/actor/host.ts';
 import type { System } from '#runtime/actor/system.ts';
 import type { GridError } from '#runtime/errors.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
+import type { MayRead } from '#runtime/objects/object-handler.ts';
 
 import type { OidcSettings } from './access/oidc-settings.ts';
 
@@ -40,6 +42,7 @@ export interface GatewayArgs {
   readonly jobs: JobService;
   readonly devices: DevicesRef;
   readonly deviceService: DeviceService;
+  readonly pools: PoolService;
   readonly tenants: TenantRef;
   readonly knownKeys: KnownKeys;
   readonly placement: Pick<GridPlacement, 'policiesChanged'>;
@@ -58,7 +61,7 @@ export interface GatewayArgs {
   /** The recent crashes of those actors, newest first. */
   readonly recentCrashes: () => readonly ActorCrash[];
   /** Serves the signed URLs of the disk object store; undefined with S3. */
-  readonly serveObject: ((request: IncomingMessage, response: ServerResponse) => Promise<void>) | undefined;
+  readonly serveObject: ((request: IncomingMessage, response: ServerResponse, mayRead: MayRead) => Promise<void>) | undefined;
   /** Accepts the sockets of other coordinators; undefined if this one runs alone. */
   readonly acceptPeer?: (socket: SocketLike) => void;
   /** The error to report while the disk of the data folder is full; null while it is not. */

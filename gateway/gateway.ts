@@ -5,8 +5,10 @@ import path from 'node:path';
 import fastifyStatic from '@fastify/static';
 import { fastify, type FastifyInstance, type FastifyRequest } from 'fastify';
 
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import type { Revive } from '#actors/generation/revive.ts';
+import { parseReader } from '#actors/job/restrict-urls.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -15,6 +17,7 @@ import { guardRoutes } from './access/guard-routes.ts';
 import type { GatewayArgs } from './context.ts';
 import { dialectRoutes, resumeStream, sendDialectError } from './dialects/routes.ts';
 import { archiveRoutes } from './downloads/archive-routes.ts';
+import { poolRoutes } from './rest/pool-routes.ts';
 import { tableRoute } from './tables/table-route.ts';
 import { routedUrl } from './http/api-paths.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
@@ -114,6 +117,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   archiveRoutes(app, args);
   tableRoute(app, args);
   deviceRoutes(app, args);
+  poolRoutes(app, args);
   environmentRoutes(app, args);
   historyRoutes(app, args);
   modelRoutes(app, args);
@@ -201,7 +205,7 @@ function logDefect({ services }: GatewayArgs, error: unknown, method: string, ur
   else services.log.error({ error, method, url: where, requestId }, 'request failed');
 }
 
-function serveObjects(app: FastifyInstance, { serveObject }: GatewayArgs): void {
+function serveObjects(app: FastifyInstance, { serveObject, devices }: GatewayArgs): void {
   if (serveObject === undefined) return;
   // The body is a stream of up to gigabytes: Fastify must not read it, so these URLs get a context of their own.
   void app.register(async (scope) => {
@@ -212,7 +216,7 @@ function serveObjects(app: FastifyInstance, { serveObject }: GatewayArgs): void 
       url: OBJECTS,
       async handler(request, reply) {
         reply.hijack();
-        await serveObject(request.raw, reply.raw);
+        await serveObject(request.raw, reply.raw, (reader) => devices.mayRead(parseReader(reader), SLOW_ASK));
       },
     });
   });

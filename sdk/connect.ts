@@ -13,6 +13,7 @@ import { createGridClient } from './client/grid-client.ts';
 import type { PackedJob } from './client/pack-job.ts';
 import { protectInputs } from './client/results/used-results.ts';
 import { submitOverSocket } from './client/submit-over-socket.ts';
+import { type Fleet, fleetOf } from './fleet.ts';
 import type { JobDefinition } from './job-definition.ts';
 import { jobHandle } from './job-handle.ts';
 import type { Job } from './job.ts';
@@ -37,7 +38,7 @@ export interface RunOptions {
 }
 
 /** A client of one grid. It holds no connection open, so it needs no closing. Expected failures are `GridError`s. */
-export interface Client {
+export interface Client extends Fleet {
   /** Whose key this is, and the grid's public key in hex as the coordinator reports it. */
   readonly identity: { readonly name: string; readonly tenant: string; readonly role: string; readonly gridKey: string };
   /**
@@ -111,6 +112,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
 
   return {
     identity: { name, tenant, role, gridKey },
+    ...fleetOf(client),
     async run(job, { cwd = '.', id = randomUUID() } = {}) {
       const { packDefinition } = await import('./client/pack-job.ts');
       return start(await packDefinition(job, cwd, id));

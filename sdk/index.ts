@@ -9,7 +9,9 @@
  */
 
 export type { EnvironmentSummary } from '#contract/api/environments.ts';
-export type { JobSummary } from '#contract/api/live.ts';
+export type { DeviceSummary, JobSummary } from '#contract/api/live.ts';
+export type { DeviceChange, PoolSummary } from '#contract/api/pools.ts';
+export type { PolicyChange, TenantSummary } from '#contract/api/tenant-policy.ts';
 export type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 export type { ModelSettings } from '#contract/inference/model-settings.ts';
 export type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';

@@ -22,6 +22,7 @@ import {
   UnbegunShards,
   VoteSignature,
 } from './entities/jobs.ts';
+import { Pool, PoolBinding, PoolStamp } from './entities/pools.ts';
 import { Audit, DeviceReputation } from './entities/trust.ts';
 import { Answer, ApiFile, ApiKeyLimits, Batch, BatchResult, Model, ModelSetting, StoredModel, Usage } from './entities/serving.ts';
 
@@ -44,6 +45,9 @@ export const entities = [
   EnrolmentToken,
   Device,
   FormerKeyEntity,
+  Pool,
+  PoolBinding,
+  PoolStamp,
   StoredObject,
   ObjectOwner,
   Sweep,

@@ -95,6 +95,8 @@ export interface DeviceRow {
   readonly trusted: boolean;
   /** Present if an admin lets it build environments. */
   readonly builder?: true;
+  /** The sorted names of its pools; absent if there are none. */
+  readonly pools?: readonly string[];
 }
 
 /** A device's reputation for one program. See reputation-rules.ts. */
@@ -135,6 +137,8 @@ export interface EnrolmentTokenRow {
   /** The principal of the devices that enrol with this token. */
   readonly principal: string;
   readonly trusted: boolean;
+  /** The pools of those devices; absent if there are none. */
+  readonly pools?: readonly string[];
 }
 
 export interface ManifestRow {

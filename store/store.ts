@@ -18,6 +18,7 @@ import type { DeviceKeyMethods } from './device-keys.ts';
 import type { ObjectInventoryMethods } from './object-inventory.ts';
 import type { ObjectOwnerMethods } from './object-owners.ts';
 import type { OpenWorkMethods } from './open-work.ts';
+import type { PoolMethods } from './pools.ts';
 import type { RetentionMethods } from './retention.ts';
 import type { ReuseMethods } from './reused-shards.ts';
 import type {
@@ -78,6 +79,7 @@ export interface Store
     ObjectInventoryMethods,
     ObjectOwnerMethods,
     OpenWorkMethods,
+    PoolMethods,
     RetentionMethods,
     ReuseMethods,
     SecretMethods,
@@ -109,6 +111,8 @@ export interface Store
     trusted?: boolean;
     /** The devices that enrol with the token build environments. */
     builder?: boolean;
+    /** The pools of the devices that enrol with the token. */
+    pools?: readonly string[] | undefined;
   }): Promise<void>;
   /** The tokens that are valid at `at`, oldest first. */
   listEnrolmentTokens(at: number): Promise<readonly EnrolmentTokenRow[]>;

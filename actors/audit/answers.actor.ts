@@ -241,8 +241,9 @@ export const answersActor = defineActor({
       return { agree, why: agree > wanted ? why : whyNotMore(opinions) };
     }
 
+    /** Reads the devices again, because an admin may have withdrawn the trust. */
     async function trustedAmong(ids: readonly string[]): Promise<string[]> {
-      const found = await Promise.all(ids.map((device) => deviceOf(device)));
+      const found = await Promise.all(ids.map((device) => deviceOf(device, true)));
       return found.flatMap((row) => (row?.trusted === true ? [row.id] : []));
     }
 
@@ -282,7 +283,7 @@ export const answersActor = defineActor({
     }
 
     async function compute(
-      { receipt, seen, modelName, pool, tenant, quorum }: FinishedAnswer,
+      { receipt, seen, modelName, pool, tenant, pools, quorum }: FinishedAnswer,
       { notOn, readyOnly }: { readonly notOn: readonly string[]; readonly readyOnly: boolean },
       toleranceOf: (audit: GenerationResult) => Promise<Tolerance>,
     ): Promise<Opinion | null> {
@@ -298,6 +299,7 @@ export const answersActor = defineActor({
         work: { task: auditTaskOf(seen, receipt.statement) },
         usage: quorum === undefined ? ACCOUNT : { tenant, apiKey: quorum.apiKey },
         tenant,
+        pools,
         notOn,
         readyOnly,
         // No client waits for an audit, so it never preempts another generation.

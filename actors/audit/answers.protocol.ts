@@ -14,6 +14,8 @@ export interface FinishedAnswer {
   /** The id by which the client knows it. */
   readonly id: string;
   readonly tenant: string;
+  /** The device pools of the job that sent the prompt. Its audits stay in them. */
+  readonly pools?: readonly string[] | undefined;
   readonly modelName: string;
   readonly pool: ModelPoolRef;
   readonly seen: SeenAnswer;

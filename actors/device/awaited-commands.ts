@@ -1,8 +1,11 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import type { JobScope } from '#contract/pools/job-scope.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
 /** A lease, and the fields of its command that placement decides. */
-export interface Grant extends Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> {}
+export interface Grant extends Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> {
+  readonly scope: JobScope;
+}
 
 /** Leases that placement has counted, but whose command the job has not sent yet. */
 export class AwaitedCommands {

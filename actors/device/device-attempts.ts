@@ -2,16 +2,19 @@ import type { AttemptEvent, IncomingVote, JobRoutes } from '#actors/job/jobs.pro
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { AgentHello, FromAgent, AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
+import type { JobScope } from '#contract/pools/job-scope.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
 import { RECLAIMED } from '#store/history.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
+import { partitionOf } from '#store/partition.ts';
 import type { AttemptRow } from '#store/rows.ts';
 
 import { commandFor, RECALL, refusalOf, STOP_EPOCHS } from './agent-features.ts';
 import { attemptEndOf } from './attempt-ends.ts';
 import { AwaitedCommands, type Grant } from './awaited-commands.ts';
 import { type CommandBatcher, createCommandBatcher } from './command-batcher.ts';
+import { type DeviceGate, NOT_ALLOWED } from './device-gate.ts';
 import type { DeviceRef, StopOrder, VoteOutcome } from './device.protocol.ts';
 import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
 import { ReportRelay } from './report-relay.ts';
@@ -30,7 +33,8 @@ export interface DeviceAttemptsOptions {
   readonly hello: AgentHello;
   readonly features: ReadonlySet<string>;
   /** The device's identity, which accompanies its votes. */
-  readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from'>;
+  readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from' | 'trusted'>;
+  readonly gate: () => DeviceGate;
   readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
   readonly send: (message: ToAgent) => void;
@@ -45,6 +49,7 @@ export interface DeviceAttemptsOptions {
  *   awaited (placement leased a slot) ──the job's command──▶ held ──vote answered, failed, stopped──▶ released
  *   awaited ──timeout, reclaimed, or the job ended──▶ released
  *   held ──reclaimed, and the agent confirms that it has not started──▶ released
+ *   awaited, held ──the device may no longer have the job──▶ released
  */
 export class DeviceAttempts {
   readonly #options: DeviceAttemptsOptions;
@@ -68,7 +73,7 @@ export class DeviceAttempts {
     this.#votes = createVoteRelay({
       attempts: this.#held,
       jobs,
-      sender: { ...voter, from: self },
+      sender: () => ({ ...voter, trusted: options.gate().trusted, from: self }),
       slots: hello.capabilities.slots,
       vacated: (fences) => void placement().vacated({ device, sessionEpoch, fences }),
     });
@@ -136,13 +141,19 @@ export class DeviceAttempts {
 
   /** The commands are sent by the next `flush`. */
   run(commands: readonly AttemptSpec[]): void {
-    const { features, jobs, onChange } = this.#options;
+    const { features, jobs, onChange, gate } = this.#options;
     const heldBefore = this.#held.size;
     for (const command of commands) {
       const { fence, job, shard: index } = command;
       const grant = this.#awaited.take(fence);
       if (grant === undefined) {
         jobs().attempt({ job, index, fence, event: 'released', reason: RECLAIMED });
+        continue;
+      }
+      const { scope, ...granted } = grant;
+      if (!gate().allows(scope)) {
+        this.#free([fence], 'none');
+        jobs().attempt({ job, index, fence, event: 'released', reason: NOT_ALLOWED });
         continue;
       }
       // A command that the agent cannot parse would end the session, and with it every attempt on the device.
@@ -152,9 +163,9 @@ export class DeviceAttempts {
         jobs().attempt({ job, index, fence, event: 'failed', reason: refusal });
         continue;
       }
-      this.#hold({ job, index, fence });
+      this.#hold({ job, index, fence, scope });
       this.#epochs.admit(command.partition, fence.epoch);
-      this.#batcher.run(commandFor({ ...command, ...grant }, features));
+      this.#batcher.run(commandFor({ ...command, ...granted }, features));
     }
     if (this.#held.size !== heldBefore) onChange(heldBefore);
   }
@@ -171,6 +182,26 @@ export class DeviceAttempts {
     this.flush();
     this.#options.send({ type: 'stop', partition, fence, ...sender, reason });
     this.#release([fence], failed === true ? 'failed' : 'none');
+  }
+
+  /** The jobs of the attempts from earlier sessions, whose scopes are unknown. */
+  get adoptedJobs(): string[] {
+    return [...new Set(this.#held.all().flatMap(({ job, scope }) => (scope === undefined ? job : [])))];
+  }
+
+  /**
+   * Stops the running and queued attempts that the device may no longer have, and returns whether there were any. One that has its result
+   * may still deliver it, since that sends nothing of the job to the device.
+   */
+  evict(adopted: ReadonlyMap<string, JobScope | null> = new Map()): boolean {
+    const { gate, jobs } = this.#options;
+    const barred = this.#held.all().filter(({ job, voted, scope = adopted.get(job) }) => !voted && scope != null && !gate().allows(scope));
+    for (const { job, index, fence } of barred) {
+      const partition = partitionOf(job);
+      this.stop({ partition, fence, epoch: Math.max(fence.epoch, this.#epochs.highest(partition) ?? 0), reason: 'cancelled' });
+      jobs().attempt({ job, index, fence, event: 'released', reason: NOT_ALLOWED });
+    }
+    return barred.length > 0;
   }
 
   votesAccepted(fences: readonly Fence[]): void {

@@ -13,6 +13,7 @@ import {
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { BadFrame } from '#contract/inference/stage-frame.ts';
+import { haveSamePools } from '#contract/pools/pool-rules.ts';
 import type { Context, Handlers, Reply } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -87,6 +88,8 @@ export interface DeviceStagesArgs {
   /** Removes a command that has not been sent yet. Returns whether there was one. */
   readonly withdraw: (wanted: (message: ToAgent) => boolean) => boolean;
   readonly condition: () => StageCondition;
+  /** The device pools that it is in now. */
+  readonly devicePools: () => readonly string[];
   /** The head of this model has a new route. */
   readonly rerouted: (model: string, stages: readonly RouteStage[]) => void;
   /** The head of this model has left its pipeline while its agent is disconnected, and so cannot end its generations itself. */
@@ -176,6 +179,14 @@ export class DeviceStages {
     for (const stage of this.#stages.values()) {
       if (stage.owner === null && this.#args.condition().draining) this.#unload(stage);
       else this.#tellStatus(stage);
+    }
+  }
+
+  /** Unloads all stages. Their pipelines replace them. */
+  evict(reason: string): void {
+    for (const stage of this.#stages.values()) {
+      this.#tell(stage, { type: 'failed', reason });
+      this.#unload(stage);
     }
   }
 
@@ -271,10 +282,11 @@ export class DeviceStages {
     return backendsOf(this.#args.hello.capabilities.gpus, this.#pools, free, this.#speeds);
   }
 
-  #reserve({ spec, pool, pipeline, bytes }: Parameters<DeviceRef['reserveStage']>[0], reply: Reply<StageStatus>): void {
+  #reserve({ spec, pool, pipeline, bytes, devicePools }: Parameters<DeviceRef['reserveStage']>[0], reply: Reply<StageStatus>): void {
     const { context, condition } = this.#args;
     const known = this.#stages.get(spec.model);
     if (!this.#isSupported || condition().draining) return reply.reject(new GridError('CONFLICT', 'it accepts no stages now'));
+    if (!haveSamePools(devicePools, this.#args.devicePools())) return reply.reject(new GridError('CONFLICT', 'its pools have changed'));
     if (known?.owner != null) return reply.reject(new GridError('CONFLICT', 'it has a stage of another replica of the model'));
     const isLoaded = known !== undefined && isSameStage(known.spec, spec);
     if (known !== undefined && !isLoaded) this.#unload(known);

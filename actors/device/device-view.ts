@@ -96,6 +96,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     agentVersion: c?.agentVersion ?? null,
     lastSeenAt: row.lastSeenAt,
     enrolledAt: row.enrolledAt,
+    trusted: row.trusted,
     // These come last, because V8 adds each field after a spread with a separate runtime call.
     ...(session.drained ? { drained: true } : {}),
     ...(session.vitals.paused === undefined ? {} : { paused: session.vitals.paused }),
@@ -106,6 +107,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(celsius !== null && { celsius }),
     ...(session.completions > 0 && { completions: session.completions }),
     ...(c?.site === undefined ? {} : { site: c.site }),
+    ...(row.pools === undefined ? {} : { pools: [...row.pools] }),
     ...(c?.sandbox === undefined ? {} : { sandbox: c.sandbox }),
     ...installationOf(c, session),
   };

@@ -17,6 +17,7 @@ import type { Session } from '#store/rows.ts';
 import { endForTenant } from './agent-features.ts';
 import { Condition } from './condition.ts';
 import { DeviceAttempts } from './device-attempts.ts';
+import { DeviceGate, withSettings } from './device-gate.ts';
 import { DeviceModels } from './device-models.ts';
 import { DeviceStages } from './device-stages.ts';
 import { DeviceUpdate } from './device-update.ts';
@@ -28,6 +29,7 @@ import { createDownlink } from './downlink.ts';
 import { Draining } from './draining.ts';
 import { generationHandlers } from './generation-commands.ts';
 import { OpenGenerations } from './open-generations.ts';
+import type { Assignment, PoolWatch } from './pool-watch.ts';
 import { featuresOf } from './shared-features.ts';
 import { takeBack } from './stray-leases.ts';
 import { throttle } from './throttle.ts';
@@ -39,6 +41,9 @@ export interface DeviceArgs {
   readonly hello: AgentHello;
   /** The rest of the grace period, if the device is draining. */
   readonly graceSeconds: number;
+  /** The settings and rules at the start of the session. Later ones arrive as `assigned`. */
+  readonly assignment: Assignment;
+  readonly pools: Pick<PoolWatch, 'hasChanges' | 'scopeOf'>;
   readonly devices: DevicesRef;
   readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
@@ -61,7 +66,8 @@ export const deviceActor = defineActor({
   start(context, args: DeviceArgs) {
     const { services, link, hello } = args;
     const { sessionEpoch } = args.session;
-    let row = args.session.device;
+    let row = withSettings(args.session.device, args.assignment);
+    let gate = new DeviceGate(row, args.assignment.rules);
     const device = row.id;
     const token = String(sessionEpoch);
     let isTurnEndQueued = false;
@@ -69,6 +75,7 @@ export const deviceActor = defineActor({
     let isPublished = true;
     const publishSoon = throttle((run) => context.after(COMPLETIONS_MS, run), changed);
     const generations: OpenGenerations = new OpenGenerations({
+      allows: (scope) => gate.allows(scope),
       onUse(model, by) {
         models.use(model, by);
         // A gap between two completions does not mean that the device is idle: the next heartbeat decides.
@@ -107,6 +114,7 @@ export const deviceActor = defineActor({
       command,
       withdraw: (wanted) => downlink.remove(wanted),
       condition: () => ({ avoided: condition.wantedBack, draining: condition.takesNothing, isDisconnected: condition.isDisconnected }),
+      devicePools: () => gate.membership.pools,
       rerouted: (model, route) => generations.rerouted(model, route, command),
       headLost: (model) => generations.headLost(model, command),
       changed() {
@@ -124,9 +132,9 @@ export const deviceActor = defineActor({
         device,
         publicKey: row.publicKey,
         principal: row.principal,
-        trusted: row.trusted,
         hasProcessTree: features.has(PROCESS_TREE),
       },
+      gate: () => gate,
       jobs: args.jobs,
       placement: args.placement,
       send: command,
@@ -149,6 +157,7 @@ export const deviceActor = defineActor({
       draining: draining.on,
       isBuilder: row.builder,
       trusted: row.trusted,
+      membership: gate.membership,
       held: held.all(),
     });
     renewLease();
@@ -160,6 +169,8 @@ export const deviceActor = defineActor({
     command(draining.turn(draining.on, args.graceSeconds));
     for (const generation of hello.generations ?? []) command({ type: 'reattach', generation });
     attempts.recall(args.session.attempts.map(({ fence }) => fence));
+    // The device may have left a pool while it was disconnected.
+    if (args.pools.hasChanges) evictAdopted(() => {});
     args.feed.device(summary());
     context.onStop(end);
     context.showState(() => ({ ...summary(), suspended: condition.isDisconnected, attempts: held.fences, sessionEpoch }));
@@ -180,6 +191,7 @@ export const deviceActor = defineActor({
         coolsDown: condition.coolsDown,
         site,
         trusted: row.trusted,
+        ...gate.membership,
         backends: stages.backends,
         stages: stages.held.map(({ model }) => model),
       };
@@ -198,6 +210,33 @@ export const deviceActor = defineActor({
 
     function announceServing(): void {
       if (hello.capabilities.kinds.includes('inference')) args.models().serving(servingDevice());
+    }
+
+    /** The one place where a session learns that an admin has changed its device's pools, trust or name, or the rules of the pools. */
+    function assigned(assignment: Assignment, done: () => void): void {
+      const before = gate;
+      row = withSettings(row, assignment);
+      gate = new DeviceGate(row, assignment.rules);
+      args.placement().assigned({ device, sessionEpoch, trusted: gate.trusted, membership: gate.membership });
+      announceServing();
+      const endsStages = gate.endsStagesOf(before) && stages.held.length > 0;
+      const hasLostWork = [attempts.evict(), generations.evict(command), endsStages].includes(true);
+      if (endsStages) stages.evict('an admin has changed its pools or its trust');
+      // Unsent commands may contain that work. They are dropped with the session, and the next one stops what the agent still has.
+      if (hasLostWork && downlink.isBehind()) link.close('the pools or the trust of the device have changed');
+      changed();
+      evictAdopted(done);
+    }
+
+    /** Stops the attempts from earlier sessions that the device may no longer have. Their jobs must be read first. */
+    function evictAdopted(done: () => void): void {
+      const scopes = attempts.adoptedJobs.map(async (job) => [job, await args.pools.scopeOf(job)] as const);
+      if (scopes.length === 0) return done();
+      context.pipe(Promise.all(scopes), (result) => {
+        if (result.ok) attempts.evict(new Map(result.value));
+        else link.close('the grid cannot check the attempts of the device right now');
+        done();
+      });
     }
 
     function renewLease(): void {
@@ -293,9 +332,9 @@ export const deviceActor = defineActor({
     /** A completion that an earlier coordinator started on this device. */
     function resumeGeneration(message: Extract<FromAgent, { type: 'reattached' }>): void {
       const { generation, model } = message;
-      const owner = args.revive({ message, device, ref: context.self });
-      if (owner === null) return void command({ type: 'cancelGeneration', generation });
-      generations.add(generation, owner, model);
+      const owned = args.revive({ message, device, ref: context.self, allows: (scope) => gate.allows(scope) });
+      if (owned === null) return void command({ type: 'cancelGeneration', generation });
+      generations.add(generation, owned, model);
     }
 
     function updateVitals(now: Vitals): void {
@@ -379,6 +418,7 @@ export const deviceActor = defineActor({
         args.devices.drainOrdered({ device, sessionEpoch, graceSeconds: on ? graceSeconds : null });
         drainChanged(graceSeconds);
       },
+      assigned: (assignment) => context.answerLater<void>((reply) => assigned(assignment, () => reply.resolve())),
       update: (order) => update.start(order),
       revoke() {
         row = { ...row, state: 'revoked' };

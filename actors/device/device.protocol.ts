@@ -7,6 +7,7 @@ import type { StageSpec } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { WorkScope } from '#contract/pools/pool-rules.ts';
 import type { Fence, SignedRequest } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
@@ -14,6 +15,7 @@ import type { LeasedAttempt } from '#store/open-work.ts';
 
 import type { Grant } from './awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
+import type { Assignment } from './pool-watch.ts';
 import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './stage-claim.ts';
 
 export interface LoadOrder {
@@ -86,7 +88,10 @@ export const DeviceProtocol = protocol('device', {
   /** `table`: the hash of the model's range table, if it has one. */
   stageCapacity: ask<{ model: string; table: string | undefined }, StageCapacity>(),
   /** Reserves memory for a stage, or claims an equal orphan. Nothing is loaded yet. Refused with CONFLICT. */
-  reserveStage: ask<{ spec: StageSpec; pool: ModelPoolRef; pipeline: string; bytes: number }, StageStatus>(),
+  reserveStage: ask<
+    { spec: StageSpec; pool: ModelPoolRef; pipeline: string; bytes: number; devicePools?: readonly string[] },
+    StageStatus
+  >(),
   loadStage: tell<StageClaim & { slice: SliceDelivery; readBytes: number }>(),
   /** From now on the stage's frames go to `next`. False if the pipeline has no ready stage here. */
   routeStage: ask<StageClaim & { route: number; next: DeviceRef; stages: readonly RouteStage[] }, boolean>(),
@@ -108,6 +113,8 @@ export const DeviceProtocol = protocol('device', {
     owner: GenerationRef;
     /** The tenant of the prompt. Coordinators of older releases omit it. */
     tenant?: string;
+    /** The device pools of the job that sent the prompt. */
+    pools?: WorkScope['pools'];
     /** The pool on the client's coordinator. Coordinators of older releases omit it. */
     home?: ModelPoolRef;
     note?: string;
@@ -115,7 +122,14 @@ export const DeviceProtocol = protocol('device', {
     /** The owner accepts `ending`. Coordinators of older releases omit it. */
     announceEnd?: boolean;
   }>(),
-  compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string; owner: GenerationRef }>(),
+  compute: tell<{
+    generation: string;
+    model: string;
+    task: ModelTask;
+    tenant?: string;
+    pools?: WorkScope['pools'];
+    owner: GenerationRef;
+  }>(),
   cancelGeneration: tell<string>(),
   /** Sent to itself: the actor that requested this generation has stopped and has no messages left. */
   orphaned: tell<string>(),
@@ -123,6 +137,8 @@ export const DeviceProtocol = protocol('device', {
   /** From a restarted job: leases of this device for which the store has no vote. */
   recall: tell<readonly Fence[]>(),
   drain: tell<{ on: boolean; graceSeconds: number }>(),
+  /** An admin has changed the device or the pools. The reply comes when it has been told to stop the work that it may no longer have. */
+  assigned: ask<Assignment>(),
   /** False: another update is in progress. */
   update: ask<UpdateOrder, boolean>(),
   revoke: tell(),

@@ -1,4 +1,5 @@
-import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
+import { answerWhenDone } from '#actors/answer-when-done.ts';
+import { ASK, FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
@@ -14,7 +15,7 @@ export interface DevicesRouterArgs {
 export const devicesRouterActor = defineActor({
   protocol: DevicesProtocol,
   mailbox: { capacity: 65_536 },
-  start(_context, { cluster, local }: DevicesRouterArgs) {
+  start(context, { cluster, local }: DevicesRouterArgs) {
     const all = (): DevicesRef[] => [local, ...cluster.others('devices', DevicesProtocol).values()];
 
     return {
@@ -32,6 +33,8 @@ export const devicesRouterActor = defineActor({
       jobEnded(job) {
         for (const devices of all()) devices.jobEnded(job);
       },
+      refreshPools: () => answerWhenDone(context, Promise.all(all().map((devices) => devices.refreshPools(undefined, ASK))), () => {}),
+      mayRead: (reader) => answerWhenDone(context, local.mayRead(reader, FORWARDED_ASK), (may) => may),
       async find(device) {
         const here = await local.find(device, FORWARDED_ASK);
         if (here !== null) return here;

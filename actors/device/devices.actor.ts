@@ -1,3 +1,5 @@
+import { answerWhenDone } from '#actors/answer-when-done.ts';
+import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Revive } from '#actors/generation/revive.ts';
 import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
@@ -14,6 +16,7 @@ import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
 import { IDLE_LEASE_MS } from './device.state.ts';
 import { DevicesProtocol } from './devices.protocol.ts';
 import { DrainOrders } from './draining.ts';
+import { PoolWatch } from './pool-watch.ts';
 import { StrayLeases, takeBack } from './stray-leases.ts';
 
 /** The heartbeats of all sessions are written in one statement at this interval. */
@@ -22,9 +25,15 @@ const HEARTBEAT_FLUSH_MS = 5_000;
 const LEASES_MS = 5_000;
 /** Limits the leases of absent devices per scan: after a long outage they may exceed the ledger's capacity. Later scans take the rest. */
 const TAKEN_BACK_AT_ONCE = 500;
+/** How often the pools are checked for a change that this coordinator was not told of. */
+const POOLS_MS = 5_000;
+/** How long the tenant and the pools of a job are cached at most. */
+const SCOPES_MS = 600_000;
 
 export interface DevicesArgs {
-  readonly services: Services<'openSession' | 'renewSessions' | 'findDevice' | 'setDeviceState' | 'leasedAttempts'>;
+  readonly services: Services<
+    'openSession' | 'renewSessions' | 'findDevice' | 'setDeviceState' | 'leasedAttempts' | 'poolSnapshot' | 'findJob'
+  >;
   readonly device: ActorDefinition<typeof DeviceProtocol, DeviceArgs>;
   readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
@@ -36,13 +45,29 @@ export interface DevicesArgs {
 export const devicesActor = defineActor({
   protocol: DevicesProtocol,
   mailbox: { capacity: 65_536 },
-  start(context, args: DevicesArgs) {
+  async start(context, args: DevicesArgs) {
     const { services, feed } = args;
     /** The newest session of each device, by its epoch. */
-    const live = new Map<string, { ref: DeviceRef; sessionEpoch: number }>();
+    const live = new Map<string, { ref: DeviceRef; sessionEpoch: number; link: DeviceArgs['link'] }>();
     const heartbeats = new Map<string, number>();
     const strays = new StrayLeases();
     const drains = new DrainOrders();
+    const pools = new PoolWatch(services, async (assignmentOf) => {
+      const applying = [...live].flatMap(([device, { ref, link }]) => {
+        const assignment = assignmentOf(device);
+        // A session that does not confirm the change must not go on under the old rules.
+        return assignment === null ? [] : ref.assigned(assignment, FORWARDED_ASK).catch(() => link.close('the coordinator is overloaded'));
+      });
+      await Promise.all(applying);
+    });
+
+    await services.retrying(() => pools.refresh());
+    context.every(POOLS_MS, () => {
+      context.pipe(pools.refresh(), (result) => {
+        if (!result.ok) services.log.warn({ error: result.error }, 'pools could not be read');
+      });
+    });
+    context.every(SCOPES_MS, () => pools.forgetScopes());
 
     context.every(HEARTBEAT_FLUSH_MS, () => {
       if (heartbeats.size === 0) return;
@@ -92,13 +117,14 @@ export const devicesActor = defineActor({
           if (result.value === null) return link.close('the device is unknown or revoked');
           const { sessionEpoch, device } = result.value;
           const graceSeconds = drains.left(device.id, sessionEpoch, context.clock.now());
+          const assignment = pools.assignmentOf(device.id);
           const ref = context.spawn({
             id: `${device.id}.${sessionEpoch}`,
             actor: args.device,
             restart: 'temporary',
-            args: { ...args, session: result.value, link, hello, graceSeconds, devices: context.self },
+            args: { ...args, session: result.value, link, hello, graceSeconds, assignment, pools, devices: context.self },
           });
-          live.set(device.id, { ref, sessionEpoch });
+          live.set(device.id, { ref, sessionEpoch, link });
           session.attach({
             message(message) {
               // A full mailbox means that this coordinator is overloaded. The agent keeps its votes in its journal meanwhile.
@@ -147,6 +173,8 @@ export const devicesActor = defineActor({
           if (result.ok) feed.device(deviceSummary(result.value));
         });
       },
+      refreshPools: () => answerWhenDone(context, pools.refresh(), () => {}),
+      mayRead: ({ device, job }) => answerWhenDone(context, pools.mayRead(device, job), (may) => may),
       find(device) {
         return live.get(device)?.ref ?? null;
       },

@@ -26,6 +26,10 @@ export const DevicesProtocol = protocol('devices', {
   recall: tell<readonly { device: string; fences: readonly Fence[] }[]>(),
   /** A job's actor has stopped: the slots that were leased for it become free. */
   jobEnded: tell<string>(),
+  /** Reads the pools and the settings of devices again. The reply comes when the sessions have applied them. */
+  refreshPools: ask<void>(),
+  /** Whether a device may still download the objects of a job of which it was given an attempt. */
+  mayRead: ask<{ device: string; job: string }, boolean>(),
   /** The session of a device that is connected here. */
   find: ask<string, DeviceRef | null>(),
   live: ask<void, ReadonlyMap<string, DeviceRef>>(),

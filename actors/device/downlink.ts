@@ -19,6 +19,8 @@ export interface Downlink {
   readonly send: (message: ToAgent) => boolean;
   /** Removes a matching message from the queue. Returns whether there was one. */
   remove(wanted: (message: ToAgent) => boolean): boolean;
+  /** Whether messages are waiting for the agent to read or to reconnect. */
+  isBehind(): boolean;
 }
 
 /** The queue of commands for an agent. It closes the link if the agent stops reading, which bounds the queue's memory. */
@@ -46,5 +48,6 @@ export function createDownlink({ link, after, isSuspended }: DownlinkOptions): D
       return admission === 'accepted';
     },
     remove: (wanted) => backlog.remove(wanted),
+    isBehind: () => backlog.size > 0 || isSuspended(),
   };
 }

@@ -21,7 +21,7 @@ type GenerationHandlers = Pick<Handlers<typeof DeviceProtocol>, 'generate' | 'co
 export function generationHandlers(generations: OpenGenerations, downlink: Downlink, features: ReadonlySet<string>): GenerationHandlers {
   const { send } = downlink;
   return {
-    generate({ generation, model, request, tenant, owner, home, note, receipt, announceEnd }) {
+    generate({ generation, model, request, tenant, pools, owner, home, note, receipt, announceEnd }) {
       const adapted = requestFor(request, features);
       if (adapted === null) return refuseAsTooOld(generation, owner);
       const options = {
@@ -31,13 +31,22 @@ export function generationHandlers(generations: OpenGenerations, downlink: Downl
         ...(receipt && receiptOrderFor(request, features)),
         ...(announceEnd === true && features.has(EARLY_ENDS) && { announceEnd }),
       };
-      generations.begin(owner, { type: 'generate', generation, model, ...adapted, ...options }, send, home);
+      generations.begin(
+        { owner, scope: { tenant: tenant ?? '', pools } },
+        { type: 'generate', generation, model, ...adapted, ...options },
+        send,
+        home,
+      );
     },
-    compute({ generation, model, task, tenant, owner }) {
+    compute({ generation, model, task, tenant, pools, owner }) {
       if (lacksTokenizer(task, features) || lacksSearchTasks(task, features)) return refuseAsTooOld(generation, owner);
       if (task.kind === 'audit' && !canAudit(task.request, features, task))
         return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
-      generations.begin(owner, { type: 'compute', generation, model, task: taskFor(task, features), ...tenantFor(tenant, features) }, send);
+      generations.begin(
+        { owner, scope: { tenant: tenant ?? '', pools } },
+        { type: 'compute', generation, model, task: taskFor(task, features), ...tenantFor(tenant, features) },
+        send,
+      );
     },
     cancelGeneration(generation) {
       generations.close(generation);

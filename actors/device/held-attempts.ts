@@ -1,4 +1,5 @@
 import type { FromAgent, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import type { JobScope } from '#contract/pools/job-scope.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
 export type Offer = Extract<FromAgent, { type: 'offer' }>;
@@ -12,6 +13,8 @@ export interface HeldAttempt {
   readonly fence: Fence;
   /** The GPUs that an attempt from an earlier session runs on. */
   readonly gpus?: readonly number[] | undefined;
+  /** Unknown for an attempt from an earlier session. */
+  readonly scope?: JobScope;
   /** The attempt has its result. It uses no resources any more, and is kept until its vote is answered. */
   voted?: true;
   /** The size of the output that it uploads outside its slot. */

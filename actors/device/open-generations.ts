@@ -2,7 +2,9 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { GenerationFailure } from '#contract/inference/generation.ts';
+import type { WorkScope } from '#contract/pools/pool-rules.ts';
 
+import { NOT_ALLOWED } from './device-gate.ts';
 import type { RouteStage } from './stage-claim.ts';
 
 type Report = Extract<FromAgent, { type: 'tokens' | 'values' | 'generationEnding' | 'generationEnded' }>;
@@ -29,8 +31,13 @@ const KEPT_MS = 300_000;
 /** A request that breaks this many routes in a row may be the cause. */
 const MAX_BROKEN_ROUTES = 3;
 
-interface Open {
+/** The actor of a generation, and whose prompt it has. */
+export interface Owned {
   readonly owner: GenerationRef;
+  readonly scope: WorkScope;
+}
+
+interface Open extends Owned {
   /** An actor that lives as long as its coordinator. */
   readonly home: ModelPoolRef | undefined;
   readonly model: string;
@@ -53,6 +60,8 @@ interface Open {
 }
 
 export interface OpenGenerationsEvents {
+  /** Whether the device may have this work now. */
+  readonly allows: (scope: WorkScope) => boolean;
   /** A generation of a model starts (1) or ends (-1). */
   readonly onUse: (model: string, by: 1 | -1) => void;
   /** Arranges a call of `orphaned` when that actor has ended. Returns a function that cancels the watch. */
@@ -83,18 +92,19 @@ export class OpenGenerations {
   }
 
   /** @param command sends the message, and returns false if the device is unreachable */
-  begin(owner: GenerationRef, message: Command, command: (message: Command) => boolean, home?: ModelPoolRef): void {
+  begin({ owner, scope }: Owned, message: Command, command: (message: Command) => boolean, home?: ModelPoolRef): void {
     const { generation, model } = message;
     const { note, announceEnd = false } = message.type === 'generate' ? message : {};
-    this.#enter(generation, { owner, home, model, isLogged: note !== undefined, announcesEnd: announceEnd, isRevived: false });
+    if (!this.#events.allows(scope)) return refuse(generation, owner, 'DEVICE_LOST', NOT_ALLOWED);
+    this.#enter(generation, { owner, scope, home, model, isLogged: note !== undefined, announcesEnd: announceEnd, isRevived: false });
     if (command(message)) return this.#notifyNew(generation);
     this.close(generation);
     refuse(generation, owner, 'DEVICE_LOST', 'the device is not reachable');
   }
 
   /** Registers a generation that is already running on the device. */
-  add(generation: string, owner: GenerationRef, model: string): void {
-    this.#enter(generation, { owner, home: undefined, model, isLogged: true, announcesEnd: false, isRevived: true });
+  add(generation: string, owned: Owned, model: string): void {
+    this.#enter(generation, { ...owned, home: undefined, model, isLogged: true, announcesEnd: false, isRevived: true });
     this.#notifyNew(generation);
   }
 
@@ -157,6 +167,17 @@ export class OpenGenerations {
       command({ type: 'cancelGeneration', generation });
       refuse(generation, open.owner, 'DEVICE_LOST', 'the connection to the head of the model was lost');
     }
+  }
+
+  /** Ends the generations that the device may no longer have, so that they resume elsewhere. Returns whether there were any. */
+  evict(command: (message: ToAgent) => boolean): boolean {
+    const barred = [...this.#open].filter(([, { scope }]) => !this.#events.allows(scope));
+    for (const [generation, { owner }] of barred) {
+      this.close(generation);
+      command({ type: 'cancelGeneration', generation });
+      refuse(generation, owner, 'DEVICE_LOST', NOT_ALLOWED);
+    }
+    return barred.length > 0;
   }
 
   /** Sets what running and future generations are told. */

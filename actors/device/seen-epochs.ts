@@ -10,6 +10,10 @@ export class SeenEpochs {
     this.#highest = new Map(Object.entries(reported).map(([partition, epoch]) => [Number(partition), epoch]));
   }
 
+  highest(partition: number): number | undefined {
+    return this.#highest.get(partition);
+  }
+
   /** Records the epoch of a command. Returns false if a higher one was seen before. */
   admit(partition: number, epoch: number): boolean {
     if (epoch < (this.#highest.get(partition) ?? -1)) return false;

@@ -7,7 +7,7 @@ import type { HeldAttempts, PendingMessage } from './held-attempts.ts';
 export interface VoteRelayOptions {
   readonly attempts: HeldAttempts;
   readonly jobs: () => JobRoutes;
-  readonly sender: Omit<IncomingVote, 'message' | 'again'>;
+  readonly sender: () => Omit<IncomingVote, 'message' | 'again'>;
   readonly slots: number;
   /** These attempts have their results, and use no resources of the machine any more. */
   readonly vacated: (fences: Fence[]) => void;
@@ -22,10 +22,10 @@ export interface VoteRelay {
 
 export function createVoteRelay({ attempts, jobs, sender, slots, vacated }: VoteRelayOptions): VoteRelay {
   function tell(message: PendingMessage, again: boolean): void {
-    if (message.type === 'vote') jobs().vote({ message, ...sender, again });
-    else if (message.type === 'votes') jobs().votes({ message, ...sender, again });
+    if (message.type === 'vote') jobs().vote({ message, ...sender(), again });
+    else if (message.type === 'votes') jobs().votes({ message, ...sender(), again });
     else {
-      const { device, from } = sender;
+      const { device, from } = sender();
       jobs().offer({ ...message, index: message.shard, device, from });
     }
   }

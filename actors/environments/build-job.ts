@@ -2,6 +2,7 @@ import { accessBlock, accessNeedsOf } from '#contract/agent/access-order.ts';
 import { archOf, type EnvironmentPlatform } from '#contract/environments/built-environment.ts';
 import { type BuildOrder, environmentName, type EnvironmentRequest, imageOf } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { sortedNames, type WorkScope } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -13,12 +14,14 @@ const BUILD_LIMITS = { memoryMiB: 2048, timeoutSeconds: 2 * 3600, outputMiB: 409
 /** For the builder's system and its agent. */
 const BUILDER_RESERVE_MIB = 1024;
 
-/** The order of packages does not matter. That of channels does. */
-export function environmentId(tenant: string, { request, platform }: BuildOrder): string {
+/** The order of packages does not matter. That of channels does. A job that is limited to pools shares only the builds of those pools. */
+export function environmentId({ tenant, pools }: WorkScope, { request, platform }: BuildOrder): string {
   const sorted = (names?: readonly string[]): string[] | undefined => names && [...new Set(names)].sort();
   const { conda, pip, pipConstraints } = request;
   const normal = JSON.stringify({ ...request, conda: sorted(conda), pip: sorted(pip), pipConstraints: sorted(pipConstraints) });
-  return sha256Hex(Buffer.from(canonicalJson([tenant, platform, JSON.parse(normal)])));
+  return sha256Hex(
+    Buffer.from(canonicalJson([tenant, platform, JSON.parse(normal), ...(pools === undefined ? [] : [sortedNames(pools)])])),
+  );
 }
 
 /** Whether the job could start at a time when the build, which another job has started, has to wait. */
@@ -35,9 +38,10 @@ function buildMemoryMiB(jobs: readonly JobSpec[], devices: readonly DeviceRow[])
   return Math.max(BUILD_LIMITS.memoryMiB, Math.min(wanted, 2 * BUILD_LIMITS.memoryMiB, largest - BUILDER_RESERVE_MIB));
 }
 
-/** The build may run whenever one of the jobs may. Their sites, devices and GPUs do not apply to it. */
+/** The build may run whenever one of the jobs may. Their pools, which they share, apply to it. Their sites, devices and GPUs do not. */
 export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: readonly DeviceRow[]): JobSpec {
   const laxest = (name: 'power' | 'owner') => (jobs.some(({ constraints }) => constraints?.[name] === 'any') ? 'any' : undefined);
+  const pools = jobs[0]?.constraints?.pools;
   const spec = JobSpec.parse({
     version: 1,
     name: `build ${environmentName(build.request)}`,
@@ -48,6 +52,7 @@ export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: 
     constraints: {
       power: laxest('power'),
       owner: laxest('owner'),
+      ...(pools !== undefined && { pools }),
       // Packages run code while they are installed. An image is only unpacked.
       ...(imageOf(build.request) === undefined && { arch: [archOf(build.platform)] }),
     },

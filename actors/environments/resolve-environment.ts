@@ -2,10 +2,11 @@ import type { Services } from '#actors/services.ts';
 import type { BuiltEnvironment, EnvironmentPlatform } from '#contract/environments/built-environment.ts';
 import { environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { deviceMayHave, scopeOfJob } from '#contract/pools/pool-rules.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { EnvironmentRow } from '#store/environments.ts';
 import { partitionOf } from '#store/partition.ts';
-import type { JobRow } from '#store/rows.ts';
+import type { DeviceRow, JobRow } from '#store/rows.ts';
 
 import { buildJobId, buildSpec, commonestPlatform, delays, demandedPlatform, environmentId } from './build-job.ts';
 import { type BuildServices, isRevoked, settleBuild } from './build-result.ts';
@@ -22,7 +23,13 @@ import { type BuildServices, isRevoked, settleBuild } from './build-result.ts';
  * running, it starts another one. The earlier build remains for the jobs that wait for it.
  */
 
-export type EnvironmentStoreMethods = keyof BuildServices['store'] | 'claimEnvironment' | 'createJob' | 'findJob' | 'listDevices';
+export type EnvironmentStoreMethods =
+  | keyof BuildServices['store']
+  | 'claimEnvironment'
+  | 'createJob'
+  | 'findJob'
+  | 'listDevices'
+  | 'poolRules';
 
 export interface Resolver {
   readonly services: Pick<Services<EnvironmentStoreMethods>, 'store' | 'objects' | 'epochs'>;
@@ -84,10 +91,15 @@ function waiting(spec: JobSpec, build: string): Resolution {
 async function claim(resolver: Resolver, job: JobRow, request: EnvironmentRequest, replaced: readonly JobSpec[] = []): Promise<Resolution> {
   const { services, at, random } = resolver;
   const { store } = services;
-  const platform: EnvironmentPlatform = demandedPlatform(request, job.spec) ?? commonestPlatform(request, job, await store.listDevices());
+  const scope = scopeOfJob(job);
+  async function devices(): Promise<DeviceRow[]> {
+    const [all, rules] = await Promise.all([store.listDevices(), store.poolRules()]);
+    return all.filter((device) => deviceMayHave(rules, device, scope));
+  }
+  const platform: EnvironmentPlatform = demandedPlatform(request, job.spec) ?? commonestPlatform(request, job, await devices());
   const order = { request, platform };
-  const newBuild = async (): Promise<JobSpec> => buildSpec(order, [job.spec, ...replaced], await store.listDevices());
-  const wanted = { id: environmentId(job.tenant, order), tenant: job.tenant, name: environmentName(request), platform };
+  const newBuild = async (): Promise<JobSpec> => buildSpec(order, [job.spec, ...replaced], await devices());
+  const wanted = { id: environmentId(scope, order), tenant: job.tenant, name: environmentName(request), platform };
   for (let n = 0; n < MAX_CLAIMS; n++) {
     const row = await store.claimEnvironment({ ...wanted, build: buildJobId(`${job.id} ${at} ${random()}`) }, at);
     const environmentBuild = { environment: row.id, job: row.build };

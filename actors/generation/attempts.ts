@@ -202,7 +202,7 @@ export class Attempts {
     if (generation.isAudit) log.values = 0;
     args.sink.started(replica.device);
     const { work } = generation;
-    const order = { generation: id, model: args.model, tenant: args.tenant ?? args.usage.tenant, owner: context.self };
+    const order = { generation: id, model: args.model, tenant: args.tenant ?? args.usage.tenant, pools: args.pools, owner: context.self };
     const admission =
       'task' in work
         ? replica.ref.compute({ ...order, task: work.task })
@@ -233,9 +233,9 @@ export class Attempts {
   /** The note from which another coordinator can resume the attempt. */
   #noteFor(attempt: string): { note?: string } {
     const { args, work, modelFile: file, history, log } = this.#generation;
-    const { generation, model, shown, usage, coordinator } = args;
+    const { generation, model, shown, usage, pools, coordinator } = args;
     if (shown === undefined || !('request' in work)) return {};
-    const state = { generation, attempt, model, file, coordinator, ...usage, moves: history.lost, pieces: log.pieces, shown };
+    const state = { generation, attempt, model, file, coordinator, ...usage, pools, moves: history.lost, pieces: log.pieces, shown };
     const note = sealNote(args.services.key, state, work.request);
     return note === undefined ? {} : { note };
   }

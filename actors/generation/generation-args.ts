@@ -24,6 +24,8 @@ export interface GenerationArgs {
   readonly usage: { readonly tenant: string; readonly apiKey: string };
   /** The tenant of the prompt, if another tenant pays for it. */
   readonly tenant?: string;
+  /** The device pools of the job that sent the prompt. Without them, the tenant's apply. */
+  readonly pools?: readonly string[] | undefined;
   /** Another choice of the same reply accounts for the prompt. */
   readonly sharesPrompt?: boolean;
   readonly sink: GenerationSink;

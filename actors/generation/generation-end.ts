@@ -79,10 +79,10 @@ export class GenerationEnd {
   submitReceipt(attempt: Attempt, receipt: SignedAnswer, end: Pick<SeenAnswer, 'outcome' | 'promptTokens' | 'routes'>): void {
     const { args, work, log, modelFile, quorum, context } = this.#generation;
     if (args.answers === null || !('request' in work)) return;
-    const { generation: id, usage, model, pool } = args;
+    const { generation: id, usage, pools, model, pool } = args;
     const seen = { ...seenOf(attempt, log), model: modelFile, request: work.request, contextSize: args.contextSize, ...end };
     const confirmation = quorum === 1 ? {} : { quorum: { devices: quorum, apiKey: usage.apiKey, asker: context.self } };
-    args.answers.finished({ id, tenant: usage.tenant, modelName: model, pool, seen, receipt, ...confirmation });
+    args.answers.finished({ id, tenant: usage.tenant, pools, modelName: model, pool, seen, receipt, ...confirmation });
   }
 
   stop(): void {

@@ -28,6 +28,7 @@ const NoteBody = z.strictObject({
   /** The coordinator that continues it while that coordinator is alive. Older versions did not set this. */
   coordinator: z.string().optional(),
   tenant: z.string(),
+  pools: z.array(z.string()).readonly().optional(),
   apiKey: z.string(),
   moves: z.number().int().nonnegative(),
   /** The output of earlier attempts, in the pieces that the client received. */

@@ -18,11 +18,12 @@ export class ReplicaRequest {
 
   /** @param watch reports the end of a pool to the generation, and returns a function that cancels the watch */
   constructor(owner: GenerationRef, args: GenerationArgs, watch: (ref: AnyRef) => () => void) {
-    const { work, usage, tenant = usage.tenant, readyOnly = false, priority = 0 } = args;
+    const { work, usage, tenant = usage.tenant, pools, readyOnly = false, priority = 0 } = args;
     const request = 'request' in work ? work.request : undefined;
     const prompt = request && promptChain(request, tenant);
     this.#pool = args.pool;
-    this.#request = { owner, key: usage.apiKey, prompt, priority, readyOnly, ...(request && hasImages(request) && { images: true }) };
+    const images = request && hasImages(request) && { images: true };
+    this.#request = { owner, key: usage.apiKey, scope: { tenant, pools }, prompt, priority, readyOnly, ...images };
     this.#watch = watch;
   }
 

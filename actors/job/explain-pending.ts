@@ -1,8 +1,10 @@
 import type { Blocks } from '#actors/placement/placement.protocol.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import { REASON_TEXT, type DeviceReason, type JobHold, type WhyPending } from '#contract/jobs/why-pending.ts';
+import { deviceMayHave, NO_RULES, type PoolRules } from '#contract/pools/pool-rules.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
+import { outsideText, type PoolFacts, poolLack } from './explain-pools.ts';
 import type { JobOutline } from './job-outline.ts';
 
 export interface PendingFacts {
@@ -14,27 +16,30 @@ export interface PendingFacts {
   readonly pending: number;
   /** The number of leased shards. */
   readonly running?: number;
-  readonly devices: readonly Pick<DeviceRow, 'id' | 'state'>[];
+  readonly devices: readonly (Pick<DeviceRow, 'id'> & PoolFacts['devices'][number])[];
+  readonly rules?: PoolRules;
   /** Null: placement knows nothing of the job. */
   readonly blocks: Blocks | null;
 }
 
 /** Explains why shards wait, in text and in counts. Every enrolled device is counted once: as eligible, or under its first reason. */
-export function explainPending({ job, shard, pending, running = 0, devices, blocks, at }: PendingFacts): WhyPending {
+export function explainPending({ job, shard, pending, running = 0, devices, rules = NO_RULES, blocks, at }: PendingFacts): WhyPending {
+  const pools = { rules, scope: job, devices };
   const counts = new Map<DeviceReason, number>(blocks?.reasons);
   const connected = new Set(blocks?.connected);
   if (blocks !== null) {
-    for (const { id, state } of devices) {
-      if (connected.has(id)) continue;
-      const reason = state === 'revoked' ? 'revoked' : 'absent';
+    for (const device of devices) {
+      if (connected.has(device.id)) continue;
+      const reason = device.state === 'revoked' ? 'revoked' : deviceMayHave(rules, device, job) ? 'absent' : 'pool';
       counts.set(reason, (counts.get(reason) ?? 0) + 1);
     }
   }
-  const reasons = [...counts].sort(([, a], [, b]) => b - a).map(([reason, n]) => ({ reason, devices: n, text: REASON_TEXT[reason] }));
+  const textOf = (reason: DeviceReason): string => (reason === 'pool' ? outsideText(pools) : REASON_TEXT[reason]);
+  const reasons = [...counts].sort(([, a], [, b]) => b - a).map(([reason, n]) => ({ reason, devices: n, text: textOf(reason) }));
   const eligible = blocks?.eligible ?? 0;
   const { hold, text } = holdOf({ job, shard, running, blocks, at }) ?? {
     hold: 'none' as const,
-    text: sentence(eligible, devices.length, reasons),
+    text: sentence(eligible, devices.length, reasons, poolLack(pools, new Set(counts.keys()))),
   };
   return { job: job.id, shard: shard?.index ?? null, pending, hold, text, devices: devices.length, eligible, reasons };
 }
@@ -67,9 +72,9 @@ function holdOf({
   return null;
 }
 
-function sentence(eligible: number, devices: number, reasons: WhyPending['reasons']): string {
+function sentence(eligible: number, devices: number, reasons: WhyPending['reasons'], lack: string | null): string {
   if (devices === 0) return 'no device is enrolled: create an enrolment token with `corpgrid tokens create`';
   if (eligible > 0) return `${eligible} of ${devices} devices could take it now: it waits for its turn`;
   const mainReasons = reasons.slice(0, 3).map(({ devices: n, text }) => `${n} ${text}`);
-  return `no device can take it now: of ${devices}, ${mainReasons.join('; ')}`;
+  return `no device can take it now${lack === null ? '' : `, because ${lack}`}: of ${devices}, ${mainReasons.join('; ')}`;
 }

@@ -1,9 +1,10 @@
 import { mapShardCount, maxErrorOf, needsOf } from '#contract/jobs/job-spec.ts';
+import { scopeOfJob, type WorkScope } from '#contract/pools/pool-rules.ts';
 import { programOf } from '#store/program.ts';
 import type { JobRow } from '#store/rows.ts';
 
 /** The facts about a job that explain a wait. Unlike a spec, which may list every shard's input, it has a fixed size. */
-export interface JobOutline extends Pick<JobRow, 'id' | 'tenant' | 'state' | 'reason'> {
+export interface JobOutline extends Pick<JobRow, 'id' | 'tenant' | 'state' | 'reason'>, Pick<WorkScope, 'pools'> {
   readonly needsOtherJobs: boolean;
   readonly mapShards: number;
   readonly maxParallel: number | undefined;
@@ -14,7 +15,7 @@ export interface JobOutline extends Pick<JobRow, 'id' | 'tenant' | 'state' | 're
 export function outlineOf({ id, tenant, state, reason, spec }: JobRow): JobOutline {
   return {
     id,
-    tenant,
+    ...scopeOfJob({ tenant, spec }),
     state,
     reason,
     needsOtherJobs: needsOf(spec).length > 0,

@@ -19,6 +19,7 @@ import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
 import { inheritableShards } from './inheritance.ts';
 import { outputCount, specAgain } from './job-needs.ts';
+import { checkPools, withPoolsOf } from './job-pools.ts';
 import { jobSummary, listedSummary } from './job-view.ts';
 import type { JobRef } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
@@ -69,13 +70,14 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   const receipts = new Receipts(services, log);
   const shardReports = new ShardReports(services);
 
-  /** Checks that the job's dependencies exist and can still succeed, and takes the number of its inputs from them. */
+  /** Checks that the job's dependencies exist and can still succeed, and takes the number of its inputs and its pools from them. */
   async function counted(spec: JobSpec, tenant: string): Promise<JobSpec> {
     const path = (id: string): string => {
       const field = (['from', 'needs'] as const).find((name) => spec[name]?.includes(id));
       return field === undefined ? 'shards.outputsOf' : `${field}[${spec[field]?.indexOf(id)}]`;
     };
     let { shards } = spec;
+    const sources: JobSpec[] = [];
     for (const id of needsOf(spec)) {
       const job = await store.findJob(id);
       const fix = `\`corpgrid jobs\` lists them; a job that was deleted, or that belongs to another tenant than ${tenant}, cannot be used`;
@@ -84,7 +86,9 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
         const again = `\`corpgrid jobs ${id}\` says why; retry it or submit it again, and use the new id`;
         throw new GridError('CONFLICT', `${path(id)}: job ${id} is ${job.state}: it will never be done`, { path: path(id), fix: again });
       }
+      if (spec.from?.includes(id) === true) sources.push(job.spec);
       if (!('outputsOf' in spec.shards) || spec.shards.outputsOf !== id) continue;
+      sources.push(job.spec);
       const count = outputCount(job.spec);
       if (count > MAX_INLINE_SHARDS || (spec.shards.count ?? count) !== count) {
         const limitText = count > MAX_INLINE_SHARDS ? `; the limit is ${MAX_INLINE_SHARDS}` : '';
@@ -95,7 +99,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       }
       shards = { outputsOf: id, count };
     }
-    return shards === spec.shards ? spec : { ...spec, shards };
+    return withPoolsOf(sources, shards === spec.shards ? spec : { ...spec, shards });
   }
 
   async function rowOf(id: string, tenant: string | null): Promise<JobRow> {
@@ -169,7 +173,11 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   }
 
   return {
-    submit: (submission, by) => submit(submission, by),
+    async submit(submission, by) {
+      // Not for a retry, which keeps its pools even if some have been closed to it since.
+      await checkPools(store, tenantOf(submission.spec, by), submission.spec);
+      return submit(submission, by);
+    },
     async retry(job, id, by, failedOnly = false) {
       const row = await rowOf(job, by.role === 'admin' ? null : by.tenant);
       const { state, tenant } = row;

@@ -4,6 +4,7 @@ import { awaitedSources } from '#contract/jobs/job-sources.ts';
 import { type JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
 import { kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
+import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import { programOf } from '#store/program.ts';
 
 /** The reputation page of a job's program. */
@@ -16,15 +17,14 @@ export interface JobTrust {
 /** The built environment and the sources' files are part of the program, so a job that waits for them gets a page that forwards to the current one. */
 export async function openJobTrust(registry: TrustRegistry, spec: JobSpec, tenant: string): Promise<JobTrust> {
   const pageOf = (of: JobSpec): Promise<AppTrust> =>
-    registry.page(
-      programOf(of).sha256,
-      of.kind,
-      needsProcessTree(of),
-      kernelNeedsOf(of),
-      systemsOf(of),
-      of.builtEnvironment,
-      accessNeedsOf(of, tenant),
-    );
+    registry.page(programOf(of).sha256, of.kind, {
+      needsProcessTree: needsProcessTree(of),
+      kernel: kernelNeedsOf(of),
+      systems: systemsOf(of),
+      environment: of.builtEnvironment,
+      access: accessNeedsOf(of, tenant),
+      scope: scopeOfJob({ tenant, spec: of }),
+    });
   let current = await pageOf(spec);
   const hasEnvironment = spec.environment === undefined || spec.builtEnvironment !== undefined;
   if (hasEnvironment && awaitedSources(spec).length === 0) return { page: current, update: () => Promise.resolve() };

@@ -2,6 +2,7 @@ import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Blocks, GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { ShardCounts } from '#contract/api/live.ts';
 import type { DeviceReason, WhyPending } from '#contract/jobs/why-pending.ts';
+import type { PoolRules } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { DeviceRow } from '#store/rows.ts';
@@ -25,6 +26,7 @@ export interface ExplainedWait {
   readonly blocks: Blocks | null;
   /** The devices that may not run the explained shard. */
   readonly barred: ReadonlyMap<string, DeviceReason>;
+  readonly rules: PoolRules;
 }
 
 /** Asks the store and placement why a shard waits. It checks every device once. */
@@ -38,8 +40,10 @@ export async function readWhy(
   const { barred, machineClass } = await barsOf(store, job, shard, devices);
   const blocks =
     job.state === 'running' ? await placement.blocks({ job: id, shard: shard?.index ?? null, barred, machineClass }, SLOW_ASK) : null;
-  const why = explainPending({ job, shard: shard ?? null, pending: pending + blocked, running: leased, devices, blocks, at: clock.wall() });
-  return { why, blocks, barred };
+  const rules = await store.poolRules();
+  const counts = { pending: pending + blocked, running: leased };
+  const why = explainPending({ job, shard: shard ?? null, ...counts, devices, rules, blocks, at: clock.wall() });
+  return { why, blocks, barred, rules };
 }
 
 /** A fault of a machine, such as a full cache, fails no shard. If it keeps a job waiting, only this text tells the user its cause and fix. */

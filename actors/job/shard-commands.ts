@@ -13,6 +13,7 @@ import { createAccessGranter } from './grant-access.ts';
 import type { JobServices } from './job.store.ts';
 import type { MergeInput } from './merge-input.ts';
 import { type CommandTools, isMergeShard, rememberSigned, attemptSpecOf } from './attempt-spec.ts';
+import { restrictUrls } from './restrict-urls.ts';
 import { smallOutputs } from './small-outputs.ts';
 import { TableRows } from './table-rows.ts';
 
@@ -68,7 +69,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
       const isMerge = isMergeShard(job().spec, lease.index);
       const command = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
-      return withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command);
+      return restrictUrls(await withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command), lease.device);
     },
     inputOf: async (index) => shardInputOf(job().spec, index, await rowOf(index).catch(() => null)),
     async removeDamagedInput(index, sha256) {

@@ -1,7 +1,9 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
+import { requirePools } from '#actors/pools/require-pools.ts';
 import type { Services } from '#actors/services.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel } from '#contract/inference/models.ts';
+import { sortedNames } from '#contract/pools/pool-rules.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
@@ -33,6 +35,7 @@ export async function configureModel(
     throw new GridError('NOT_FOUND', `there is no model ${given}`, { path: 'name', fix: '`corpgrid models` lists them' });
   const stored = storedModels.find((row) => row.name === name);
   checkLoadSettings(name, stored, change);
+  await requirePools(store, change.pools, rows.find((row) => row.name === name)?.settings.pools);
 
   const settings = await refuseWhileUnavailable(() =>
     store.changeModelSettings(name, (all) => {
@@ -52,7 +55,7 @@ export async function configureModel(
 function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
   const { sequences = before.sequences, kvCache = before.kvCache, aliases = before.aliases, keepLoaded = before.keepLoaded } = change;
   const values = Object.entries({ ...before.sampling, ...change.sampling }).filter(([, value]) => value !== null);
-  const { trustedOnly = before.trustedOnly, sites = before.sites ?? [], split = before.split } = change;
+  const { trustedOnly = before.trustedOnly, sites = before.sites ?? [], pools = before.pools ?? [], split = before.split } = change;
   return {
     sequences,
     kvCache,
@@ -61,6 +64,7 @@ function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
     keepLoaded,
     ...(trustedOnly === true && { trustedOnly }),
     ...(sites.length > 0 && { sites: [...new Set(sites)] }),
+    ...(pools.length > 0 && { pools: sortedNames(pools) }),
     ...(split != null && { split }),
   };
 }

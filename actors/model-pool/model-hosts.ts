@@ -1,4 +1,6 @@
 import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
+import { deviceMayHave, NO_RULES, type WorkScope } from '#contract/pools/pool-rules.ts';
+import { insideText } from '#contract/pools/pool-words.ts';
 import type { GridError } from '#runtime/errors.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
@@ -6,7 +8,7 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 import { fitKindOf } from './fit-kind.ts';
 import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
 import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
-import type { PoolReport, ServingDevice } from './model-pool.protocol.ts';
+import type { PoolReport, PoolRoom, ServingDevice } from './model-pool.protocol.ts';
 import { bestCandidate, loadable, type Replica } from './model-pool.state.ts';
 import type { PoolSituation } from './no-replica.ts';
 
@@ -46,6 +48,34 @@ export class ModelHosts {
   /** Whether the device is within the model's limits. */
   permits(device: string): boolean {
     return permits(this.settings, this.serving.get(device) ?? {});
+  }
+
+  mayHave(device: string, scope: WorkScope): boolean {
+    const one = this.serving.get(device);
+    return deviceMayHave(one?.rules ?? NO_RULES, one ?? {}, scope);
+  }
+
+  poolsOf(device: string): readonly string[] {
+    return this.serving.get(device)?.pools ?? [];
+  }
+
+  /** The connected devices that may have none of this work. */
+  outside(scopes: readonly WorkScope[]): string[] {
+    return [...this.serving.keys()].filter((device) => !scopes.some((scope) => this.mayHave(device, scope)));
+  }
+
+  /** Words for the devices that may have the work, as in "in the pool a". Null if that is every connected device. */
+  insideText(scope: WorkScope): string | null {
+    const outsider = [...this.serving.values()].find(({ device }) => !this.mayHave(device, scope));
+    return outsider === undefined ? null : insideText(outsider.rules ?? NO_RULES, scope);
+  }
+
+  /** What another coordinator needs to apply the device pools to these devices. */
+  membersOf(devices: readonly string[]): PoolRoom['members'] {
+    const rules = this.serving.get(devices[0] ?? '')?.rules ?? NO_RULES;
+    const pools = new Map(devices.map((device) => [device, this.poolsOf(device)]));
+    const isUnpooled = rules.admitted.size + rules.bound.size === 0 && [...pools.values()].every(({ length }) => length === 0);
+    return isUnpooled ? undefined : { rules, pools };
   }
 
   /** With the fewest sequences that the settings allow. */

@@ -8,6 +8,7 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
 import type { StageReport } from '#contract/inference/split-plan.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
+import type { Membership, PoolRules, WorkScope } from '#contract/pools/pool-rules.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -16,8 +17,8 @@ import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 import type { ModelNeed } from './model-need.ts';
 import type { SplitPlan } from './split/plan-split.ts';
 
-/** A connected device that can serve models. */
-export interface ServingDevice {
+/** A connected device that can serve models. Its `pools` are device pools, not the model pools of this file. */
+export interface ServingDevice extends Partial<Membership> {
   readonly device: string;
   readonly name: string;
   readonly ref: DeviceRef;
@@ -52,12 +53,15 @@ export interface HostQuery {
   /** The hash of the model's range table, by which agents know their slices. */
   readonly table: string | undefined;
   readonly limits: DeviceLimits;
+  /** Only devices that may have this work, and only those that are in exactly these device pools. */
+  readonly scope?: WorkScope | undefined;
+  readonly devicePools?: readonly string[] | undefined;
   /** Devices to ask even if others have more memory. */
   readonly include: readonly string[];
 }
 
 /** A device of any coordinator, and what it can give to one model now. */
-export interface StageHost extends StageCapacity, Pick<ServingDevice, 'device' | 'name' | 'ref' | 'avoided' | 'draining'> {
+export interface StageHost extends StageCapacity, Pick<ServingDevice, 'device' | 'name' | 'ref' | 'avoided' | 'draining' | 'pools'> {
   /** The model's pool on the device's coordinator. */
   readonly pool: ModelPoolRef;
   readonly site: string | null;
@@ -66,7 +70,7 @@ export interface StageHost extends StageCapacity, Pick<ServingDevice, 'device' |
 
 /** The memory of a serving device. Coordinators of an older version leave out the optional fields. */
 export type ServingMachine = MachineMemory &
-  Partial<Pick<ServingDevice, 'device' | 'name' | 'offloadBytes' | 'site' | 'trusted' | 'backends' | 'avoided' | 'draining'>>;
+  Partial<Pick<ServingDevice, 'device' | 'name' | 'offloadBytes' | 'site' | 'trusted' | 'pools' | 'backends' | 'avoided' | 'draining'>>;
 
 /** The measurements of one attempt at a completion. */
 export interface SpeedSample {
@@ -104,6 +108,8 @@ export interface Acquirer {
   readonly owner: GenerationRef;
   readonly key: string;
   readonly exclude: readonly string[];
+  /** Whose prompt it is. Devices that may not have it are excluded too. */
+  readonly scope: WorkScope;
   /** The prefix hashes of the prompt. A replica that has the prefix cached is preferred. */
   readonly prompt?: PromptChain | undefined;
   /** The model's pools on other coordinators, which are asked in turn if this one has no replica available. */
@@ -156,6 +162,8 @@ export interface PoolRoom {
   readonly avoided?: readonly string[];
   /** Devices on which the model does not accept images. */
   readonly textOnly?: readonly string[];
+  /** The device pools of the devices in `slots` and `soon`. Absent in a grid without pools. */
+  readonly members?: { readonly rules: PoolRules; readonly pools: ReadonlyMap<string, readonly string[]> } | undefined;
 }
 
 /** One model: its replicas, their memory, and which replica a generation gets. */

@@ -1,9 +1,9 @@
+import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import { IMAGE_INPUTS } from '#contract/inference/chat-image.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
-import { answerWhenDone } from './answer-when-done.ts';
 import { childId } from './child-id.ts';
 import type { FoundModels } from './found-models.ts';
 import { ModelsProtocol, type FoundModel, type ModelPoolRef, type ModelsRef } from './model-pool.protocol.ts';

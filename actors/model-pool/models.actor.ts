@@ -1,14 +1,15 @@
+import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
 import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import { haveSamePools } from '#contract/pools/pool-rules.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
-import { answerWhenDone } from './answer-when-done.ts';
 import { childId } from './child-id.ts';
 import { imageInputOf } from './image-support.ts';
 import { contextOf } from './model-need.ts';
@@ -228,12 +229,16 @@ export const modelsActor = defineActor({
       },
       serving(device) {
         const { device: id, ref, capacity, draining, avoided, coolsDown } = device;
-        const isNewSession = serving.get(id)?.ref !== ref;
+        const before = serving.get(id);
+        const isNewSession = before?.ref !== ref;
+        const isReassigned = !isNewSession && (before.trusted !== device.trusted || !haveSamePools(before.pools, device.pools));
         serving.set(id, device);
         for (const entry of pools.values()) {
           if (isNewSession) entry.ref.back({ device: id, ref, capacity });
           entry.ref.draining({ device: id, on: draining, coolsDown });
           entry.ref.avoid({ device: id, on: avoided });
+          // The device may have left the model's limits.
+          if (isReassigned) entry.ref.configured(settingsOf(entry.model.name));
         }
         if (!isNewSession) return;
         context.watch(device.ref, () => {
@@ -271,7 +276,7 @@ export const modelsActor = defineActor({
         notifications += 1;
         configured(row);
       },
-      machines: () => Array.from(serving.values(), ({ ref: _ref, stages: _stages, ...machine }) => machine),
+      machines: () => Array.from(serving.values(), ({ ref: _ref, stages: _stages, rules: _rules, ...machine }) => machine),
       reload,
       find(name) {
         // A model's own name takes precedence over another model's alias.

@@ -1,4 +1,5 @@
 import { gib } from '#contract/gib.ts';
+import { poolsText } from '#contract/pools/pool-words.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { ServingDevice } from './model-pool.protocol.ts';
@@ -12,8 +13,23 @@ export interface PoolSituation {
   /** Null if the grid does not store the model. */
   readonly needsBytes: number | null;
   readonly hasQuarantine: boolean;
-  /** The model's limits permit no connected device. */
-  readonly isRuledOut: boolean;
+  /** Whether the model's limits permit the device. */
+  readonly permits: (device: string) => boolean;
+  /** The device pools among those limits. */
+  readonly pools: readonly string[] | undefined;
+  /** Words for the devices that may have the request, if `replicas` and `serving` are reduced to those. */
+  readonly inside?: string;
+}
+
+/** The situation for a request that only some devices may have. With null for `inside`, all may. */
+export function within(situation: PoolSituation, inside: string | null, mayHave: (device: string) => boolean): PoolSituation {
+  if (inside === null) return situation;
+  const serving = new Map([...situation.serving].filter(([device]) => mayHave(device)));
+  return { ...situation, inside, serving, replicas: situation.replicas.filter(({ device }) => mayHave(device)) };
+}
+
+function isRuledOut({ serving, permits }: PoolSituation): boolean {
+  return serving.size > 0 && ![...serving.keys()].some(permits);
 }
 
 export const UNAVAILABLE = 'the device is being drained, was paused by its owner or is too hot';
@@ -22,8 +38,9 @@ export const UNAVAILABLE = 'the device is being drained, was paused by its owner
 export function noReplicaError(situation: PoolSituation, hasRun: boolean, whyNotSplit: string): GridError {
   const reasons = failuresOf(situation);
   const code = reasons !== '' && !hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
-  const why = [reasons, situation.isRuledOut ? '' : whyNotSplit].filter((part) => part !== '').join('; ') || whyNone(situation);
-  return new GridError(code, `model ${situation.model} cannot be served now: ${why}`, {
+  const why = [reasons, isRuledOut(situation) ? '' : whyNotSplit].filter((part) => part !== '').join('; ') || whyNone(situation);
+  const where = situation.inside === undefined ? '' : ` by the devices ${situation.inside}`;
+  return new GridError(code, `model ${situation.model} cannot be served now${where}: ${why}`, {
     fix: '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
   });
 }
@@ -46,8 +63,13 @@ function failuresOf({ replicas }: PoolSituation): string {
   return replicas.flatMap(({ device, reason }) => (reason === '' ? [] : [`${device}: ${reason}`])).join('; ');
 }
 
-function whyNone({ serving, replicas, needsBytes, hasQuarantine, isRuledOut }: PoolSituation): string {
-  if (isRuledOut) return 'its settings limit it to trusted devices or to sites, and none of those is connected';
+function whyNone(situation: PoolSituation): string {
+  const { serving, replicas, needsBytes, hasQuarantine, pools } = situation;
+  if (isRuledOut(situation)) {
+    return pools === undefined
+      ? 'its settings limit it to trusted devices or to sites, and none of those is connected'
+      : `its settings limit it to ${poolsText(pools)}, and no device that they permit is connected`;
+  }
   if (serving.size > 0 && [...serving.values()].every(({ draining }) => draining))
     return 'the devices that serve models are being drained, were paused by their owners or are too hot';
   if (replicas.length > 0) return hasQuarantine ? 'no device that is not in quarantine has it ready' : 'no replica is ready';

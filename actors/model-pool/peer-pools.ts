@@ -35,7 +35,7 @@ export class PeerPools {
     const asked = [...new Set([...(request.asked ?? []), context.self])];
     const splitFailure = splits.failure ?? request.splitFailure;
     if (acquireAny({ ...request, asked, splitFailure }, pools) === undefined)
-      request.owner.noReplica(replicas.whyNot(request.images, splits.whyNot(splitFailure)));
+      request.owner.noReplica(replicas.whyNot(request, splits.whyNot(splitFailure)));
   }
 
   /** Moves queued requests to other coordinators that have free slots, or that alone could have the model ready soon. */

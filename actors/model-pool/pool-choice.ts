@@ -1,4 +1,5 @@
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
+import { mayHave } from '#contract/pools/pool-rules.ts';
 
 import type { Acquirer, ModelPoolRef, PoolReport, ReplicaReport } from './model-pool.protocol.ts';
 
@@ -45,8 +46,13 @@ export function avoidedOf({ report }: ReportedPool): readonly string[] {
 }
 
 /** The devices of these pools that the acquirer must not go to. */
-export function excludedAmong(pools: readonly ReportedPool[], { exclude, images }: Acquirer): readonly string[] {
-  return images === true ? [...exclude, ...pools.flatMap(({ report }) => report?.room?.textOnly ?? [])] : exclude;
+export function excludedAmong(pools: readonly ReportedPool[], { exclude, images, scope }: Acquirer): readonly string[] {
+  const unfit = pools.flatMap(({ report }) => {
+    const { members, textOnly = [] } = report?.room ?? {};
+    const outside = members ? [...members.pools].filter(([, names]) => !mayHave({ pools: names, rules: members.rules }, scope)) : [];
+    return [...outside.map(([device]) => device), ...(images === true ? textOnly : [])];
+  });
+  return [...exclude, ...unfit];
 }
 
 const FULL = 1e5;
@@ -60,7 +66,8 @@ const ASSUMED_SLOTS = 16;
 function waitOf({ report, sent }: ReportedPool, exclude: readonly string[]): number {
   if (report === null) return NOTHING;
   const { fitsOn, room } = report;
-  const replicas = report.replicas.filter(({ device }) => !exclude.includes(device));
+  const excluded = new Set(exclude);
+  const replicas = report.replicas.filter(({ device }) => !excluded.has(device));
   // Coordinators of an older version do not report the slots of their replicas.
   const slotsOf = ({ device }: ReplicaReport): number => (room === undefined ? ASSUMED_SLOTS : (room.slots.get(device) ?? 0));
   const ready = replicas.filter((replica) => replica.state === 'ready' && slotsOf(replica) > 0);
@@ -70,7 +77,7 @@ function waitOf({ report, sent }: ReportedPool, exclude: readonly string[]): num
     const free = sum((replica) => Math.max(0, slotsOf(replica) - replica.active)) - queue;
     return (free > 0 ? 0 : FULL) + (sum(({ active }) => active) + queue) / sum((replica) => Math.min(slotsOf(replica), ASSUMED_SLOTS));
   }
-  const soon = room?.soon?.filter((device) => !exclude.includes(device));
+  const soon = room?.soon?.filter((device) => !excluded.has(device));
   if (soon?.length === 0) return NOTHING;
   if (replicas.some(({ state, device }) => (state === 'loading' || state === 'downloading') && soon?.includes(device) !== false))
     return LOADING;

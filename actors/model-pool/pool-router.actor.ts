@@ -1,10 +1,10 @@
+import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ModelRow } from '#store/rows.ts';
 
-import { answerWhenDone } from './answer-when-done.ts';
 import { ModelPoolProtocol, type Acquirer, type ModelPoolRef, type PoolReport } from './model-pool.protocol.ts';
 import { acquireAny, excludedAmong, mergedReport, byAvailability, type ReportedPool, reportsOf } from './pool-choice.ts';
 

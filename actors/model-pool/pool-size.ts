@@ -1,3 +1,4 @@
+import { keyOfScope } from '#contract/pools/pool-rules.ts';
 import type { Reply } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -27,7 +28,9 @@ export class PoolSize {
     if (scaling === null) return;
     if ('shrink' in scaling) return replicas.shrink();
     const forImages = queues.items.every(({ images }) => images === true);
-    if (!replicas.grow(scaling.grow, forImages ? replicas.textOnly : []) && !forImages && !hosts.fitsWhole) splits.grow(false);
+    const scopes = [...new Map(queues.items.map(({ scope }) => [keyOfScope(scope), scope])).values()];
+    const useless = new Set([...hosts.outside(scopes), ...(forImages ? replicas.textOnly : [])]);
+    if (!replicas.grow(scaling.grow, useless) && !forImages && !hosts.fitsWhole) splits.grow(false, scopes[0]);
   }
 
   /** The device needs the memory of this model. It is told to keep a replica that is needed. */
@@ -60,7 +63,7 @@ export class PoolSize {
     replicas.unloadOn(device);
     if (wasReady || device !== undefined) return;
     // Requests that waited for the load would start it again immediately.
-    for (const { owner } of queues.drain()) owner.noReplica(replicas.whyNot(false, splits.whyNot()));
+    for (const { owner, scope } of queues.drain()) owner.noReplica(replicas.whyNot({ scope }, splits.whyNot()));
   }
 
   #load(): PoolLoad {

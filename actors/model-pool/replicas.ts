@@ -1,5 +1,6 @@
-import type { ModelSettings } from '#contract/inference/model-settings.ts';
+import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import type { Services } from '#actors/services.ts';
+import { haveSamePools, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { GridError } from '#runtime/errors.ts';
 
@@ -9,7 +10,7 @@ import type { ModelHosts } from './model-hosts.ts';
 import type { ModelNeed } from './model-need.ts';
 import type { Acquirer, ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
-import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn } from './no-replica.ts';
+import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn, within } from './no-replica.ts';
 import { awaitedOf, type Entry, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
 import { replicaReport } from './replica-report.ts';
 import { WarmPrompts } from './warm-prompts.ts';
@@ -69,15 +70,14 @@ export class Replicas {
 
   /** Devices that get no requests: those in quarantine, and those outside the model's limits. */
   get barred(): readonly string[] {
-    const { trustedOnly, sites } = this.#hosts.settings;
-    if (trustedOnly === undefined && sites === undefined) return this.quarantined;
+    if (permits(this.#hosts.settings, {})) return this.quarantined;
     return [...this.quarantined, ...this.all.flatMap(({ device }) => (this.#permits(device) ? [] : [device]))];
   }
 
-  /** The devices that must not serve the request. */
-  excludedFor({ exclude: given, notAvoided, images }: Acquirer): readonly string[] {
+  /** The replicas that must not serve the request. The stages of a split one are in the device pools of its head. */
+  excludedFor({ exclude: given, scope, notAvoided, images }: Acquirer): readonly string[] {
     const exclude = images === true ? [...given, ...this.textOnly] : given;
-    const { barred } = this;
+    const barred = [...this.barred, ...this.all.flatMap(({ device }) => (this.#hosts.mayHave(device, scope) ? [] : device))];
     const avoided = notAvoided === true ? this.avoided : [];
     return this.withHeads(barred.length + avoided.length === 0 ? exclude : [...exclude, ...barred, ...avoided]);
   }
@@ -197,11 +197,11 @@ export class Replicas {
   }
 
   /** For a waiting request: on a device that is not excluded, unless one of those is already loading and will be ready soon. */
-  loadFor(exclude: readonly string[]): 'loading' | 'later' | 'nowhere' {
+  loadFor(exclude: readonly string[], scope: WorkScope): 'loading' | 'later' | 'nowhere' {
     const { context, changed } = this.#args;
     const others = this.all.filter((r) => !exclude.includes(r.device));
     const now = context.clock.now();
-    const next = this.#additional(others.filter(isComing), (device) => !exclude.includes(device));
+    const next = this.#additional(others.filter(isComing), (device) => this.#hosts.mayHave(device, scope) && !exclude.includes(device));
     if (next !== undefined) this.load(next);
     if (next !== undefined || others.some(isComing)) return 'loading';
     const soonest = Math.min(...others.filter((r) => r.state === 'failed' && !r.draining && this.#mayLoadOn(r.device)).map(retryAt));
@@ -211,23 +211,24 @@ export class Replicas {
   }
 
   /** Whether a machine outside `exclude` could serve the model once it has cooled down. */
-  coolsDown(exclude: readonly string[]): boolean {
+  coolsDown(exclude: readonly string[], scope?: WorkScope): boolean {
     return [...this.#hosts.serving.values()].some((one) => {
       const known = this.#all.get(one.device);
       // A device notifies the pools of its replicas before it updates `serving`, so the entry is more recent.
       const { coolsDown } = known ?? one;
       if (coolsDown !== true || exclude.includes(one.device) || !this.#mayLoadOn(one.device)) return false;
+      if (scope !== undefined && !this.#hosts.mayHave(one.device, scope)) return false;
       if (known !== undefined) return known.state !== 'failed';
       return this.#hosts.canHold({ ...one, draining: false });
     });
   }
 
   /** Loads up to `count` more whole replicas, on devices that are not avoided. Returns whether there was a device for one. */
-  grow(count: number, exclude: readonly string[] = []): boolean {
+  grow(count: number, exclude: ReadonlySet<string> = new Set()): boolean {
     for (const entry of this.all) entry.retiring = false;
     const isAvoided = (device: string): boolean => (this.#all.get(device) ?? this.#hosts.serving.get(device))?.avoided === true;
     for (let n = 0; n < count; n++) {
-      const next = this.#next((device) => !isAvoided(device) && !this.quarantined.includes(device) && !exclude.includes(device));
+      const next = this.#next((device) => !isAvoided(device) && !this.quarantined.includes(device) && !exclude.has(device));
       if (next === undefined) return n > 0;
       this.load(next);
     }
@@ -329,7 +330,9 @@ export class Replicas {
   releaseDrained(entry: Entry): void {
     if (entry.draining && isComing(entry)) return this.release(entry);
     if (entry.active > 0 || entry.state !== 'ready') return;
-    const others = this.open.some((r) => r !== entry && !r.avoided && !r.retiring);
+    // A replica in other device pools may serve other tenants.
+    const isPeer = ({ device }: Entry): boolean => haveSamePools(this.#hosts.poolsOf(device), this.#hosts.poolsOf(entry.device));
+    const others = this.open.some((r) => r !== entry && !r.avoided && !r.retiring && isPeer(r));
     if (entry.draining || ((entry.avoided || entry.retiring) && others)) this.release(entry);
   }
 
@@ -356,18 +359,19 @@ export class Replicas {
   }
 
   /** The error for a request that gets no replica. */
-  whyNot(images: boolean | undefined, whyNotSplit: string): GridError {
+  whyNot({ images, scope }: Pick<Acquirer, 'images' | 'scope'>, whyNotSplit: string): GridError {
     const forImages = images ? this.#hosts.whyNoImages() : null;
-    return forImages ?? noReplicaError(this.#situation, this.#hasRun, whyNotSplit);
+    const situation = within(this.#situation, this.#hosts.insideText(scope), (device) => this.#hosts.mayHave(device, scope));
+    return forImages ?? noReplicaError(situation, this.#hasRun, whyNotSplit);
   }
 
   get #situation(): PoolSituation {
-    const { serving, situation } = this.#hosts;
     return {
-      ...situation,
+      ...this.#hosts.situation,
       replicas: this.all,
       hasQuarantine: this.quarantined.length > 0,
-      isRuledOut: serving.size > 0 && ![...serving.keys()].some((device) => this.#permits(device)),
+      permits: (device) => this.#permits(device),
+      pools: this.#hosts.settings.pools,
     };
   }
 
@@ -375,13 +379,15 @@ export class Replicas {
   report(waiting: number, split: readonly ReplicaReport[]): PoolReport {
     const { model, stored, report } = this.#hosts;
     const whole = [...this.#all.values()].filter(({ device }) => !split.some((replica) => replica.device === device));
+    const [slots, soon] = [new Map(this.open.map(({ device, capacity }) => [device, capacity])), this.#soon];
     return {
       ...report,
       replicas: [...split, ...whole.map((entry) => replicaReport(entry, (stored ?? model).size))],
       room: {
         waiting,
-        slots: new Map(this.open.map(({ device, capacity }) => [device, capacity])),
-        soon: this.#soon,
+        slots,
+        soon,
+        members: this.#hosts.membersOf([...slots.keys(), ...soon]),
         avoided: this.avoided,
         textOnly: this.textOnly,
       },

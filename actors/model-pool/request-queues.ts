@@ -1,4 +1,5 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import { keyOfScope } from '#contract/pools/pool-rules.ts';
 
 import { FairQueue } from './fair-queue.ts';
 import type { Acquirer } from './model-pool.protocol.ts';
@@ -59,7 +60,7 @@ export class RequestQueues {
       for (const key of queue.keys(runningByKey(running.values(), queue === this.#later))) {
         const tried = new Set<string>();
         for (const next of queue.itemsOf(key)) {
-          const not = `${next.exclude.join()} ${next.notAvoided === true} ${next.images === true}`;
+          const not = `${next.exclude.join()} ${next.notAvoided === true} ${next.images === true} ${keyOfScope(next.scope)}`;
           if (!tried.has(not)) yield next;
           if (!withOthers) break;
           tried.add(not);

@@ -83,7 +83,7 @@ export class RequestScheduler {
     const { elsewhere = [], lastWaits = false, redirects = 0, readyOnly = false } = request;
     const load = readyOnly ? 'nowhere' : this.#loadFor(request, exclude);
     if (load === 'loading' || load === 'later') return 'waits';
-    const coolsDown = load === 'nowhere' && !readyOnly && replicas.coolsDown(exclude);
+    const coolsDown = load === 'nowhere' && !readyOnly && replicas.coolsDown(exclude, request.scope);
     // No other replica is left to ask.
     if (coolsDown && elsewhere.length === 0) return 'waits';
     queues.take(request);
@@ -95,11 +95,11 @@ export class RequestScheduler {
   }
 
   /** Starts a load for a waiting request. A pool is returned if a split replica is starting on its coordinator. */
-  #loadFor({ images, redirects = 0 }: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'nowhere' | ModelPoolRef {
+  #loadFor({ images, scope, redirects = 0 }: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'nowhere' | ModelPoolRef {
     const { replicas, splits } = this.#parts;
-    const whole = replicas.loadFor(exclude);
-    if (whole !== 'nowhere' || images === true || replicas.coolsDown(exclude)) return whole;
-    const split = splits.loadFor(exclude);
+    const whole = replicas.loadFor(exclude, scope);
+    if (whole !== 'nowhere' || images === true || replicas.coolsDown(exclude, scope)) return whole;
+    const split = splits.loadFor(exclude, scope);
     return typeof split !== 'string' && redirects >= MAX_REDIRECTS ? 'nowhere' : split;
   }
 

@@ -1,5 +1,6 @@
 import type { JobRoutes, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { Candidate, ClaimRequest, Draw, Lease } from '#store/claims.ts';
 
 import type { DeviceSessions } from './device-sessions.ts';
@@ -130,6 +131,8 @@ export class ClaimLoop {
     const [context, placement, sessions] = [this.#context, this.#placement, this.#sessions];
     const startedAt = context.clock.now();
     const needsClasses = draws.some(({ jobs }) => jobs.some((job) => (placement.jobs.get(job)?.demand.classBy ?? null) !== null));
+    // A job may close while its shards are claimed.
+    const scopes = new Map(draws.flatMap(({ jobs }) => jobs.map((job) => [job, placement.jobs.get(job)?.demand.scope] as const)));
     const charged = new Set<string>();
     let seen: readonly Candidate[] = [];
     const request: ClaimRequest = {
@@ -158,7 +161,7 @@ export class ClaimLoop {
       if (result.ok) placement.settle(result.value, draws, seen);
       else placement.settle([]);
       sessions.tellPromised(charged);
-      this.#deliver(result.ok ? result.value : []);
+      this.#deliver(result.ok ? result.value : [], scopes);
       // PostgreSQL may be restarting. The sweep tries again.
       if (!result.ok) return services.log.warn({ error: result.error }, 'claim failed');
       this.reclaim();
@@ -170,12 +173,17 @@ export class ClaimLoop {
     });
   }
 
-  #deliver(leases: readonly Lease[]): void {
+  #deliver(leases: readonly Lease[], scopes: ReadonlyMap<string, JobScope | undefined>): void {
     const departed = this.#sessions.takeDeparted();
     const placed: PlacedLease[] = [];
     for (const [device, ofDevice] of Map.groupBy(leases, (lease) => lease.device)) {
       const live = this.#sessions.refOf(device);
-      live?.leased(ofDevice.map((lease) => this.#placement.held.grant(lease)));
+      live?.leased(
+        ofDevice.flatMap((lease) => {
+          const scope = scopes.get(lease.job);
+          return scope === undefined ? [] : { scope, ...this.#placement.held.grant(lease) };
+        }),
+      );
       // The session ended while the claim was under way: the stopped ref makes its ShardActor release the attempt.
       const ref = live ?? departed.get(device);
       if (ref !== undefined) for (const lease of ofDevice) placed.push({ lease, device: ref });

@@ -7,11 +7,13 @@ import { systemsOf } from '#contract/jobs/job-systems.ts';
 import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import { Constraints, SANDBOX_GRADES, type GpuBackend, type JobKind, type SandboxGrade } from '#contract/jobs/requirements.ts';
+import { type JobScope, jobScopeOf } from '#contract/pools/job-scope.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { programOf } from '#store/program.ts';
 
 /** The resources and properties that one attempt of a job needs from its machine. */
 export interface Demand {
+  readonly scope: JobScope;
   readonly kind: JobKind;
   /** The hash of the module, by which reputation and backoff are tracked. */
   readonly app: string;
@@ -59,6 +61,7 @@ function constraintsOf(spec: JobSpec): Constraints {
 export function demandOf(spec: JobSpec, tenant = ''): Demand {
   const { resources = {} } = spec;
   return {
+    scope: jobScopeOf({ tenant, spec }),
     kind: spec.kind,
     app: programOf(spec).sha256,
     work: workOf(spec),

@@ -1,11 +1,19 @@
 import { takesShards } from '#contract/agent/agent-link.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
+import { deviceMayHave, NO_RULES, type PoolRules } from '#contract/pools/pool-rules.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { OwnerBar, ShardBars } from './hard-filters.ts';
+
+interface Elsewhere {
+  readonly device: string;
+  readonly kinds: readonly JobKind[];
+  readonly classes: MachineClasses;
+  readonly pools: DeviceRow['pools'];
+}
 
 /**
  * What the store knows about all devices, including those that are not connected here.
@@ -17,17 +25,19 @@ export class DeviceRecord {
   #sites: ReadonlyMap<string, string | null> = new Map();
   #principals: ReadonlyMap<string, string> = new Map();
   /** All devices except revoked ones. */
-  #enrolled: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities'>[] = [];
-  #elsewhere: readonly { readonly device: string; readonly kinds: readonly JobKind[]; readonly classes: MachineClasses }[] = [];
+  #enrolled: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'pools'>[] = [];
+  #rules = NO_RULES;
+  #elsewhere: readonly Elsewhere[] = [];
 
   /** Replaces the snapshot. `devices` are all devices of the grid. */
-  read(devices: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'principal'>[]): void {
+  read(devices: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'principal' | 'pools'>[], rules: PoolRules = NO_RULES): void {
+    this.#rules = rules;
     this.#sites = new Map(devices.map(({ id, capabilities }) => [id, capabilities?.site ?? null]));
     this.#principals = new Map(devices.map(({ id, principal }) => [id, principal]));
     this.#enrolled = devices.filter(({ state }) => state !== 'revoked');
-    this.#elsewhere = devices.flatMap(({ id, state, capabilities }) =>
+    this.#elsewhere = devices.flatMap(({ id, state, capabilities, pools }) =>
       state === 'present' && capabilities !== null
-        ? [{ device: id, kinds: capabilities.kinds, classes: machineClasses(capabilities) }]
+        ? [{ device: id, kinds: capabilities.kinds, classes: machineClasses(capabilities), pools }]
         : [],
     );
   }
@@ -51,16 +61,22 @@ export class DeviceRecord {
   }
 
   /** The classes in which a new shard may start; undefined for any. `able`: the machines here that may run the job, busy or not. */
-  beginning({ kind, classBy: by, attempts }: Demand, able: readonly FleetNode[], here: ReadonlyMap<string, FleetNode>): ShardBars['alike'] {
+  beginning(
+    { kind, classBy: by, attempts, scope }: Demand,
+    able: readonly FleetNode[],
+    here: ReadonlyMap<string, FleetNode>,
+  ): ShardBars['alike'] {
     if (by === null) return undefined;
     const sizes = new Map<string, number>();
-    for (const { classes } of [...able, ...this.#elsewhere.filter((other) => takesShards(other, kind) && !here.has(other.device))]) {
+    const mayHave = (device: Parameters<typeof deviceMayHave>[1]): boolean => deviceMayHave(this.#rules, device, scope);
+    const elsewhere = this.#elsewhere.filter((other) => takesShards(other, kind) && !here.has(other.device) && mayHave(other));
+    for (const { classes } of [...able, ...elsewhere]) {
       const name = classes[by];
       if (name !== null) sizes.set(name, (sizes.get(name) ?? 0) + 1);
     }
     // A grid with fewer machines than the quorum must still start shards; other rules decide whether their votes suffice.
-    const connected = [...here.values()].filter((node) => takesShards(node, kind)).length;
-    const enrolled = this.#enrolled.filter(({ capabilities }) => takesShards(capabilities, kind)).length;
+    const connected = [...here.values()].filter((node) => takesShards(node, kind) && mayHave(node.membership)).length;
+    const enrolled = this.#enrolled.filter((row) => takesShards(row.capabilities, kind) && mayHave(row)).length;
     const needed = Math.min(attempts, Math.max(enrolled, connected));
     return { by, classes: new Set([...sizes].flatMap(([name, size]) => (size >= needed ? [name] : []))) };
   }

@@ -8,6 +8,7 @@ import { type KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
 import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
+import { type Membership, UNPOOLED } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import { rankOf, type Demand } from './demand.ts';
@@ -74,7 +75,8 @@ export interface FleetNode {
   isBuilder: boolean;
   readonly kernels: KernelSupport;
   readonly access: AccessOffer | undefined;
-  readonly trusted: boolean;
+  trusted: boolean;
+  membership: Membership;
   readonly models: NodeModels;
   readonly site: string | null;
   readonly sandboxRank: number;
@@ -110,6 +112,7 @@ export interface NodeOptions {
   readonly vitals: Vitals;
   readonly draining?: boolean;
   readonly trusted?: boolean | undefined;
+  readonly membership?: Membership | undefined;
   readonly isBuilder?: boolean | undefined;
 }
 
@@ -120,6 +123,7 @@ export function fleetNode({
   draining = false,
   isBuilder = false,
   trusted = false,
+  membership = UNPOOLED,
 }: NodeOptions): FleetNode {
   const kernels = kernelSupportOf(c.features);
   const node: FleetNode = {
@@ -136,6 +140,7 @@ export function fleetNode({
     kernels,
     access: c.access,
     trusted,
+    membership,
     models: {
       own: c.models.map(({ name, size, needsBytes = size }) => [name, Math.ceil(needsBytes / MIB)]),
       downloads: c.downloadsModels !== false,

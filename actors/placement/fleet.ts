@@ -6,6 +6,7 @@ import type { FleetNode } from './fleet-node.ts';
 import { roomBlock } from './hard-filters.ts';
 import { HeldRoom } from './held-room.ts';
 import type { OpenJob } from './job-order.ts';
+import { PoolIndex } from './pool-index.ts';
 import { Reservation } from './reservation.ts';
 import { SetAside } from './set-aside.ts';
 import { TenantShares } from './tenant-shares.ts';
@@ -16,6 +17,7 @@ export const MAX_VACATED = 2_000;
 /** What placement knows, and where each job finds capacity. It is not persisted; sessions and jobs report again after a restart. */
 export class Fleet {
   readonly nodes = new Map<string, FleetNode>();
+  readonly byPools = new PoolIndex();
   readonly jobs = new Map<string, OpenJob>();
   readonly reputations = new AppReputations();
   readonly record = new DeviceRecord();
@@ -56,13 +58,15 @@ export class Fleet {
 
   /** Machines that may run the job, busy or not. */
   able(job: OpenJob, at: number): FleetNode[] {
-    return [...this.nodes.values()].filter((node) => this.reputations.block(node, job, at) === null);
+    const groups = this.byPools.groupsFor(job.demand.scope);
+    return groups.flatMap((nodes) => [...nodes].filter((node) => this.reputations.block(node, job, at) === null));
   }
 
   /** Machines that may run the job and have capacity now. */
   withRoom(job: OpenJob, at: number): FleetNode[] {
     const open: FleetNode[] = [];
-    for (const node of this.nodes.values()) if (this.hasRoom(node, job, at)) open.push(node);
+    for (const nodes of this.byPools.groupsFor(job.demand.scope))
+      for (const node of nodes) if (this.hasRoom(node, job, at)) open.push(node);
     return open;
   }
 
@@ -70,10 +74,12 @@ export class Fleet {
     // A node that had capacity a moment ago usually still has.
     const hint = this.#lastWithCapacity.get(job);
     if (hint !== undefined && this.nodes.get(hint.device) === hint && this.hasRoom(hint, job, at)) return true;
-    for (const node of this.nodes.values()) {
-      if (!this.hasRoom(node, job, at)) continue;
-      this.#lastWithCapacity.set(job, node);
-      return true;
+    for (const nodes of this.byPools.groupsFor(job.demand.scope)) {
+      for (const node of nodes) {
+        if (!this.hasRoom(node, job, at)) continue;
+        this.#lastWithCapacity.set(job, node);
+        return true;
+      }
     }
     return false;
   }

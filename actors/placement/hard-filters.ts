@@ -3,6 +3,7 @@ import { isDiskFull } from '#contract/agent/vitals.ts';
 import { kernelBlock } from '#contract/jobs/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+import { mayHave } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
@@ -23,6 +24,7 @@ export interface Reputation {
 export function reputationBlock(node: FleetNode, demand: Demand, reputation: Reputation | undefined, at: number): DeviceReason | null {
   const { constraints: c } = demand;
   const { vitals } = node;
+  if (!mayHave(node.membership, demand.scope)) return 'pool';
   if (node.draining) return 'draining';
   if (vitals.paused !== undefined) return 'paused';
   if (node.suspended) return 'suspended';

@@ -33,6 +33,12 @@ export const placementActor = defineActor({
         sessions.close(session.device, loop.isClaiming);
         placement.removeNode(session.device);
       },
+      assigned(assignment) {
+        const node = sessions.nodeOf(assignment);
+        if (node === undefined) return;
+        placement.assign(node, assignment);
+        loop.capacityAdded();
+      },
       vacated({ fences, ...session }) {
         if (sessions.nodeOf(session) === undefined) return;
         placement.vacate(fences);

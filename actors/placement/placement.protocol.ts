@@ -3,6 +3,7 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+import type { Membership } from '#contract/pools/pool-rules.ts';
 import type { Fence } from '#contract/primitives.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
@@ -61,10 +62,13 @@ export const PlacementProtocol = protocol('placement', {
       draining: boolean;
       isBuilder?: boolean | undefined;
       trusted?: boolean;
+      membership?: Membership;
       held: readonly Attempt[];
     }
   >(),
   withdraw: tell<SessionOf>(),
+  /** An admin has changed the device, or the rules of the pools. */
+  assigned: tell<SessionOf & { trusted: boolean; membership: Membership }>(),
   /** These attempts have their results, so their slots are free. `freed` reports the outcome once it is recorded. */
   vacated: tell<SessionOf & { fences: readonly Fence[] }>(),
   /** These attempts have ended. The outcome updates the device's backoff for their job and app. */

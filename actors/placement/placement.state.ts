@@ -45,6 +45,7 @@ export class PlacementState extends Fleet {
     // Negative if `held` includes unrecorded votes; each frees its slot when the agent sends it again.
     node.freeSlots = node.slots - held.length;
     this.nodes.set(node.device, node);
+    this.byPools.add(node);
     addCapacity(this.total, node, 1);
     for (const attempt of held) this.held.add(attempt, node, this.jobs.get(attempt.job));
     this.doubt();
@@ -56,7 +57,17 @@ export class PlacementState extends Fleet {
     if (node === undefined) return;
     this.held.forgetDevice(device);
     this.nodes.delete(device);
+    this.byPools.remove(node);
     addCapacity(this.total, node, -1);
+  }
+
+  /** An admin has changed the machine's pools or trust, or the rules of the pools. */
+  assign(node: FleetNode, { membership, trusted }: Pick<FleetNode, 'membership' | 'trusted'>): void {
+    this.byPools.remove(node);
+    node.membership = membership;
+    node.trusted = trusted;
+    this.byPools.add(node);
+    this.lookAgain();
   }
 
   /** Returns the devices that already held attempts of the job and are charged for them now. */

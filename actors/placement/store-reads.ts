@@ -11,7 +11,7 @@ const JOBS_MS = 5_000;
 const REFRESH_MS = 10_000;
 
 export type ReadServices = Services<
-  'findJob' | 'openJobs' | 'listDevices' | 'reputations' | 'tenantPolicies' | 'listStoredModels' | 'listModelSettings'
+  'findJob' | 'openJobs' | 'listDevices' | 'poolRules' | 'reputations' | 'tenantPolicies' | 'listStoredModels' | 'listModelSettings'
 >;
 
 /** Whether the job needs the sites, owners or classes of machines that are not connected here, or the current builders. */
@@ -77,8 +77,9 @@ export class StoreReads {
   }
 
   #devices(then: () => void): void {
-    this.#read('devices', this.#services.store.listDevices(), (rows) => {
-      this.#placement.record.read(rows);
+    const { store } = this.#services;
+    this.#read('devices', Promise.all([store.listDevices(), store.poolRules()]), ([rows, rules]) => {
+      this.#placement.record.read(rows, rules);
       for (const { id, builder = false } of rows) {
         const node = this.#placement.nodes.get(id);
         if (node !== undefined) node.isBuilder = builder;

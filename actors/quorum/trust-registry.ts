@@ -6,6 +6,8 @@ import { kernelBlock, type KernelNeeds, kernelSupportOf } from '#contract/jobs/k
 import { machineClasses } from '#contract/jobs/machine-class.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
+import { deviceMayHave, NO_RULES, type WorkScope } from '#contract/pools/pool-rules.ts';
+import { insideText } from '#contract/pools/pool-words.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { PRIOR_A, PRIOR_B } from '#store/reputation-rules.ts';
 import type { DeviceRow, ReputationRow } from '#store/rows.ts';
@@ -20,7 +22,17 @@ const DEVICE_LIST_TTL_MS = 5_000;
 const REPUTATION_CACHE_MS = 1_000;
 
 type EnvironmentNeeds = Pick<BuiltEnvironment, 'platform' | 'layout'>;
-type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities'>;
+type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities' | 'pools'>;
+
+/** What a device needs to vote on a job. Devices that lack it are never waited for. */
+interface VoterNeeds {
+  readonly needsProcessTree?: boolean;
+  readonly kernel?: KernelNeeds | null;
+  readonly systems?: JobSystems;
+  readonly environment?: EnvironmentNeeds | undefined;
+  readonly access?: AccessNeeds | undefined;
+  readonly scope?: WorkScope;
+}
 
 /**
  * This coordinator's cache of device reputation, with one page per module that all its jobs share. It changes only through commit results
@@ -28,15 +40,7 @@ type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabi
  */
 export interface TrustRegistry {
   /** The reputation page of a module of this kind, refreshed if it is stale. */
-  page(
-    app: string,
-    kind: JobKind,
-    needsProcessTree?: boolean,
-    kernel?: KernelNeeds | null,
-    systems?: JobSystems,
-    environment?: EnvironmentNeeds,
-    access?: AccessNeeds,
-  ): Promise<AppTrust>;
+  page(app: string, kind: JobKind, needs?: VoterNeeds): Promise<AppTrust>;
   /** Reads the devices again if the cache is stale. */
   refresh(): Promise<void>;
 }
@@ -61,6 +65,8 @@ export interface AppTrust extends Fleet, Machines {
   quarantineOf(device: string): string | null;
   /** An operator has revoked the device, so its votes no longer count. */
   isRevoked(device: string): boolean;
+  /** Words for the devices that may vote, as in "in the pool a". Null if pools exclude no device. */
+  votersText(): string | null;
 }
 
 /** Whether the machine's processor or GPUs belong to this class. The empty class matches every machine. */
@@ -93,16 +99,18 @@ function shared(clock: Clock, ttlMs: number, read: () => Promise<void>): () => P
   };
 }
 
-export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'reputations'>, clock: Clock): TrustRegistry {
+export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'poolRules' | 'reputations'>, clock: Clock): TrustRegistry {
   const roster = new Map<string, Member>();
   /** Whether a device's agent has the process-tree sandbox, where that is known. */
   const processTrees = new Map<string, boolean>();
+  let rules = NO_RULES;
   /** Increases whenever the devices or their reputation change, which invalidates cached counts. */
   let version = 0;
   const pages = new Map<string, Promise<AppTrust>>();
 
   const refresh = shared(clock, DEVICE_LIST_TTL_MS, async () => {
-    const rows = await store.listDevices();
+    const [rows, read] = await Promise.all([store.listDevices(), store.poolRules()]);
+    rules = read;
     for (const row of rows) {
       roster.set(row.id, row);
       if (row.capabilities !== null) processTrees.set(row.id, row.capabilities.features?.includes(PROCESS_TREE) === true);
@@ -110,17 +118,9 @@ export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'reputati
     version += 1;
   });
 
-  async function open(
-    app: string,
-    kind: JobKind,
-    needsProcessTree: boolean,
-    kernel: KernelNeeds | null,
-    systems: JobSystems,
-    environment: EnvironmentNeeds | undefined,
-    access: AccessNeeds | undefined,
-  ): Promise<AppTrust> {
+  async function open(app: string, kind: JobKind, needs: VoterNeeds): Promise<AppTrust> {
     await refresh();
-    const page = new Page(app, kind, needsProcessTree, kernel, systems, environment, access);
+    const page = new Page(app, kind, needs);
     await page.reload();
     return page;
   }
@@ -135,26 +135,10 @@ export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'reputati
     /** The principals that may vote, by machine class (empty: any). Computed again after a change. */
     readonly #voices = new Map<string, ReadonlySet<string>>();
     #countedAt = -1;
-    readonly #needsProcessTree: boolean;
-    readonly #kernel: KernelNeeds | null;
-    readonly #systems: JobSystems;
-    readonly #environment: EnvironmentNeeds | undefined;
-    readonly #access: AccessNeeds | undefined;
+    readonly #needs: VoterNeeds;
 
-    constructor(
-      app: string,
-      kind: JobKind,
-      needsProcessTree: boolean,
-      kernel: KernelNeeds | null,
-      systems: JobSystems,
-      environment?: EnvironmentNeeds,
-      access?: AccessNeeds,
-    ) {
-      this.#access = access;
-      this.#environment = environment;
-      this.#needsProcessTree = needsProcessTree;
-      this.#kernel = kernel;
-      this.#systems = systems;
+    constructor(app: string, kind: JobKind, needs: VoterNeeds) {
+      this.#needs = needs;
       this.app = app;
       this.kind = kind;
     }
@@ -251,6 +235,12 @@ export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'reputati
       return roster.get(device)?.state === 'revoked';
     }
 
+    votersText(): string | null {
+      const { scope } = this.#needs;
+      const isOutside = (member: Member): boolean => scope !== undefined && !deviceMayHave(rules, member, scope);
+      return scope !== undefined && [...roster.values()].some(isOutside) ? insideText(rules, scope) : null;
+    }
+
     quarantineOf(device: string): string | null {
       return this.#reputations.get(device)?.quarantine ?? null;
     }
@@ -265,14 +255,15 @@ export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'reputati
       return this.#takesShards(member) && this.quarantineOf(member.id) === null;
     }
 
-    #takesShards({ id, state, capabilities, trusted }: Member): boolean {
-      if (capabilities !== null && this.#access !== undefined && accessBlock(this.#access, capabilities.access, trusted) !== null)
-        return false;
-      if (capabilities !== null && this.#systems?.some((os) => os === capabilities.os) === false) return false;
-      if (capabilities !== null && this.#environment !== undefined && !canMount(capabilities, this.#environment)) return false;
-      if (this.#kernel !== null && capabilities !== null && kernelBlock(this.#kernel, kernelSupportOf(capabilities.features)) !== null)
-        return false;
-      return state !== 'revoked' && takesShards(capabilities, this.kind) && !(this.#needsProcessTree && processTrees.get(id) === false);
+    #takesShards(member: Member): boolean {
+      const { id, state, capabilities, trusted } = member;
+      const { needsProcessTree = false, kernel = null, systems, environment, access, scope } = this.#needs;
+      if (scope !== undefined && !deviceMayHave(rules, member, scope)) return false;
+      if (capabilities !== null && access !== undefined && accessBlock(access, capabilities.access, trusted) !== null) return false;
+      if (capabilities !== null && systems?.some((os) => os === capabilities.os) === false) return false;
+      if (capabilities !== null && environment !== undefined && !canMount(capabilities, environment)) return false;
+      if (kernel !== null && capabilities !== null && kernelBlock(kernel, kernelSupportOf(capabilities.features)) !== null) return false;
+      return state !== 'revoked' && takesShards(capabilities, this.kind) && !(needsProcessTree && processTrees.get(id) === false);
     }
 
     /** While a trusted device is connected, disconnected machines are not counted, so that no shard waits for them. */
@@ -293,16 +284,17 @@ export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'reputati
 
   return {
     refresh,
-    async page(app, kind, needsProcessTree = false, kernel = null, systems, environment, access) {
+    async page(app, kind, needs = {}) {
+      const { needsProcessTree = false, kernel = null, systems, environment, access, scope } = needs;
       // The same module can be run by jobs that different devices can take.
-      const key = JSON.stringify([app, needsProcessTree, kernel, systems, environment?.platform, environment?.layout, access]);
+      const key = JSON.stringify([app, needsProcessTree, kernel, systems, environment?.platform, environment?.layout, access, scope]);
       const known = await pages.get(key);
       if (known !== undefined) {
         // Machines may have joined since the last job of this module.
         await Promise.all([refresh(), known.refresh()]);
         return known;
       }
-      const page = pages.get(key) ?? open(app, kind, needsProcessTree, kernel, systems, environment, access);
+      const page = pages.get(key) ?? open(app, kind, needs);
       pages.set(key, page);
       // A failed read must not stay in the cache.
       page.catch(() => pages.delete(key));

@@ -1,18 +1,20 @@
 import { PRIOR_A } from '#store/reputation-rules.ts';
 
 import { mostBelieved, type Opinion } from './belief.ts';
-import { MAX_EXECUTIONS, type Fleet, type ShardBallot } from './quorum.state.ts';
+import { MAX_EXECUTIONS, type ShardBallot } from './quorum.state.ts';
+import type { AppTrust } from './trust-registry.ts';
 
 /** The search for the number of further devices stops here. */
 const MANY = 50;
 
 /** As `whyUnreachable`, for a shard's votes and their devices' current reputation. */
-export function reasonOf({ votes }: ShardBallot, fleet: Pick<Fleet, 'credibility'>, maxError: number): string {
+export function reasonOf({ votes }: ShardBallot, fleet: Pick<AppTrust, 'credibility' | 'votersText'>, maxError: number): string {
   const opinions = votes.flatMap(({ device, group, principal }) => {
     const p = fleet.credibility(device);
     return p === null ? [] : [{ group, principal, p }];
   });
-  return whyUnreachable(opinions, maxError);
+  const voters = fleet.votersText();
+  return `${whyUnreachable(opinions, maxError)}${voters === null ? '' : `; only devices ${voters} count`}`;
 }
 
 /** A message that explains why a shard cannot reach its job's confidence, and what would help. */

@@ -11,13 +11,15 @@ import type { Principal } from './tenant.protocol.ts';
  */
 
 const PREFIX = 'cga_';
-const MAX_LENGTH = 1024;
+const MAX_LENGTH = 2048;
 
 export interface AttemptClaims {
   readonly job: string;
   readonly shard: number;
   readonly fence: Fence;
   readonly tenant: string;
+  /** The device pools to which the job is limited. Its prompts stay in them too. */
+  readonly pools?: readonly string[] | undefined;
   /** The API key that submitted the job. Its model scopes, rate limits and budget apply. */
   readonly keyId: string;
 }
@@ -41,10 +43,18 @@ export function readAttemptKey(text: string, key: KeyPair): AttemptClaims | null
 /** Null if the credential is no longer valid. A job outlives the expiry of its submitter's key, as it does without models. */
 export async function principalOfAttempt(
   store: Services<'attemptsOf' | 'findApiKey'>['store'],
-  { job, shard, fence, tenant, keyId }: AttemptClaims,
+  { job, shard, fence, tenant, pools, keyId }: AttemptClaims,
 ): Promise<Principal | null> {
   const [attempts, submitter] = await Promise.all([store.attemptsOf(job, shard), store.findApiKey(keyId)]);
   const state = attempts.find((attempt) => fenceText(attempt.fence) === fenceText(fence))?.state;
   if (state !== 'leased' || submitter === null || submitter.revokedAt !== null) return null;
-  return { keyId, tenant, name: submitter.name, role: 'inference', job, ...(submitter.models && { models: submitter.models }) };
+  return {
+    keyId,
+    tenant,
+    name: submitter.name,
+    role: 'inference',
+    job,
+    ...(pools && { pools }),
+    ...(submitter.models && { models: submitter.models }),
+  };
 }

@@ -13,9 +13,11 @@ export interface Principal {
   readonly models?: readonly string[] | undefined;
   /** The caller is an attempt of this job, which acts for the key that submitted it (attempt-key.ts). */
   readonly job?: string;
+  /** The device pools to which that job is limited. */
+  readonly pools?: readonly string[];
 }
 
-export interface NewKey extends Omit<Principal, 'keyId' | 'job'> {
+export interface NewKey extends Omit<Principal, 'keyId' | 'job' | 'pools'> {
   /** Absent: the key does not expire. */
   readonly ttlSeconds?: number | undefined;
   readonly session?: true;
@@ -32,7 +34,7 @@ export const TenantProtocol = protocol('tenant', {
   revokeKey: ask<string, boolean>(),
   /** Devices of one owner count as one voter, and trusted devices decide alone. */
   createToken: ask<
-    { name: string; uses: number; ttlSeconds: number; owner?: string; trusted?: boolean; builder?: boolean },
+    { name: string; uses: number; ttlSeconds: number; owner?: string; trusted?: boolean; builder?: boolean; pools?: string[] | undefined },
     { id: string; token: string; expiresAt: number }
   >(),
   /** The tokens that can still enrol machines. */

@@ -100,7 +100,14 @@ export function adminCommands(program: Command): void {
     .option('--uses <n>', 'how many machines may join with it', '1')
     .option('--hours <n>', 'how long the token is valid', '24')
     .option('--owner <name>', 'owner of the machines; they count as one under trust.maxError and constraints.distinctOwners')
-    .option('--trusted', 'trust these machines: their results are accepted and used to check other devices')
+    .option(
+      '--trusted',
+      'trust these machines: their results are accepted and used to check other devices, and they can receive the secrets of every tenant whose jobs they may run',
+    )
+    .option('--pool <name>', 'put the machines into this device pool; repeatable', (name: string, before: string[] = []) => [
+      ...before,
+      name,
+    ])
     .option('--updates <key>', 'the join line opts the machine in to updates that are signed by this release key')
     .action(async (options: TokenOptions) => (await import('./create-token.ts')).createToken(options));
   withGrid(tokens.command('list', { isDefault: true }).description('list valid tokens, without their secrets')).action(
@@ -109,8 +116,16 @@ export function adminCommands(program: Command): void {
       if (options.json) return printJson(list);
       if (list.length === 0) return print('no valid enrolment tokens');
       printTable(
-        ['ID', 'NAME', 'USES LEFT', 'UNTIL', 'VOUCHED FOR BY', 'TRUSTED'],
-        list.map((t) => [t.id, t.name, t.usesLeft, new Date(t.expiresAt).toISOString(), t.principal, t.trusted ? 'yes' : 'no']),
+        ['ID', 'NAME', 'USES LEFT', 'UNTIL', 'VOUCHED FOR BY', 'TRUSTED', 'POOLS'],
+        list.map((t) => [
+          t.id,
+          t.name,
+          t.usesLeft,
+          new Date(t.expiresAt).toISOString(),
+          t.principal,
+          t.trusted ? 'yes' : 'no',
+          t.pools?.join(','),
+        ]),
       );
     },
   );

@@ -3,6 +3,7 @@ import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { joinLines } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { parseNames } from './name-lists.ts';
 import { checkReleaseKey } from './release-key.ts';
 import { CLI, clientOf, type GridOptions, parseWhole } from './settings.ts';
 
@@ -12,6 +13,7 @@ export interface TokenOptions extends GridOptions {
   readonly hours: string;
   readonly owner?: string;
   readonly trusted?: true;
+  readonly pool?: readonly string[];
   readonly updates?: string;
 }
 
@@ -20,6 +22,7 @@ export async function createToken(options: TokenOptions): Promise<void> {
   const { name, owner, updates } = options;
   const uses = parseWhole(options.uses, '--uses', 1, 10_000);
   const ttlSeconds = parseWhole(options.hours, '--hours', 1, 720) * 3_600;
+  const pools = options.pool?.flatMap((names) => parseNames(names));
   checkReleaseKey(updates);
   const client = clientOf(options);
   const scripts = await client.joinScripts().catch((error: unknown) => {
@@ -27,7 +30,7 @@ export async function createToken(options: TokenOptions): Promise<void> {
     if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
     throw error;
   });
-  const made = await client.createToken({ name, uses, ttlSeconds, owner, trusted: options.trusted === true });
+  const made = await client.createToken({ name, uses, ttlSeconds, owner, trusted: options.trusted === true, pools });
   const [{ token, gridKey }, pin] = [made, made.pin ?? undefined];
   const reachable = await urlForOthers(client.url);
   const url = reachable ?? client.url;

@@ -8,16 +8,18 @@ import { statusOf } from '#contract/api/device-status.ts';
 import { gpusInSum } from '#contract/api/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
 import { gib } from '#contract/gib.ts';
+import { GridError } from '#runtime/errors.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
 
 import { withGrid } from './job-commands.ts';
+import { parseNames } from './name-lists.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
 const size = (bytes: number | null): string | null => (bytes === null ? null : gib(bytes));
 
 function printDevices(devices: readonly DeviceSummary[]): void {
   printTable(
-    ['ID', 'NAME', 'STATE', 'SITE', 'OS', 'CORES', 'MEMORY', 'GPUS', 'RUNNING', 'SLOTS', 'KEY'],
+    ['ID', 'NAME', 'STATE', 'SITE', 'OS', 'CORES', 'MEMORY', 'GPUS', 'RUNNING', 'SLOTS', 'KEY', 'POOLS', 'TRUSTED'],
     devices.map((d) => [
       d.id,
       d.name,
@@ -30,6 +32,8 @@ function printDevices(devices: readonly DeviceSummary[]): void {
       d.running,
       d.slots,
       d.fingerprint,
+      d.pools?.join(','),
+      d.trusted === undefined ? null : d.trusted ? 'yes' : 'no',
     ]),
   );
 }
@@ -78,7 +82,9 @@ function printRelease({ release, releaseKey, update }: DeviceSummary): void {
 }
 
 function printTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust): void {
-  print(`vouched for by ${principal}${trusted ? '; trusted: its results are taken as true' : ''}`);
+  print(
+    `vouched for by ${principal}${trusted ? '; trusted: its results are taken as true, and it can receive the secrets of tenants' : ''}`,
+  );
   for (const [by, name] of Object.entries(classes ?? {})) if (name !== null) print(`class by ${by}: ${name}`);
   if (apps.length > 0) {
     printTable(
@@ -94,26 +100,58 @@ function printTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust):
   );
 }
 
-export function deviceCommands(program: Command): void {
-  withGrid(
-    program.command('devices').argument('[id]', 'id, id prefix or name of a device').description('list devices, or show one'),
-  ).action(async (given: string | undefined, options: GridOptions) => {
-    const client = clientOf(options);
-    if (given !== undefined) {
-      const id = await findDevice(client, given);
-      const [device, trust] = [await client.device(id), await client.deviceTrust(id)];
-      if (options.json) return printJson({ ...device, trust });
-      printDevices([device]);
-      printGpus(device);
-      printKinds(device);
-      printRelease(device);
-      return printTrust(trust);
-    }
-    const devices = await client.devices();
-    if (options.json) return printJson(devices);
-    if (devices.length === 0) return print('no devices yet; `corpgrid tokens create` prints the line that joins a machine');
-    printDevices(devices);
+function parseSwitch(text: string, flag: string): boolean {
+  if (text === 'on' || text === 'off') return text === 'on';
+  throw new GridError('BAD_REQUEST', `${flag}: ${JSON.stringify(text)} is neither on nor off`, {
+    path: flag,
+    fix: `give ${flag} on, or off`,
   });
+}
+
+function setCommand(devices: Command): void {
+  withGrid(devices.command('set').argument('<id>', 'id, id prefix or name of a device'))
+    .description('rename a device, or change its pools or its trust; omitted settings are unchanged')
+    .option('--name <name>', 'its new name')
+    .option('--pools <names>', 'all its pools, separated by commas, or none')
+    .option(
+      '--trusted <on|off>',
+      'a trusted device decides results alone, and can receive the secrets of every tenant whose jobs it may run',
+    )
+    .action(async (given: string, options: GridOptions & { name?: string; pools?: string; trusted?: string }) => {
+      const change = {
+        name: options.name,
+        pools: options.pools === undefined ? undefined : parseNames(options.pools, 'none'),
+        trusted: options.trusted === undefined ? undefined : parseSwitch(options.trusted, '--trusted'),
+      };
+      const client = clientOf(options);
+      const device = await client.changeDevice(await findDevice(client, given), change);
+      if (options.json) printJson(device);
+      else printDevices([device]);
+    });
+}
+
+export function deviceCommands(program: Command): void {
+  const devices = program.command('devices');
+  setCommand(devices);
+  withGrid(devices.argument('[id]', 'id, id prefix or name of a device').description('list devices, or show one')).action(
+    async (given: string | undefined, options: GridOptions) => {
+      const client = clientOf(options);
+      if (given !== undefined) {
+        const id = await findDevice(client, given);
+        const [device, trust] = [await client.device(id), await client.deviceTrust(id)];
+        if (options.json) return printJson({ ...device, trust });
+        printDevices([device]);
+        printGpus(device);
+        printKinds(device);
+        printRelease(device);
+        return printTrust(trust);
+      }
+      const all = await client.devices();
+      if (options.json) return printJson(all);
+      if (all.length === 0) return print('no devices yet; `corpgrid tokens create` prints the line that joins a machine');
+      printDevices(all);
+    },
+  );
 
   withGrid(program.command('cluster').description('show the total capacity of the grid')).action(async (options: GridOptions) => {
     const cluster = await clientOf(options).cluster();

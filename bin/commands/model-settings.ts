@@ -6,12 +6,13 @@ import { ConfigureModel, type ModelReport } from '#contract/inference/models.ts'
 import { GridError } from '#runtime/errors.ts';
 
 import { withGrid } from './job-commands.ts';
+import { parseNames } from './name-lists.ts';
 import { clientOf, type GridOptions } from './settings.ts';
 
 type SamplingKey = keyof SamplingDefaults;
 
 type SetOptions = GridOptions & {
-  readonly [Key in SamplingKey | 'context' | 'sequences' | 'kvCache' | 'alias' | 'keepLoaded' | 'trustedOnly' | 'sites']?: string;
+  readonly [Key in SamplingKey | 'context' | 'sequences' | 'kvCache' | 'alias' | 'keepLoaded' | 'trustedOnly' | 'sites' | 'pools']?: string;
 };
 
 const SAMPLING_FLAGS: Readonly<Record<SamplingKey, string>> = {
@@ -34,6 +35,7 @@ const FLAGS: Readonly<Record<string, readonly [flag: string, takes: string]>> = 
   keepLoaded: ['--keep-loaded', 'on or off'],
   trustedOnly: ['--trusted-only', 'on or off'],
   sites: ['--sites', 'up to 64 site names separated by commas, or any'],
+  pools: ['--pools', 'names from `corpgrid pools` separated by commas, or any'],
 };
 
 export function modelSettingsCommand(models: Command): void {
@@ -45,7 +47,8 @@ export function modelSettingsCommand(models: Command): void {
     .option('--alias <names>', 'further names for requests, separated by commas, or none; replaces the current aliases')
     .option('--keep-loaded <on|off>', 'keep one replica loaded while the model is idle')
     .option('--trusted-only <on|off>', 'run the model, whole or split, only on trusted devices')
-    .option('--sites <names>', 'run the model only on devices of these sites, separated by commas, or any');
+    .option('--sites <names>', 'run the model only on devices of these sites, separated by commas, or any')
+    .option('--pools <names>', 'run the model only on devices of these pools, separated by commas, or any');
   for (const flag of Object.values(SAMPLING_FLAGS)) set.option(`${flag} <number>`, 'default for requests that leave it out, or none');
   set.action(async (name: string, options: SetOptions) => {
     const change = changeOf(options);
@@ -62,7 +65,7 @@ export function modelSettingsCommand(models: Command): void {
 
 /** The settings that differ from the defaults, as the flags that set them. */
 export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<ModelReport, 'settings'>>): string {
-  const { sequences, kvCache, sampling, aliases, keepLoaded, trustedOnly, sites } = settings;
+  const { sequences, kvCache, sampling, aliases, keepLoaded, trustedOnly, sites, pools } = settings;
   return [
     ...(sequences === null ? [] : [`--sequences ${sequences}`]),
     ...(kvCache === DEFAULT_SETTINGS.kvCache ? [] : [`--kv-cache ${kvCache}`]),
@@ -71,12 +74,13 @@ export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<Model
     ...(keepLoaded ? ['--keep-loaded on'] : []),
     ...(trustedOnly === true ? ['--trusted-only on'] : []),
     ...(sites === undefined ? [] : [`--sites ${sites.join(',')}`]),
+    ...(pools === undefined ? [] : [`--pools ${pools.join(',')}`]),
   ].join(' ');
 }
 
 /** @throws GridError BAD_CONFIGURATION, naming the flag */
 export function changeOf(options: Omit<SetOptions, keyof GridOptions>): ConfigureModel {
-  const { context, sequences, kvCache, alias, keepLoaded, trustedOnly, sites } = options;
+  const { context, sequences, kvCache, alias, keepLoaded, trustedOnly, sites, pools } = options;
   const switchOf = (text: string): boolean | string => text === 'on' || (text === 'off' ? false : text);
   const numberOr = <T>(text: string, word: string, meaning: T): number | T =>
     text === word ? meaning : text.trim() === '' ? Number.NaN : Number(text);
@@ -92,6 +96,7 @@ export function changeOf(options: Omit<SetOptions, keyof GridOptions>): Configur
     ...(keepLoaded !== undefined && { keepLoaded: switchOf(keepLoaded) }),
     ...(trustedOnly !== undefined && { trustedOnly: switchOf(trustedOnly) }),
     ...(sites !== undefined && { sites: sites === 'any' ? [] : sites.split(',') }),
+    ...(pools !== undefined && { pools: parseNames(pools, 'any', 'none') }),
   });
   if (parsed.success) return parsed.data;
   const { path: [field, key] = [], message = '' } = parsed.error.issues[0] ?? {};

@@ -37,6 +37,8 @@ export interface TokenSummary {
   /** The principal of the devices that enrol with this token. */
   readonly principal: string;
   readonly trusted: boolean;
+  /** The pools of the devices that enrol with this token; absent if there are none. */
+  readonly pools?: readonly string[];
 }
 
 /** The response of `GET /api/whoami`. */

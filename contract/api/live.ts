@@ -176,6 +176,10 @@ export const DeviceSummary = z.strictObject({
   fingerprint: z.string(),
   /** The machine's site; absent if none is configured. */
   site: z.string().optional(),
+  /** The pools that an admin has put it in; absent if there are none. */
+  pools: z.array(z.string()).optional(),
+  /** Its results are accepted without a check, and it can receive secrets. Coordinators of older releases omit it. */
+  trusted: z.boolean().optional(),
   /** Absent if it runs no jobs, or its agent is too old to report a grade. */
   sandbox: SandboxGrade.optional(),
   /** The SHA-256 of its agent package; absent unless the join line installed it. */

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { HostPatterns } from '../jobs/host-pattern.ts';
+import { PoolNames } from '../pools/pool-names.ts';
 
 export const TenantName = z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'expected a name of lower-case letters, digits and -');
 
@@ -11,6 +12,8 @@ export const PolicyChange = z.strictObject({
   maxGpus: z.number().int().min(0).max(100_000).nullable().optional(),
   /** Replaces the hosts that the tenant's jobs may ask for. */
   allowHosts: HostPatterns.optional(),
+  /** Replaces the pools to which its work is bound. An empty list ends the binding. */
+  pools: PoolNames.optional(),
 });
 export type PolicyChange = z.input<typeof PolicyChange>;
 
@@ -22,4 +25,6 @@ export interface TenantSummary {
   readonly maxGpus: number | null;
   /** Absent if there are none. */
   readonly allowHosts?: readonly string[];
+  /** Its work runs only in these pools. Absent if it is not bound. */
+  readonly pools?: readonly string[];
 }

@@ -22,17 +22,25 @@ export type SamplingDefaults = z.infer<typeof SamplingDefaults>;
 
 /** Which machines may run a model, whole or in stages. Absent fields set no limit. */
 export interface DeviceLimits {
-  /** Only devices that were enrolled as trusted. */
+  /** Only trusted devices. */
   readonly trustedOnly?: true | undefined;
   /** Only devices that report one of these sites. */
   readonly sites?: readonly string[] | undefined;
+  /** Only devices in one of these device pools. */
+  readonly pools?: readonly string[] | undefined;
 }
 
-export function permits(
-  { trustedOnly, sites }: DeviceLimits,
-  { trusted, site }: { readonly trusted?: boolean | undefined; readonly site?: string | null | undefined },
-): boolean {
-  return (trustedOnly !== true || trusted === true) && (sites === undefined || (site != null && sites.includes(site)));
+interface LimitedDevice {
+  readonly trusted?: boolean | undefined;
+  readonly site?: string | null | undefined;
+  readonly pools?: readonly string[] | undefined;
+}
+
+/** Whether the model may be on the device. Whose prompts the device may have is decided by `mayHave`. */
+export function permits({ trustedOnly, sites, pools }: DeviceLimits, device: LimitedDevice): boolean {
+  if (trustedOnly === true && device.trusted !== true) return false;
+  if (sites !== undefined && (device.site == null || !sites.includes(device.site))) return false;
+  return pools === undefined || device.pools?.some((pool) => pools.includes(pool)) === true;
 }
 
 /** What an administrator has set for a model, apart from its context size. */

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { ModelPurpose } from '../gguf/gguf-purpose.ts';
 import type { ModelEngine } from '../jobs/requirements.ts';
+import { PoolNames } from '../pools/pool-names.ts';
 import { DeviceId, Label, MODEL_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
 import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
@@ -84,6 +85,8 @@ export const ConfigureModel = z.strictObject({
   trustedOnly: z.boolean().optional(),
   /** Replaces all sites. An empty list permits every site. */
   sites: z.array(Label).max(64).optional(),
+  /** Replaces the device pools to which the model is limited. An empty list ends the limit. */
+  pools: PoolNames.optional(),
 });
 export type ConfigureModel = z.infer<typeof ConfigureModel>;
 

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { MAX_JOB_POOLS, PoolName } from '../pools/pool-names.ts';
 import { DeviceId, Label } from '../primitives.ts';
 
 /**
@@ -68,6 +69,8 @@ export const Constraints = z.strictObject({
   owner: z.enum(['away', 'any']).default('away'),
   /** Degrees Celsius of the hottest sensor; machines without a sensor pass. */
   maxCelsius: z.number().min(20).max(150).default(90),
+  /** Use only machines in these pools. Unlike a site, which a machine names itself, a pool is assigned by an admin. */
+  pools: z.array(PoolName).min(1).max(MAX_JOB_POOLS).optional(),
   /** Use only machines at these sites. */
   sites: z.array(Label).min(1).max(100).optional(),
   /** Prefer machines of these sites, such as those near the data; use others when they are full. */

@@ -8,6 +8,7 @@ const BUSY = ['reserved', 'emptying', 'slots', 'cores', 'memory', 'disk', 'vram'
 export const DEVICE_REASONS = [
   'absent',
   'revoked',
+  'pool',
   'draining',
   'paused',
   'suspended',
@@ -52,6 +53,7 @@ export const BUSY_REASONS: ReadonlySet<DeviceReason> = new Set(BUSY);
 export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   absent: 'not connected',
   revoked: 'revoked',
+  pool: 'are outside the job’s device pools',
   draining: 'are draining and accept no new work',
   paused: 'were paused by their owner',
   suspended: 'lost their connection a moment ago',

@@ -1,3 +1,4 @@
+import { poolLack } from '#actors/job/explain-pools.ts';
 import type { ExplainedWait } from '#actors/job/read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
 import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
@@ -5,6 +6,7 @@ import { reputationBlock } from '#actors/placement/hard-filters.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
+import { insideText } from '#contract/pools/pool-words.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 /** With these vitals, only a device's hardware and software can exclude it. */
@@ -54,7 +56,7 @@ const FILTER_ORDER = [...Object.keys(REQUIREMENTS), ...Object.keys(BARS)] as Dev
  * Why no enrolled device can ever take the shard; null if one can. Devices that are not connected count with the capabilities that they last
  * reported. Of several unmet requirements, it names the one of the devices that came closest.
  */
-function unplaceable(demand: Demand, devices: readonly DeviceRow[], barred: ExplainedWait['barred']): JobWait | null {
+function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | null {
   const reasons = new Set<DeviceReason>();
   for (const device of devices) {
     const { id, state, capabilities } = device;
@@ -62,16 +64,24 @@ function unplaceable(demand: Demand, devices: readonly DeviceRow[], barred: Expl
     const node =
       idleNodes.get(device) ?? fleetNode({ device: id, capabilities, vitals: IDLE, trusted: device.trusted, isBuilder: device.builder });
     idleNodes.set(device, node);
+    node.membership = { pools: device.pools ?? [], rules };
     const unmet = reputationBlock(node, demand, undefined, 0);
     const reason = unmet ?? barred.get(id);
     if (reason === undefined) return null;
     reasons.add(reason);
   }
+  const { scope } = demand;
+  const hasOutsiders = reasons.delete('pool');
   const reason = FILTER_ORDER.findLast((one) => reasons.has(one));
-  if (reason === undefined) return null;
+  if (reason === undefined) {
+    const lack = hasOutsiders && reasons.size === 0 ? poolLack({ rules, scope, devices }, reasons) : null;
+    return lack === null ? null : { status: 'unplaceable', reason: 'pool', text: lack };
+  }
   const requirement = REQUIREMENTS[reason]?.(demand);
-  const text =
-    requirement === undefined ? BARS[reason] : `no device ${reasons.size > 1 ? 'that meets its other requirements ' : ''}${requirement}`;
+  const where = hasOutsiders ? `${insideText(rules, scope)} ` : '';
+  const which = `${where}${reasons.size > 1 ? 'that meets its other requirements ' : ''}`;
+  const bar = hasOutsiders ? `${BARS[reason]} (only devices ${where}count)` : BARS[reason];
+  const text = requirement === undefined ? bar : `no device ${which}${requirement}`;
   return text === undefined ? null : { status: 'unplaceable', reason, text };
 }
 
@@ -82,7 +92,8 @@ export interface WaitFacts extends ExplainedWait {
 }
 
 /** Condenses the explanation of `--why` into one line for lists. */
-export function describeWait({ why, blocks, barred, demand, devices, ahead }: WaitFacts): JobWait {
+export function describeWait(facts: WaitFacts): JobWait {
+  const { why, blocks, ahead } = facts;
   if (why.hold !== 'none' || why.eligible > 0) return { status: 'waiting', reason: why.hold, text: why.text };
   const busy = why.reasons.find(({ reason }) => BUSY_REASONS.has(reason));
   if (busy !== undefined) {
@@ -91,8 +102,8 @@ export function describeWait({ why, blocks, barred, demand, devices, ahead }: Wa
     if ((blocks?.holders?.size ?? 0) > 0) return { ...wait, text: 'behind the jobs of another tenant' };
     return { ...wait, text: `the suitable devices ${busy.text}` };
   }
-  const never = unplaceable(demand, devices, barred);
+  const never = unplaceable(facts);
   if (never !== null) return never;
-  const passing = why.reasons.find(({ reason }) => reason !== 'revoked' && !(reason in REQUIREMENTS));
+  const passing = why.reasons.find(({ reason }) => reason !== 'revoked' && reason !== 'pool' && !(reason in REQUIREMENTS));
   return { status: 'waiting', reason: passing?.reason ?? 'none', text: why.text };
 }

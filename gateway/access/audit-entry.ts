@@ -25,6 +25,7 @@ const RECORDED_FIELDS = [
   'name', 'tenant', 'role', 'models', 'ttlSeconds', 'uses', 'owner', 'trusted', 'weight', 'maxRunning', 'maxGpus',
   'requestsPerMinute', 'tokensPerMinute', 'monthlyTokens', 'device', 'app', 'graceSeconds', 'dryRun', 'quarantine', 'size',
   'aliases', 'contextSize', 'sequences', 'kvCache', 'keepLoaded', 'trustedOnly', 'sites', 'split', 'allowHosts',
+  'pools', 'tenants', 'devices',
 ];
 const MAX_TEXT_LENGTH = 200;
 /** A user may paste a key, token or code where its id belongs. */

@@ -59,7 +59,7 @@ const ALLOWED: Readonly<Partial<Record<Role, ReadonlySet<string>>>> = {
     'GET /api/environments', 'GET /api/environments/:id', 'GET /api/environments/:id/lock', 'GET /api/builders',
     'GET /api/log', 'GET /api/log/growth', 'GET /api/log/keys', 'GET /api/receipts/:id',
     'GET /api/cluster', 'GET /api/devices', 'GET /api/devices/:id', 'GET /api/devices/:id/trust',
-    'GET /api/devices/:id/activity', 'GET /api/history',
+    'GET /api/devices/:id/activity', 'GET /api/history', 'GET /api/pools',
     'GET /api/trust', 'GET /api/models/:name/fit',
     'GET /api/models', 'GET /api/models/:name/settings', 'GET /v1/models', 'GET /v1/models/*', 'GET /api/usage', 'GET /api/events', 'GET /metrics',
   ]),

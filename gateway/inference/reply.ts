@@ -173,6 +173,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
         contextSize: found.model.contextSize,
         work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
         usage: { tenant: by.tenant, apiKey: by.keyId },
+        pools: by.pools,
         sharesPrompt: choice > 0 || options.isPromptCharged === true,
         quorum: options.quorum,
         ...waitingAs(options.tier),

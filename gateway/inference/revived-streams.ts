@@ -75,15 +75,15 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
     return revived;
   }
 
-  return ({ message, device, ref }) => {
+  return ({ message, device, ref, allows }) => {
     const note = openNote(services.key.publicKey, message);
     const resumed = note && resume(note.shown, note.model);
-    if (note === null || resumed === null) return null;
+    if (note === null || resumed === null || !allows(note)) return null;
     const { id, tier, choice, events } = resumed;
     const known = incomplete.get(id) ?? open(resumed, note);
     if (known === null || known.choices.has(choice.index)) return null;
     const { reply, kept, choices, complete } = known;
-    const { tenant, apiKey, generation, model } = note;
+    const { tenant, pools, apiKey, generation, model } = note;
     choices.set(choice.index, events);
     if (choices.size === choice.of) complete();
     kept.append(events.begin(), choice.index);
@@ -93,6 +93,7 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
       models,
       work: { request: withoutAnswer(message.request) },
       usage: { tenant, apiKey },
+      pools,
       sharesPrompt: choice.index % choice.n > 0,
       ...waitingAs(tier),
       sink: reply.sinkOf(choice.index),
@@ -101,7 +102,7 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
     });
     reply.begun(owner);
     services.log.info({ generation, model, device }, 'stream resumed');
-    return owner;
+    return { owner, scope: { tenant, pools } };
   };
 }
 

@@ -28,6 +28,7 @@ export function startScoredReply(args: Pick<GatewayArgs, 'generate' | 'randomId'
       pool: found.pool,
       work: { task: taskOf(request, scoring) },
       usage: { tenant: by.tenant, apiKey: by.keyId },
+      pools: by.pools,
       ...waitingAs(options.tier),
       sink: { ...tasks.sinkOf(index), values: ({ likelihoods = [] }) => void scored[index]?.push(...likelihoods) },
     });

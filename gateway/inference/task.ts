@@ -44,6 +44,7 @@ export async function startTask(context: InferenceContext, call: Call, task: Tas
     pool: found.pool,
     work: { task: task.task },
     usage: { tenant: call.by.tenant, apiKey: call.by.keyId },
+    pools: call.by.pools,
     ...waitingAs(tierFor(call, task.tier)),
     sink: {
       started: (where) => void (device ??= where),

@@ -6,6 +6,7 @@ import { ClusterReport } from '#contract/api/cluster-report.ts';
 import { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
 import { DeviceActivity, DeviceAvailability, GridHistory } from '#contract/api/history.ts';
 import { DeviceSummary, DeviceTrust, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import { DeletedPool, DeviceChange, NewPool, PoolChange, PoolDevices, PoolSummary } from '#contract/api/pools.ts';
 import { SweepOrder } from '#contract/api/sweep-report.ts';
 import { SecretChange, SecretSummary } from '#contract/api/secrets.ts';
 import { PolicyChange } from '#contract/api/tenant-policy.ts';
@@ -35,6 +36,7 @@ import * as jobs from '../rest/job-routes.ts';
 import * as log from '../rest/log-routes.ts';
 import * as models from '../rest/model-routes.ts';
 import * as objects from '../rest/object-routes.ts';
+import * as pools from '../rest/pool-routes.ts';
 import * as receipts from '../rest/receipt-routes.ts';
 import * as secrets from '../rest/secret-routes.ts';
 import * as signIn from '../rest/sign-in-routes.ts';
@@ -46,8 +48,8 @@ import { BINARY, type Operations } from './operation.ts';
 /** The schemas that get a name of their own in the document. Other bodies are named after their operation. */
 // prettier-ignore
 export const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
-  AnswerReceipt, ClusterReport, DeviceSummary, DeviceTrust, EnrolReply, EnvironmentSummary, JobSummary, LogGrowth, Receipt, ShardDetail, SignedHead,
-  SignedKeyList, Submission, WhyPending,
+  AnswerReceipt, ClusterReport, DeviceSummary, DeviceTrust, EnrolReply, EnvironmentSummary, JobSummary, LogGrowth, PoolSummary, Receipt, ShardDetail,
+  SignedHead, SignedKeyList, Submission, WhyPending,
 };
 
 const admin = true;
@@ -55,6 +57,7 @@ const job = { params: jobs.ById };
 const shard = { params: jobs.ByShard };
 const device = { params: devices.ById };
 const model = { params: models.ByName };
+const pool = { admin, params: pools.ByName } as const;
 const SUBMIT =
   'The caller chooses `id`, so repeating a request creates one job. The defaults shown are those of a spec with `module`; docs/job-spec.md has those of a spec with `run`.';
 const UPLOAD =
@@ -115,10 +118,19 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/log/growth': { id: 'getLogGrowth', summary: 'Get a proof that the manifest log has only grown', query: log.From, response: LogGrowth },
     'GET /api/log/keys': { id: 'listFormerKeys', summary: 'Get the signed list of former device keys', response: SignedKeyList },
   },
+  Pools: {
+    'GET /api/pools': { id: 'listPools', summary: 'List the device pools that admit the key’s tenant; an admin gets all', response: z.array(PoolSummary) },
+    'POST /api/pools': { id: 'createPool', summary: 'Create a device pool', admin, body: NewPool, status: 201, response: PoolSummary },
+    'PUT /api/pools/:name': { id: 'changePool', summary: 'Replace the tenants that a pool admits', ...pool, body: PoolChange, response: PoolSummary },
+    'DELETE /api/pools/:name': { id: 'deletePool', summary: 'Delete a pool; its devices and tenants get no other work or devices', ...pool, response: DeletedPool },
+    'POST /api/pools/:name/add': { id: 'addToPool', summary: 'Put devices into a pool', ...pool, body: PoolDevices, response: PoolSummary },
+    'POST /api/pools/:name/remove': { id: 'removeFromPool', summary: 'Take devices out of a pool, also out of a deleted one', ...pool, body: PoolDevices },
+  },
   Devices: {
     'GET /api/cluster': { id: 'getCluster', summary: 'Get the capacity and load of the grid', response: ClusterReport },
     'GET /api/devices': { id: 'listDevices', summary: 'List devices', response: z.array(DeviceSummary) },
     'GET /api/devices/:id': { id: 'getDevice', summary: 'Get a device', ...device, response: DeviceSummary },
+    'PUT /api/devices/:id': { id: 'changeDevice', summary: 'Rename a device, grant or withdraw its trust, or replace its pools', admin, ...device, body: DeviceChange, response: DeviceSummary },
     'GET /api/devices/:id/activity': { id: 'getDeviceActivity', summary: 'List the attempts that a device runs now', ...device, response: DeviceActivity },
     'GET /api/devices/:id/availability': { id: 'getDeviceAvailability', summary: 'Get the status of a device over the last 24 hours', admin, ...device, response: DeviceAvailability },
     'GET /api/devices/:id/trust': { id: 'getDeviceTrust', summary: 'Get the reputation of a device', ...device, response: DeviceTrust },
@@ -167,7 +179,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/keys/:id/limits': { id: 'getKeyLimits', summary: 'Get the rate limits of a key', admin, params: usage.ById },
     'PUT /api/keys/:id/limits': { id: 'setKeyLimits', summary: 'Replace the rate limits of a key', admin, params: usage.ById, body: usage.Limits },
     'GET /api/tenants': { id: 'listTenants', summary: 'List the weights and quotas of tenants', admin },
-    'PUT /api/tenants/:name': { id: 'setTenantPolicy', summary: 'Change the weight, quotas or allowed hosts of a tenant', admin, params: tenants.ByName, body: PolicyChange },
+    'PUT /api/tenants/:name': { id: 'setTenantPolicy', summary: 'Change the weight, quotas, allowed hosts or pools of a tenant', admin, params: tenants.ByName, body: PolicyChange },
     'GET /api/secrets': { id: 'listSecrets', summary: 'List the names of secrets; an admin gets those of all tenants', query: secrets.OfTenant, response: SecretSummary.array() },
     'PUT /api/secrets/:name': { id: 'setSecret', summary: 'Create or replace a secret', params: secrets.ByName, body: SecretChange, response: SecretSummary },
     'DELETE /api/secrets/:name': { id: 'deleteSecret', summary: 'Delete a secret', params: secrets.ByName, query: secrets.OfTenant },

@@ -2,8 +2,10 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import { ASK } from '#actors/ask-deadlines.ts';
+import { requirePools } from '#actors/pools/require-pools.ts';
 import { ModelPattern, Role } from '#contract/api/access.ts';
 import { TenantName } from '#contract/api/tenant-policy.ts';
+import { PoolNames } from '#contract/pools/pool-names.ts';
 import { Label } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -33,6 +35,7 @@ export const NewToken = z.strictObject({
     .default(86_400),
   owner: Label.optional(),
   trusted: z.boolean().default(false),
+  pools: PoolNames.optional(),
 });
 export const ById = z.object({ id: z.string().min(1).max(100) });
 
@@ -68,6 +71,7 @@ export function adminRoutes(app: FastifyInstance, { tenants, services, tls }: Ga
   app.post('/api/tokens', async (request, reply) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { owner, ...token } = parse(NewToken, request.body ?? {});
+    await requirePools(services.store, token.pools);
     const made = await tenants.createToken({ ...token, ...(owner === undefined ? {} : { owner }) }, ASK);
     // A certificate from an authority needs no pin, and its key may change at each renewal.
     return reply.code(201).send({ ...made, gridKey: services.key.publicKey, pin: tls?.isSelfSigned === true ? tls.pin : null });

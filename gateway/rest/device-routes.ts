@@ -5,6 +5,7 @@ import { GRACE_SECONDS } from '#actors/device/draining.ts';
 import { requireObjects } from '#actors/ownership/claim-objects.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { CONNECT_SECONDS, MAX_AGENT_PACKAGE_BYTES } from '#contract/agent/agent-update.ts';
+import { DeviceChange } from '#contract/api/pools.ts';
 import { DeviceId, Sha256 } from '#contract/primitives.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -20,7 +21,7 @@ export const UpdateOrder = z.strictObject({
 const PACKAGE_URL_SECONDS = 3_600;
 export const OfApp = z.strictObject({ app: Sha256 });
 
-export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, services, host, randomId }: GatewayArgs): void {
+export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, pools, services, host, randomId }: GatewayArgs): void {
   app.get('/api/devices', async (request) => {
     await authenticate(tenants, bearerOf(request));
     return deviceService.list();
@@ -29,6 +30,13 @@ export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, ser
   app.get('/api/devices/:id', async (request) => {
     await authenticate(tenants, bearerOf(request));
     return deviceService.find(parse(ById, request.params).id);
+  });
+
+  app.put('/api/devices/:id', async (request) => {
+    requireAdmin(await authenticate(tenants, bearerOf(request)));
+    const { id } = parse(ById, request.params);
+    await pools.changeDevice(id, parse(DeviceChange, request.body ?? {}));
+    return deviceService.find(id);
   });
 
   app.get('/api/devices/:id/activity', async (request) => {

@@ -1,7 +1,9 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
+import { requirePools } from '#actors/pools/require-pools.ts';
 import { PolicyChange, TenantName, type TenantSummary } from '#contract/api/tenant-policy.ts';
+import { poolsField } from '#store/pools.ts';
 import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -9,17 +11,20 @@ import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts
 
 export const ByName = z.object({ name: TenantName });
 
-/** Quotas, weights and allowed hosts of tenants: administrators only. */
-export function tenantRoutes(app: FastifyInstance, { tenants, services, placement, host }: GatewayArgs): void {
+/** Quotas, weights, allowed hosts and pools of tenants: administrators only. */
+export function tenantRoutes(app: FastifyInstance, { tenants, services, placement, pools, host }: GatewayArgs): void {
   app.get('/api/tenants', async (request): Promise<TenantSummary[]> => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return Array.from(await services.store.tenantPolicies(), ([name, policy]) => ({ name, ...policy }));
+    const [policies, { bound }] = await Promise.all([services.store.tenantPolicies(), services.store.poolRules()]);
+    return Array.from(policies, ([name, policy]) => ({ name, ...policy, ...poolsField(bound.get(name)) }));
   });
 
   app.put('/api/tenants/:name', async (request): Promise<TenantSummary> => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const { name } = parse(ByName, request.params);
     const change = parse(PolicyChange, request.body ?? {});
+    const bound = (await services.store.poolRules()).bound.get(name);
+    await requirePools(services.store, change.pools, bound);
     const before = (await services.store.tenantPolicies()).get(name) ?? DEFAULT_POLICY;
     const { allowHosts = before.allowHosts ?? [] } = change;
     const policy = {
@@ -30,6 +35,7 @@ export function tenantRoutes(app: FastifyInstance, { tenants, services, placemen
     };
     await services.store.setTenantPolicy(name, policy, host.clock.wall());
     placement.policiesChanged();
-    return { name, ...policy };
+    if (change.pools !== undefined) await pools.bind(name, change.pools);
+    return { name, ...policy, ...poolsField(change.pools ?? bound) };
   });
 }

@@ -12,7 +12,7 @@ import { rename } from '#runtime/os/rename.ts';
 
 import { diskReader, isMissing, nullIfMissing, objectFile, openToRead, quarantineFile } from './disk-reader.ts';
 import { checkedName, checkExpectation, checkReceived, tooLarge } from './validation.ts';
-import { createObjectHandler } from './object-handler.ts';
+import { createObjectHandler, type MayRead } from './object-handler.ts';
 import { isSha256, type ObjectRef, type Objects } from './objects.ts';
 import { createUrlSigner } from './signed-url.ts';
 import { stagingArea } from './staging.ts';
@@ -54,7 +54,7 @@ export interface DiskObjectsOptions {
 
 export interface DiskObjects extends Objects {
   /** Serves the signed URLs (`/objects/...`): PUT, GET with ranges, and HEAD. Responds to every request and never rejects. */
-  handle(request: IncomingMessage, response: ServerResponse): Promise<void>;
+  handle(request: IncomingMessage, response: ServerResponse, mayRead?: MayRead): Promise<void>;
 }
 
 const FOUR_GIB = 4 * 1024 ** 3;

@@ -26,6 +26,9 @@ export interface ObjectHandlerOptions {
   readonly onDefect: (error: unknown) => void;
 }
 
+/** Whether the reader of a restricted URL may still have its object. */
+export type MayRead = (reader: string) => Promise<boolean>;
+
 /** After an early refusal, this much of the body is read and discarded, because a client that is still sending reads no response. */
 const DRAIN_BYTES = 4 * 1024 * 1024;
 
@@ -99,10 +102,12 @@ export function createObjectHandler({ objects, store, signer, onDefect }: Object
     response.end();
   }
 
-  return async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+  return async (request: IncomingMessage, response: ServerResponse, mayRead?: MayRead): Promise<void> => {
     try {
       const method = request.method ?? '';
       const ref = signer.check(method, request.url ?? '');
+      if (ref.reader !== undefined && (await mayRead?.(ref.reader)) === false)
+        throw new GridError('FORBIDDEN', 'this URL was given to a device that may no longer have the object');
       await (method === 'PUT' ? put(request, response, ref) : get(request, response, ref));
     } catch (error) {
       await refuse(request, response, error);

@@ -10,12 +10,17 @@ import { isSha256, objectKey, type ObjectRef, type SignedRequest } from './objec
  * URLs that permit one operation for a limited time: `/objects/sha256/<hex>?e=<expiry>&n=<size>&sig=<signature>`. The signature is an HMAC
  * over method, key, expiry, hash and size, so none of them can be changed. A URL can be reused until it expires, which is harmless because
  * the hash fixes the bytes. The URL of a staged upload also has `&area=<hex>`, which the signature covers.
+ *
+ * A URL can be restricted to a reader afterwards, without the secret: `&for=<reader>` is added, and the signature is replaced by an HMAC of
+ * the reader under the old one. The server then asks whether that reader may still have the object.
  */
 
 /** The object that a signed URL names. */
 export interface SignedTarget extends ObjectRef {
   /** The staging area that receives the upload. */
   readonly area?: string;
+  /** The reader to which `restrictTo` has restricted the URL. */
+  readonly reader?: string;
 }
 
 export interface UrlSigner {
@@ -68,8 +73,10 @@ export function createUrlSigner({ secret, baseUrl, clock }: UrlSignerOptions): U
       const parameters = new URLSearchParams(query);
       const expires = wholeNumber(parameters.get('e'));
       const area = parameters.get('area');
-      const ref = { sha256, size: wholeNumber(parameters.get('n')), ...(isSha256(area) && { area }) };
-      const expected = signatureOf(method === 'HEAD' ? 'GET' : method, ref, expires);
+      const reader = parameters.get('for');
+      const ref = { sha256, size: wholeNumber(parameters.get('n')), ...(isSha256(area) && { area }), ...(reader !== null && { reader }) };
+      const unrestricted = signatureOf(method === 'HEAD' ? 'GET' : method, ref, expires);
+      const expected = reader === null ? unrestricted : restricted(unrestricted, reader);
       const given = Buffer.from(parameters.get('sig') ?? '', 'base64url');
       if (given.length !== expected.length || !timingSafeEqual(given, expected)) {
         throw new GridError('FORBIDDEN', `this URL is not signed for ${method}, or was altered`, {
@@ -81,6 +88,21 @@ export function createUrlSigner({ secret, baseUrl, clock }: UrlSignerOptions): U
       return ref;
     },
   };
+}
+
+const SIGNATURE = '&sig=';
+
+/** Restricts a signed download to a reader. The request of another store, such as S3, is returned unchanged. */
+export function restrictTo(reader: string, request: SignedRequest): SignedRequest {
+  const { url } = request;
+  const at = url.lastIndexOf(SIGNATURE);
+  if (at < 0 || request.method !== 'GET') return request;
+  const signature = restricted(Buffer.from(url.slice(at + SIGNATURE.length), 'base64url'), reader).toString('base64url');
+  return { ...request, url: `${url.slice(0, at)}&for=${encodeURIComponent(reader)}${SIGNATURE}${signature}` };
+}
+
+function restricted(signature: Buffer, reader: string): Buffer {
+  return createHmac('sha256', signature).update(reader).digest();
 }
 
 /** Returns -1, which is never signed, for anything but a canonical decimal number, such as `1e3`, ` 5` or `05`. */

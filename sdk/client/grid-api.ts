@@ -3,6 +3,7 @@ import { deviceRoutes } from './api/devices.ts';
 import { jobRoutes } from './api/jobs.ts';
 import { modelRoutes } from './api/models.ts';
 import { operationRoutes } from './api/operations.ts';
+import { poolRoutes } from './api/pools.ts';
 import { type Transport, verbsOf } from './api/transport.ts';
 
 /**
@@ -11,6 +12,13 @@ import { type Transport, verbsOf } from './api/transport.ts';
  */
 export function createGridApi(transport: Transport) {
   const verbs = verbsOf(transport);
-  return { ...jobRoutes(verbs), ...deviceRoutes(verbs), ...modelRoutes(verbs), ...accessRoutes(verbs), ...operationRoutes(verbs) };
+  return {
+    ...jobRoutes(verbs),
+    ...deviceRoutes(verbs),
+    ...poolRoutes(verbs),
+    ...modelRoutes(verbs),
+    ...accessRoutes(verbs),
+    ...operationRoutes(verbs),
+  };
 }
 export type GridApi = ReturnType<typeof createGridApi>;

@@ -51,6 +51,8 @@ export const EnrolmentToken = defineEntity({
     trusted: p.boolean(),
     /** The devices that enrol with this token build environments. */
     builder: p.boolean().default(false),
+    /** The pools of the devices that enrol with this token; null for none. */
+    pools: p.json<string[]>().nullable(),
   },
   checks: [{ name: 'enrolment_tokens_uses_left_check', expression: 'uses_left >= 0' }],
 });

@@ -44,5 +44,7 @@ export const Device = defineEntity({
     trusted: p.boolean(),
     /** An admin lets the device build environments. */
     builder: p.boolean().default(false),
+    /** The names of its pools, which may have been deleted; null for none. */
+    pools: p.json<string[]>().nullable(),
   },
 });

@@ -1,3 +1,4 @@
+import { poolsField } from '../pools.ts';
 import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../shard-rules.ts';
 import { storableText } from '../storable-text.ts';
 import type { DeviceRow } from '../rows.ts';
@@ -44,6 +45,7 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
           principal: token.principal,
           trusted: token.trusted,
           ...(token.builder === true && { builder: true }),
+          ...poolsField(token.pools),
         };
         tx.put(tables.devices, row.id, { row, enrolledWith: tokenHash });
         return { ...row };

@@ -7,6 +7,7 @@ import type { Store } from '../store.ts';
 import { accessLogMethods } from './access-log.ts';
 import { accessMethods } from './access.ts';
 import { answerMethods } from './answers.ts';
+import { poolMethods } from './pools.ts';
 import { reuseMethods } from './reused-shards.ts';
 import { attemptReportMethods } from './attempt-reports.ts';
 import { checkpointMethods } from './checkpoints.ts';
@@ -90,6 +91,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...environmentMethods(connection, tables),
         ...gridHistoryMethods(connection, tables),
         ...deviceMethods(connection, tables),
+        ...poolMethods(connection, tables),
         ...jobMethods(connection, tables),
         ...openWorkMethods(connection, tables),
         ...recordMethods(connection, tables),

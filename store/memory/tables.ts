@@ -12,6 +12,7 @@ import type { AnswerRow } from '../answers.ts';
 import type { AttemptReportRow, LogRow } from '../attempt-reports.ts';
 import type { HistoryBucketRow } from '../grid-history.ts';
 import type { CheckpointRow } from '../objects.ts';
+import { FIRST_STAMP } from '../pools.ts';
 import type { ShardUnderChange } from '../shard-rules.ts';
 import type { ReputationUnderChange } from '../reputation-rules.ts';
 import { PARTITIONS, StaleEpoch } from '../store.ts';
@@ -94,6 +95,12 @@ export interface Tables {
   auditEventIds: number;
   readonly tokens: Map<string, MemoryToken>;
   readonly devices: Map<string, MemoryDevice>;
+  /** The tenants of each pool, and the pools of each bound tenant. */
+  readonly pools: Map<string, readonly string[]>;
+  readonly poolBindings: Map<string, readonly string[]>;
+  readonly poolStamp: { stamp: string };
+  /** The last stamp issued. It is not rolled back. */
+  poolStamps: number;
   /** In the order in which they ended. */
   readonly formerKeys: FormerKey[];
   readonly jobs: Map<string, MemoryJob>;
@@ -157,6 +164,10 @@ export function emptyTables(): Tables {
     auditEventIds: 0,
     tokens: new Map(),
     devices: new Map(),
+    pools: new Map(),
+    poolBindings: new Map(),
+    poolStamp: { stamp: FIRST_STAMP },
+    poolStamps: 0,
     formerKeys: [],
     jobs: new Map(),
     deletedJobs: new Map(),

@@ -2,6 +2,7 @@ import { sql } from 'kysely';
 
 import { storableText } from '../storable-text.ts';
 import type { DeviceRow } from '../rows.ts';
+import { namesColumn } from './pools.ts';
 import { DEVICE_COLUMNS, type DeviceRecord, deviceRow } from './rows.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
@@ -37,11 +38,12 @@ interface Token {
   principal: string;
   trusted: boolean;
   builder: boolean;
+  pools: string[] | null;
 }
 
 async function lockToken(tx: Tx, hash: string): Promise<Token | undefined> {
   const { rows } = await sql<Token>`
-    select uses_left, expires_at, principal, trusted, builder from enrolment_tokens where hash = ${hash} for update
+    select uses_left, expires_at, principal, trusted, builder, pools from enrolment_tokens where hash = ${hash} for update
   `.execute(tx);
   return rows[0];
 }
@@ -61,9 +63,9 @@ async function findByKey(tx: Tx, publicKey: string): Promise<(DeviceRecord & { e
 
 async function insertDevice(tx: Tx, token: Token & { hash: string }, device: NewDevice, at: number): Promise<DeviceRow> {
   const { rows } = await sql<DeviceRecord>`
-    insert into devices as d (id, name, public_key, state, state_at, enrolled_at, enrolled_with, principal, trusted, builder)
+    insert into devices as d (id, name, public_key, state, state_at, enrolled_at, enrolled_with, principal, trusted, builder, pools)
     values (${device.id}, ${storableText(device.name)}, ${device.publicKey}, 'enrolled', ${at}, ${at}, ${token.hash},
-      ${token.principal}, ${token.trusted}, ${token.builder})
+      ${token.principal}, ${token.trusted}, ${token.builder}, ${namesColumn(token.pools)}::jsonb)
     returning ${DEVICE_COLUMNS}
   `.execute(tx);
   const [record] = rows;

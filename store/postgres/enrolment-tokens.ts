@@ -1,6 +1,7 @@
 import type { MikroORM } from '@mikro-orm/postgresql';
 
 import { EnrolmentToken } from '../entities/access.ts';
+import { poolsField } from '../pools.ts';
 import { principalOf } from '../principal.ts';
 import { storableText } from '../storable-text.ts';
 import type { EnrolmentTokenRow } from '../rows.ts';
@@ -14,14 +15,16 @@ export interface NewEnrolmentToken {
   readonly owner?: string;
   readonly trusted?: boolean;
   readonly builder?: boolean;
+  readonly pools?: readonly string[] | undefined;
 }
 
 export async function createEnrolmentToken(orm: MikroORM, token: NewEnrolmentToken): Promise<void> {
   const { hash, name, uses, expiresAt, createdAt, owner, trusted = false, builder = false } = token;
   const principal = principalOf(hash, owner);
+  const pools = token.pools === undefined ? null : [...token.pools];
   await orm.em
     .fork()
-    .insert(EnrolmentToken, { hash, name: storableText(name), usesLeft: uses, expiresAt, createdAt, principal, trusted, builder });
+    .insert(EnrolmentToken, { hash, name: storableText(name), usesLeft: uses, expiresAt, createdAt, principal, trusted, builder, pools });
 }
 
 export async function listEnrolmentTokens(orm: MikroORM, at: number): Promise<readonly EnrolmentTokenRow[]> {
@@ -34,8 +37,10 @@ export async function findEnrolmentToken(orm: MikroORM, hash: string): Promise<E
   return token && rowOf(token);
 }
 
-function rowOf({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted }: EnrolmentTokenRow): EnrolmentTokenRow {
-  return { hash, name, usesLeft, createdAt, expiresAt, principal, trusted };
+type TokenRecord = Omit<EnrolmentTokenRow, 'pools'> & { readonly pools?: readonly string[] | null | undefined };
+
+function rowOf({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted, pools }: TokenRecord): EnrolmentTokenRow {
+  return { hash, name, usesLeft, createdAt, expiresAt, principal, trusted, ...poolsField(pools) };
 }
 
 /** A machine that already enrolled with the token can still use it to look up its device. */

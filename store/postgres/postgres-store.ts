@@ -32,6 +32,7 @@ import { findJob } from './find-job.ts';
 import { listJobs } from './list-jobs.ts';
 import { attemptsOf, shardsOf, shardStates } from './read-shards.ts';
 import { votesOf } from './read-votes.ts';
+import { poolMethods } from './pools.ts';
 import { recordModels } from './records.ts';
 import { retentionMethods } from './retention.ts';
 import { reuseMethods } from './reused-shards.ts';
@@ -90,6 +91,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
       state === 'revoked' && sessionEpoch === null ? revokeDevice(db, device, at) : setDeviceState(db, { device, sessionEpoch, state, at }),
     rotateKey: (device, { from, to }, at) => rotateKey(db, { device, from, to, at }),
     formerKeys: () => formerKeys(db),
+    ...poolMethods(db),
 
     createJob: (job, epoch) => createJob(db, job, epoch),
     findJob: (id) => findJob(db, id),

@@ -4,6 +4,7 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
 
+import { poolsField } from '../pools.ts';
 import type { AttemptRow, Decided, DeviceRow, JobRow, ShardRow } from '../rows.ts';
 
 /**
@@ -113,7 +114,7 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
   };
 }
 
-export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted, d.builder`;
+export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted, d.builder, d.pools`;
 
 export interface DeviceRecord {
   id: string;
@@ -127,6 +128,7 @@ export interface DeviceRecord {
   principal: string;
   trusted: boolean;
   builder: boolean;
+  pools: string[] | null;
 }
 
 export function deviceRow(r: DeviceRecord): DeviceRow {
@@ -142,6 +144,7 @@ export function deviceRow(r: DeviceRecord): DeviceRow {
     principal: r.principal,
     trusted: r.trusted,
     ...(r.builder && { builder: true }),
+    ...poolsField(r.pools),
   };
 }
 

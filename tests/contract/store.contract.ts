@@ -12,6 +12,7 @@ import { storeGridHistoryContract } from './store-grid-history.contract.ts';
 import { storeHistoryContract } from './store-history.contract.ts';
 import { storeObjectsContract } from './store-objects.contract.ts';
 import { storeOpenWorkContract } from './store-open-work.contract.ts';
+import { storePoolsContract } from './store-pools.contract.ts';
 import { storeRecordsContract } from './store-records.contract.ts';
 import { storeRetentionContract } from './store-retention.contract.ts';
 import { storeTrustQueriesContract } from './store-trust-queries.contract.ts';
@@ -36,6 +37,7 @@ export function storeContract(open: OpenStore): void {
   storeHistoryContract(open);
   storeGridHistoryContract(open);
   storeEnvironmentsContract(open);
+  storePoolsContract(open);
   storeOpenWorkContract(open);
   storeRetentionContract(open);
 }

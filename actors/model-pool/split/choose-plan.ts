@@ -17,6 +17,13 @@ export interface StockedMachine extends StageMachine, Pick<StageCapacity, 'cache
 const MAX_SLOWDOWN = 1.25;
 const MAX_CANDIDATES = 64;
 
+export const SAME_POOLS = 'the stages of one replica need devices that are in the same device pools';
+
+/** The sets of machines over which one replica can be split. */
+export function bySamePools<M extends { readonly pools?: readonly string[] }>(machines: readonly M[]): M[][] {
+  return [...Map.groupBy(machines, ({ pools = [] }) => pools.join()).values()];
+}
+
 export function planNew(need: SplitNeed, machines: readonly StockedMachine[]): SplitPlan | null {
   // The head decides, because it has the most to lose: its generations go on if it stays.
   const byEnd = machines.flatMap(({ loaded }) => loaded ?? []).sort((a, b) => b.to - a.to);

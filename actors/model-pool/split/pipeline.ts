@@ -33,11 +33,16 @@ const RECONNECT_MS = 5_000;
 /** One invalid frame may be a message that was lost between coordinators. A second one within this time is the stage's fault. */
 const BAD_FRAME_MS = 60_000;
 
-/** One replica of a split model; pipeline.state.ts describes its states. It runs inside the pool of its head's coordinator. */
+/**
+ * One replica of a split model; pipeline.state.ts describes its states. It runs inside the pool of its head's coordinator.
+ *
+ * All its stages are on devices in the same device pools, so a prompt that the head may have may pass through every stage and replacement.
+ */
 export class Pipeline {
   readonly id: string;
   readonly #pool: PoolAccess;
   readonly #claim: StageClaim;
+  readonly #devicePools: readonly string[];
   readonly #onEnd: (end: PipelineEnd) => void;
   readonly #entry: PipelineEntry;
   readonly #timers: readonly Timer[];
@@ -60,10 +65,11 @@ export class Pipeline {
   #found: { readonly ref: DeviceRef; readonly at: number } | null = null;
   #isEnded = false;
 
-  constructor(pool: PoolAccess, onEnd: (end: PipelineEnd) => void) {
+  constructor(pool: PoolAccess, devicePools: readonly string[], onEnd: (end: PipelineEnd) => void) {
     const { context, model } = pool;
     this.id = `${context.clock.wall().toString(36)}-${context.random().toString(36).slice(2, 10)}`;
     this.#pool = pool;
+    this.#devicePools = devicePools;
     this.#claim = { model: model.name, pipeline: this.id };
     this.#onEnd = onEnd;
     this.#entry = new PipelineEntry(pool, () => this.end(this.#isStranded));
@@ -261,7 +267,8 @@ export class Pipeline {
     if (now - this.#searchedAt < (isUrgent ? TICK_MS : RELAXED_SEARCH_MS) || (!isUrgent && wanted().length === 0)) return;
     this.#isPlanning = true;
     this.#searchedAt = now;
-    context.pipe(this.#pool.survey(this.#target.map(({ plan }) => plan.device)), (result) => {
+    const own = this.#target.map(({ plan }) => plan.device);
+    context.pipe(this.#pool.survey(own, { devicePools: this.#devicePools }), (result) => {
       if (this.#isEnded) return;
       this.#isPlanning = false;
       const hosts = result.ok ? result.value : [];
@@ -338,12 +345,15 @@ export class Pipeline {
     let open = added.length;
     for (const member of added) {
       const order = { spec: this.#pool.specOf(member.plan, plan.sequences), pool: context.self, pipeline: this.id };
-      context.pipe(member.host.ref.reserveStage({ ...order, bytes: member.plan.memoryBytes }, RESERVE), (result) => {
-        if (this.#isEnded) return;
-        if (result.ok) this.#setStatus(member, result.value);
-        else this.#lose(member, result.error instanceof Error ? result.error.message : 'it did not reply', 'refused');
-        if (--open === 0) this.#reserved(added, before);
-      });
+      context.pipe(
+        member.host.ref.reserveStage({ ...order, bytes: member.plan.memoryBytes, devicePools: this.#devicePools }, RESERVE),
+        (result) => {
+          if (this.#isEnded) return;
+          if (result.ok) this.#setStatus(member, result.value);
+          else this.#lose(member, result.error instanceof Error ? result.error.message : 'it did not reply', 'refused');
+          if (--open === 0) this.#reserved(added, before);
+        },
+      );
     }
   }
 

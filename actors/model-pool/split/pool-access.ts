@@ -1,12 +1,11 @@
 import type { StageSpec } from '#contract/agent/stage-link.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
-import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { ModelRow } from '#store/rows.ts';
 
-import type { ModelPoolProtocol, StageHost } from '../model-pool.protocol.ts';
+import type { HostQuery, ModelPoolProtocol, StageHost } from '../model-pool.protocol.ts';
 import type { Replicas } from '../replicas.ts';
 import type { StockedMachine } from './choose-plan.ts';
 import type { SplitNeed } from './split-model.ts';
@@ -21,7 +20,7 @@ export interface PoolAccess {
   readonly replicas: Replicas;
   readonly failures: StageFailures;
   /** Asks the devices of all coordinators, among them those in `include`. `limits` defaults to the model's. */
-  survey(include: readonly string[], limits?: DeviceLimits): Promise<readonly StageHost[]>;
+  survey(include: readonly string[], only?: Partial<Pick<HostQuery, 'limits' | 'scope' | 'devicePools'>>): Promise<readonly StageHost[]>;
   /** The hosts that can take a stage of this pipeline now, or of a new one. */
   machinesOf(hosts: readonly StageHost[], pipeline?: string): StockedMachine[];
   /** False for a device in quarantine, and for one outside the model's limits. */

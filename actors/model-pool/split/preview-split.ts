@@ -2,7 +2,7 @@ import { type DeviceLimits, permits } from '#contract/inference/model-settings.t
 import type { SplitPreview } from '#contract/inference/split-plan.ts';
 
 import type { ServingMachine } from '../model-pool.protocol.ts';
-import { candidatesOf, whyNoPlan } from './choose-plan.ts';
+import { bySamePools, candidatesOf, whyNoPlan } from './choose-plan.ts';
 import { planSplit, type StageMachine, tokenMsOf } from './plan-split.ts';
 import { splitNeedOf, type SplitSubject } from './split-model.ts';
 
@@ -23,12 +23,13 @@ export function previewSplit(
   return { stages, sequences: plan.sequences, expectedTokensPerSecond: 1_000 / tokenMsOf(plan.stages) };
 }
 
-/** The most suitable of the machines that may run a stage, with all of their memory free. */
+/** The most suitable of the machines that may run a stage, with all of their memory free, in the largest set that shares its device pools. */
 export function stageMachinesOf(connected: readonly ServingMachine[], limits: DeviceLimits): (StageMachine & { readonly name: string })[] {
   const able = connected.flatMap((machine) => {
     const { device, name = '', backends, site = null, avoided = false, draining } = machine;
     if (device === undefined || backends === undefined || draining === true || !permits(limits, machine)) return [];
     return [{ ...machine, device, name, backends, site, avoided }];
   });
-  return candidatesOf(able, ({ avoided }) => Number(!avoided));
+  const [largest = []] = bySamePools(able).sort((a, b) => b.length - a.length);
+  return candidatesOf(largest, ({ avoided }) => Number(!avoided));
 }

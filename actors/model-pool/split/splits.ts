@@ -2,6 +2,7 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { isSameStage } from '#contract/agent/stage-link.ts';
 import { permits } from '#contract/inference/model-settings.ts';
+import { keyOfScope, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { Context, Reply } from '#runtime/actor/actor.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
@@ -10,7 +11,7 @@ import type { ModelPoolProtocol, ModelPoolRef, ModelsRef, ReplicaReport, StageHo
 import { RETRY_MS } from '../model-pool.state.ts';
 import { cannotLoadError } from '../no-replica.ts';
 import type { Replicas } from '../replicas.ts';
-import { planNew, whyNoPlan } from './choose-plan.ts';
+import { bySamePools, planNew, SAME_POOLS, whyNoPlan } from './choose-plan.ts';
 import { Pipeline, type PipelineEnd } from './pipeline.ts';
 import type { SplitPlan } from './plan-split.ts';
 import { SliceSource } from './slice-source.ts';
@@ -33,8 +34,18 @@ type Outcome = 'loading' | 'nowhere' | ModelPoolRef;
 interface Attempt {
   /** Devices that get no stage. */
   readonly exclude: readonly string[];
+  /** The work for which it is started. Without it, any device pools will do. */
+  readonly scope?: WorkScope | undefined;
   /** It starts a pipeline only if no coordinator has one. */
   readonly isFirst?: boolean;
+}
+
+function keyOf({ exclude, scope }: Attempt): string {
+  return `${exclude.join()} ${scope === undefined ? '' : keyOfScope(scope)}`;
+}
+
+function poolsOfHead({ stages }: SplitPlan, hosts: readonly StageHost[]): readonly string[] {
+  return hosts.find(({ device }) => device === stages.at(-1)?.device)?.pools ?? [];
 }
 
 /** How long an attempt's result stands for further requests, and for loads that nobody waits for. */
@@ -47,9 +58,11 @@ export class Splits {
   readonly #pipelines = new Set<Pipeline>();
   readonly #failures = new StageFailures();
   readonly #source: SliceSource;
-  /** Recent results, by the devices that the attempt excluded. */
+  /** Recent results, by `keyOf`. */
   readonly #outcomes = new Map<string, { readonly at: number; readonly outcome: Outcome }>();
   #handedOver: { readonly at: number; readonly pool: ModelPoolRef } | null = null;
+  /** When the last pipeline failed, and the devices that its requests excluded. */
+  #abandoned = { at: Number.NEGATIVE_INFINITY, exclude: '' };
   #attempts = 0;
   /** An attempt that began before an unload starts nothing. */
   #unloads = 0;
@@ -97,19 +110,21 @@ export class Splits {
   }
 
   /** For a waiting request that no whole replica can serve. */
-  loadFor(exclude: readonly string[]): Outcome {
+  loadFor(exclude: readonly string[], scope: WorkScope): Outcome {
     const now = this.#now;
     if (this.#attempts > 0 || this.#isChanging) return 'loading';
     if (this.#handedOver !== null && now - this.#handedOver.at < OUTCOME_MS) return this.#handedOver.pool;
-    const known = this.#outcomes.get(exclude.join());
+    const known = this.#outcomes.get(keyOf({ exclude, scope }));
     if (known !== undefined && now - known.at < OUTCOME_MS) return known.outcome;
-    return this.#attempt({ exclude }) ? 'loading' : 'nowhere';
+    // A pipeline that keeps failing must not be started again at once for the same requests.
+    if (now - this.#abandoned.at < OUTCOME_MS && ['', this.#abandoned.exclude].includes(exclude.join())) return 'nowhere';
+    return this.#attempt({ exclude, scope }) ? 'loading' : 'nowhere';
   }
 
   /** Adds a replica that no request is waiting for, if there are machines for one. With `isFirst`, only if no coordinator has one. */
-  grow(isFirst: boolean): void {
+  grow(isFirst: boolean, scope?: WorkScope): void {
     if (this.#attempts > 0 || this.#isChanging || this.#now - this.#attemptedAt < BACKGROUND_MS) return;
-    this.#attempt({ exclude: this.#args.replicas.avoided, isFirst });
+    this.#attempt({ exclude: this.#args.replicas.avoided, scope, isFirst });
   }
 
   /** An administrator's request for a replica. The reply comes when the machines are chosen. */
@@ -129,14 +144,15 @@ export class Splits {
     if (pool === null || this.#isChanging || plan.stages.some(({ device }) => this.#isOccupied(device))) return;
     const { count, sequences } = pool.need;
     // The other coordinator may have planned with earlier settings.
-    if (plan.stages.length === (count ?? plan.stages.length) && sequences.includes(plan.sequences)) this.#open(pool).start(plan, hosts);
+    if (plan.stages.length === (count ?? plan.stages.length) && sequences.includes(plan.sequences))
+      this.#open(pool, poolsOfHead(plan, hosts)).start(plan, hosts);
     else this.#attempt({ exclude: [] });
   }
 
   /** A device has a head from an earlier session. A pipeline that has lost it finds it by itself. */
   foundHead(head: Pick<StageHost, 'device' | 'ref'>): void {
     const pool = this.#pool();
-    if (pool !== null && !this.#isOccupied(head.device)) this.#open(pool).recover(head);
+    if (pool !== null && !this.#isOccupied(head.device)) this.#open(pool, this.#args.hosts.poolsOf(head.device)).recover(head);
     // Its generations would otherwise wait for a route that may never come. The device ignores this if a pipeline has claimed the head.
     else head.ref.releaseStage({ model: this.#args.hosts.model.name, pipeline: '', keepsWeights: true });
   }
@@ -200,14 +216,14 @@ export class Splits {
     const { context, hosts } = this.#args;
     const pool = this.#pool();
     if (pool === null) return;
-    context.pipe(pool.survey([], {}), (result) => {
+    context.pipe(pool.survey([], { limits: {} }), (result) => {
       for (const host of result.ok ? result.value : [])
         if (host.orphan !== null && isAffected(host)) host.ref.releaseStage({ model: hosts.model.name, pipeline: '', keepsWeights: false });
     });
   }
 
   /** Returns false, and does not call `done`, if the model cannot be split here. */
-  #attempt({ exclude, isFirst = false }: Attempt, done: (outcome: Outcome) => void = () => {}): boolean {
+  #attempt({ exclude, scope, isFirst = false }: Attempt, done: (outcome: Outcome) => void = () => {}): boolean {
     const { context, changed } = this.#args;
     const pool = this.#pool();
     if (pool === null) return false;
@@ -217,11 +233,11 @@ export class Splits {
     const finish = (outcome: Outcome): void => {
       this.#attempts -= 1;
       for (const [key, { at }] of this.#outcomes) if (this.#now - at >= OUTCOME_MS) this.#outcomes.delete(key);
-      if (outcome !== 'loading') this.#outcomes.set(exclude.join(), { at: this.#now, outcome });
+      if (outcome !== 'loading') this.#outcomes.set(keyOf({ exclude, scope }), { at: this.#now, outcome });
       done(outcome);
       changed();
     };
-    context.pipe(pool.survey([]), (result) => {
+    context.pipe(pool.survey([], { scope }), (result) => {
       const hosts = result.ok ? result.value : [];
       // The outcome `loading` is not cached, so a request that is still queued makes a new attempt.
       if (this.#isChanging || this.#unloads !== unloads || (isFirst && hosts.some(({ isTaken }) => isTaken))) return finish('loading');
@@ -230,7 +246,7 @@ export class Splits {
       if (plan === null || owner === undefined) return finish('nowhere');
       if (owner !== context.self)
         return context.pipe(owner.startSplit({ plan, hosts }, ASK), (started) => finish(started.ok ? owner : 'nowhere'));
-      this.#open(pool, exclude).start(plan, hosts);
+      this.#open(pool, poolsOfHead(plan, hosts), exclude).start(plan, hosts);
       finish('loading');
     });
     return true;
@@ -240,21 +256,25 @@ export class Splits {
     const { minBytes } = this.#args.hosts;
     this.#refusal = '';
     if (pool.need.count === null && hosts.some((host) => host.wholeBytes >= minBytes && !host.draining && pool.allows(host))) return null;
-    const machines = pool.machinesOf(hosts).filter(({ device }) => !exclude.includes(device));
-    const plan = planNew(pool.need, machines);
-    if (plan === null && (hosts.length > 1 || pool.need.count !== null)) this.#refusal = whyNoPlan(pool.need, machines);
-    return plan;
+    const groups = bySamePools(hosts)
+      .map((group) => pool.machinesOf(group).filter(({ device }) => !exclude.includes(device)))
+      .sort((a, b) => b.length - a.length);
+    for (const machines of groups) {
+      const plan = planNew(pool.need, machines);
+      if (plan !== null) return plan;
+    }
+    const apart = groups.length > 1 ? `; ${SAME_POOLS}` : '';
+    if (hosts.length > 1 || pool.need.count !== null) this.#refusal = whyNoPlan(pool.need, groups[0] ?? []) + apart;
+    return null;
   }
 
   /** @param exclude of the requests for which it is started */
-  #open(pool: PoolAccess, exclude: readonly string[] = []): Pipeline {
-    const pipeline = new Pipeline(pool, ({ failure, successor }) => {
+  #open(pool: PoolAccess, devicePools: readonly string[], exclude: readonly string[] = []): Pipeline {
+    const pipeline = new Pipeline(pool, devicePools, ({ failure, successor }) => {
       this.#pipelines.delete(pipeline);
       if (failure !== undefined) this.#failed = { at: this.#now, report: failure };
       if (successor !== undefined) this.#handedOver = { at: this.#now, pool: successor };
-      // A pipeline that keeps failing must not be started again at once for the same requests.
-      else if (failure !== undefined)
-        for (const key of ['', exclude.join()]) this.#outcomes.set(key, { at: this.#now, outcome: 'nowhere' });
+      else if (failure !== undefined) this.#abandoned = { at: this.#now, exclude: exclude.join() };
       pool.changed();
     });
     this.#failed = null;
@@ -287,9 +307,9 @@ export class Splits {
           changed();
         });
       },
-      survey: (include, limits = hosts.settings) => {
+      survey: (include, only) => {
         const table = this.#source.made ?? hosts.stored?.rangeTable;
-        return allModels().stageHosts({ model: model.name, sha256: model.sha256, table, limits, include }, ASK);
+        return allModels().stageHosts({ model: model.name, sha256: model.sha256, table, limits: hosts.settings, include, ...only }, ASK);
       },
       machinesOf: (surveyed, pipeline) =>
         surveyed

@@ -18,6 +18,7 @@ interface NewToken extends Pick<TokenSummary, 'name'> {
   readonly ttlSeconds: number;
   readonly owner?: string | undefined;
   readonly trusted?: boolean;
+  readonly pools?: readonly string[] | undefined;
 }
 
 const key = (id: string): string => `/api/keys/${encodeURIComponent(id)}`;

@@ -3,6 +3,7 @@ import type { ClusterReport } from '#contract/api/cluster-report.ts';
 import type { Builder } from '#contract/api/environments.ts';
 import type { DeviceActivity, DeviceAvailability } from '#contract/api/history.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
+import type { DeviceChange } from '#contract/api/pools.ts';
 import type { TrustReport } from '#contract/api/trust-report.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
@@ -16,6 +17,7 @@ export function deviceRoutes({ get, post, put, remove }: Verbs) {
     cluster: () => get<ClusterReport>('/api/cluster'),
     devices: () => get<DeviceSummary[]>('/api/devices'),
     device: (id: string) => get<DeviceSummary>(device(id)),
+    changeDevice: (id: string, change: DeviceChange) => put<DeviceSummary>(device(id), change),
     deviceActivity: (id: string) => get<DeviceActivity>(`${device(id)}/activity`),
     deviceAvailability: (id: string) => get<DeviceAvailability>(`${device(id)}/availability`),
     deviceAction: (id: string, action: 'drain' | 'undrain' | 'revoke', options?: { graceSeconds: number }) =>

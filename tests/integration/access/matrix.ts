@@ -35,7 +35,7 @@ export const ACCESS = {
 export const OPEN_TO = {
   inference: /^\w+ \/(v1\/|api\/(whoami|sign-out|receipts\/:id)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|environments|builders|log|receipts|cluster|devices|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|environments|builders|log|receipts|cluster|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
 } as const;
 
 /** The rows that leave no entry in the audit log. */
@@ -119,6 +119,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/cluster': { access: 'anyKey' },
   'GET /api/devices': { access: 'anyKey' },
   'GET /api/devices/:id': { access: 'anyKey', of: the.worker },
+  'PUT /api/devices/:id': { access: 'admin', of: (scene) => the.spareDevice(scene), body: { name: 'renamed', trusted: false, pools: [] } },
   'GET /api/devices/:id/activity': { access: 'anyKey', of: the.worker },
   'GET /api/devices/:id/availability': { access: 'admin', of: the.worker },
   'GET /api/history': { access: 'anyKey', query: { span: 'day' } },
@@ -128,6 +129,13 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/devices/:id/undrain': { access: 'admin', of: the.worker },
   'POST /api/devices/:id/pardon': { access: 'admin', of: the.worker, body: { app: 'ab'.repeat(32) }, status: 409 },
   'POST /api/devices/:id/revoke': { access: 'admin', of: (scene) => the.spareDevice(scene) },
+
+  'GET /api/pools': { access: 'anyKey' },
+  'POST /api/pools': { access: 'admin', body: () => ({ name: randomUUID(), tenants: ['a'] }) },
+  'PUT /api/pools/:name': { access: 'admin', of: the.pool, body: { tenants: ['b'] } },
+  'DELETE /api/pools/:name': { access: 'admin', of: the.pool },
+  'POST /api/pools/:name/add': { access: 'admin', of: the.pool, body: async (scene) => ({ devices: [await the.spareDevice(scene)] }) },
+  'POST /api/pools/:name/remove': { access: 'admin', of: the.pool, body: async (scene) => ({ devices: [await the.spareDevice(scene)] }) },
 
   'GET /api/environments': { access: 'anyKey' },
   'GET /api/environments/:id': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment },
@@ -166,11 +174,11 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/sign-in/oidc': { access: 'public', body: { query: 'code=a', verifier: 'a'.repeat(43) }, status: 404 },
   'POST /api/sign-out': { access: 'anyKey' },
   'GET /api/events': { access: 'anyKey', query: { limit: '100', from: '0', before: '1000000', target: 'a', key: 'a', tenant: 'a' } },
-  'POST /api/tokens': { access: 'admin', body: { name: 'a', uses: 1, ttlSeconds: 60, owner: 'a', trusted: false } },
+  'POST /api/tokens': { access: 'admin', body: { name: 'a', uses: 1, ttlSeconds: 60, owner: 'a', trusted: false, pools: [] } },
   'GET /api/tokens': { access: 'admin' },
   'POST /api/tokens/:id/revoke': { access: 'admin', of: the.token },
   'GET /api/tenants': { access: 'admin' },
-  'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1, allowHosts: ['api.test'] } },
+  'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1, allowHosts: ['api.test'], pools: [] } },
   'GET /api/secrets': { access: 'namedTenant', query: { tenant: TENANT } },
   'PUT /api/secrets/:name': { access: 'namedTenant', of: () => 'TOKEN', body: { value: 'secret value', tenant: TENANT } },
   'DELETE /api/secrets/:name': { access: 'namedTenant', of: the.secret, query: { tenant: TENANT } },

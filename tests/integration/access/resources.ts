@@ -87,6 +87,12 @@ export const token: Resource = async ({ admin }) => {
   return idOf(((await admin.get('/api/tokens')) as { name: string }[]).find((one) => one.name === name));
 };
 
+export const pool: Resource = async ({ admin }) => {
+  const name = randomUUID();
+  await admin.post('/api/pools', { name });
+  return name;
+};
+
 export const storedModel: Resource = async ({ admin, modelFile }) => {
   const name = randomUUID();
   await admin.post('/api/models', { name, file: modelFile });

@@ -12,14 +12,21 @@ import { session } from './scene.ts';
 
 it('a completion that arrives at a device being vacated looks for another replica at once', () => {
   const reported: string[] = [];
-  const open = new OpenGenerations({ onUse() {}, routeOf: () => undefined, watch: () => () => {}, after() {}, now: () => 0 });
+  const open = new OpenGenerations({
+    allows: () => true,
+    onUse() {},
+    routeOf: () => undefined,
+    watch: () => () => {},
+    after() {},
+    now: () => 0,
+  });
   const begin = (n: number): void => {
     const owner = {
       leave: (id: string) => void reported.push(`${id === uuid(n) ? n : id} leaves`),
       makeWay: () => void reported.push(`${n} makes way`),
       back: () => void reported.push(`${n} stays`),
     } as unknown as GenerationRef; // it receives no other messages in this test
-    open.begin(owner, { type: 'generate', generation: uuid(n), model: 'm', ...REQUEST }, () => true);
+    open.begin({ owner, scope: { tenant: 'acme' } }, { type: 'generate', generation: uuid(n), model: 'm', ...REQUEST }, () => true);
   };
   begin(1);
   expect(reported).toEqual([]);
@@ -39,11 +46,12 @@ async function readFor(readMs: number | null): Promise<{ host: VirtualHost; open
   const host = virtualHost(1);
   const reported: string[] = [];
   const open = new OpenGenerations({
+    allows: () => true,
     routeOf: () => undefined,
     onUse() {}, watch: () => () => {}, after: (ms, run) => host.scheduler.after(ms, run), now: () => host.clock.now(),
   }); // prettier-ignore
   const owner = { leave: () => reported.push('leave'), back: () => reported.push('back'), tokens() {} } as unknown as GenerationRef; // it receives no other messages in this test
-  open.begin(owner, { type: 'generate', generation: uuid(1), model: 'm', ...REQUEST }, () => true);
+  open.begin({ owner, scope: { tenant: 'acme' } }, { type: 'generate', generation: uuid(1), model: 'm', ...REQUEST }, () => true);
   await host.advance(readMs ?? 300);
   if (readMs !== null) open.report({ type: 'tokens', generation: uuid(1), from: 0, tokens: [1], text: 'a' });
   return { host, open, reported };

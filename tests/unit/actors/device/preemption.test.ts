@@ -9,6 +9,7 @@ import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import { NO_RULES } from '#contract/pools/pool-rules.ts';
 import { createMemoryStore } from '#store/memory/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
@@ -122,6 +123,8 @@ async function setUp(stage: Stage, watches: (() => void)[]): Promise<Scene> {
       models: () => models,
       feed: anybody(),
       revive: () => null,
+      assignment: { settings: undefined, rules: NO_RULES },
+      pools: { hasChanges: false },
     } as unknown as DeviceArgs;
     const device = system.spawn({ id: `session-${name}`, actor: deviceActor, restart: 'temporary', args });
     const beat = (vitals: Vitals): void => say({ type: 'beat', load: 0, memoryFreeBytes: 2 ** 33, running: 0, vitals });

@@ -6,6 +6,7 @@ import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { AgentHello, Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
+import { NO_RULES } from '#contract/pools/pool-rules.ts';
 import type { AttemptRow } from '#store/rows.ts';
 import type { Stage } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
@@ -78,6 +79,8 @@ export function session(
     models: () => anybody({ serving: (device: ServingDevice) => void output.push(device) }),
     feed: anybody({ device: (summary: DeviceSummary) => void shown.push(summary) }),
     revive: () => null,
+    assignment: { settings: undefined, rules: NO_RULES },
+    pools: { hasChanges: false },
   } as unknown as DeviceArgs;
   const device = system.spawn({ id: 'one', actor: deviceActor, restart: 'temporary', args });
   return { device, output, shown, sent, ended };

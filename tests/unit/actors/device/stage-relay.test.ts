@@ -25,6 +25,7 @@ function relay(isHead = false) {
   const events: StageEvent[] = [];
   const forwarded: unknown[] = [];
   const stages = new DeviceStages({
+    devicePools: () => [],
     context: anybody({ clock: { now: () => 0 }, watch: () => () => {}, answerLater: (start: (reply: never) => void) => start(anybody()) }),
     device: 'device',
     hello: { capabilities: { features: [STAGES], gpus: [] }, stages: { loaded: [{ spec, memoryBytes: 1, gpus: [], route: 0 }] } },
@@ -107,9 +108,16 @@ describe('the receipt of a revived completion', () => {
     ['a head that has been unloaded since', undefined, signed],
     ['a whole replica beside an unused head', [], undefined],
   ])('is not refused if it comes from %s', (_, route, stages) => {
-    const open = new OpenGenerations({ onUse() {}, routeOf: () => route, watch: () => () => {}, after() {}, now: () => 0 });
+    const open = new OpenGenerations({
+      allows: () => true,
+      onUse() {},
+      routeOf: () => route,
+      watch: () => () => {},
+      after() {},
+      now: () => 0,
+    });
     const ends: { routes?: Routes }[] = [];
-    open.add('generation', anybody({ ended: (end: object) => ends.push(end) }), 'm');
+    open.add('generation', { owner: anybody({ ended: (end: object) => ends.push(end) }), scope: { tenant: 'acme' } }, 'm');
     open.report({ type: 'generationEnded', generation: 'generation', outcome: 'stop', receipt: { statement: { stages } } } as never);
     expect(ends.map(({ routes }) => namesItsStages(stages, routes))).toEqual([true]);
   });

@@ -18,8 +18,15 @@ async function overflow(stage: Stage, pieceAt: (position: number) => { from: num
   const play = await setUp(stage, [device]);
   const asked = play.ask(1, 'key', {}, { work: LONG });
   await stage.host.settle();
-  const relay = new OpenGenerations({ onUse() {}, routeOf: () => undefined, watch: () => () => {}, after() {}, now: () => 0 });
-  relay.add(generation, asked.ref, 'm');
+  const relay = new OpenGenerations({
+    allows: () => true,
+    onUse() {},
+    routeOf: () => undefined,
+    watch: () => () => {},
+    after() {},
+    now: () => 0,
+  });
+  relay.add(generation, { owner: asked.ref, scope: { tenant: 'acme' } }, 'm');
   const report = (position: number): void => relay.report({ type: 'tokens', generation, text: 'x', ...pieceAt(position) });
   for (let position = 0; position < CAPACITY + DROPPED; position++) report(position);
   await stage.host.settle();

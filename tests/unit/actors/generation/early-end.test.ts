@@ -119,8 +119,15 @@ it('an announced end does not bypass a quorum', async () => {
 it('a coordinator that resumed the completion, and may be of an older release, gets no announced end', async () => {
   await withSystem(async (stage) => {
     const { asked } = await generated(stage);
-    const relay = new OpenGenerations({ onUse() {}, routeOf: () => undefined, watch: () => () => {}, after() {}, now: () => 0 });
-    relay.add(generation, asked.ref, 'm');
+    const relay = new OpenGenerations({
+      allows: () => true,
+      onUse() {},
+      routeOf: () => undefined,
+      watch: () => () => {},
+      after() {},
+      now: () => 0,
+    });
+    relay.add(generation, { owner: asked.ref, scope: { tenant: 'acme' } }, 'm');
     relay.report({ type: 'generationEnding', ...ENDING });
     await stage.host.settle();
     expect(asked.result).toBeNull();

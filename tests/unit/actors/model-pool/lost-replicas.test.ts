@@ -174,7 +174,7 @@ describe('a request that finds no replica', () => {
       });
       const owner = stage.system.spawn({ id: 'asker', actor: asker, restart: 'temporary', args: undefined });
       const ask = async (): Promise<void> => {
-        pool.acquire({ owner, key: 'k', exclude: [] });
+        pool.acquire({ owner, key: 'k', scope: { tenant: 'default' }, exclude: [] });
         await stage.host.settle();
       };
       await ask();
@@ -202,9 +202,9 @@ describe('a request that finds no replica', () => {
       ) as [GenerationRef, GenerationRef];
       await connect();
       pool.state({ device: 'a', state: 'ready', memoryBytes: 6 });
-      pool.acquire({ owner: before, key: 'k', exclude: [] });
+      pool.acquire({ owner: before, key: 'k', scope: { tenant: 'default' }, exclude: [] });
       await connect();
-      pool.acquire({ owner: after, key: 'k', exclude: [] });
+      pool.acquire({ owner: after, key: 'k', scope: { tenant: 'default' }, exclude: [] });
       pool.release({ device: 'a', owner: before, tokens: 1 });
       await stage.host.settle();
       expect((await pool.report(undefined, { timeoutMs: 1_000 })).replicas).toMatchObject([{ device: 'a', active: 1 }]);

@@ -57,7 +57,7 @@ async function setUp({ system, host }: Stage): Promise<{ pool: ModelPoolRef; rep
         }),
     });
     const owner = system.spawn({ id: `g-${++ids}`, actor: generation, restart: 'temporary', args: undefined });
-    pool.acquire({ owner, key: 'key', exclude: [] });
+    pool.acquire({ owner, key: 'key', scope: { tenant: 'default' }, exclude: [] });
     return owner;
   };
   await host.settle();

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
+import { NO_RULES } from '#contract/pools/pool-rules.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 const machine = (id: string, trusted: boolean): DeviceRow => ({
@@ -20,7 +21,7 @@ it('the trust cache sees devices that joined after the module first ran', async 
   const devices = [machine('ours', true)];
   let now = 0;
   const state = createTrustRegistry(
-    { listDevices: () => Promise.resolve(devices), reputations: () => Promise.resolve([]) },
+    { listDevices: () => Promise.resolve(devices), poolRules: () => Promise.resolve(NO_RULES), reputations: () => Promise.resolve([]) },
     { now: () => now, wall: () => now },
   );
   const first = await state.page('render', 'wasm');
@@ -34,9 +35,9 @@ it('the trust cache sees devices that joined after the module first ran', async 
 it('does not count a trusted device whose operating system cannot run the job', async () => {
   const mac = { ...machine('mac', true), capabilities: { os: 'darwin', kinds: ['process'], slots: 1, gpus: [] } } as unknown as DeviceRow;
   const state = createTrustRegistry(
-    { listDevices: () => Promise.resolve([mac]), reputations: () => Promise.resolve([]) },
+    { listDevices: () => Promise.resolve([mac]), poolRules: () => Promise.resolve(NO_RULES), reputations: () => Promise.resolve([]) },
     { now: () => 0, wall: () => 0 },
   );
-  expect((await state.page('sh', 'process', false, null, ['linux'])).hasCoreHere(new Set())).toBe(false);
-  expect((await state.page('sh', 'process', false, null, ['darwin'])).hasCoreHere(new Set())).toBe(true);
+  expect((await state.page('sh', 'process', { systems: ['linux'] })).hasCoreHere(new Set())).toBe(false);
+  expect((await state.page('sh', 'process', { systems: ['darwin'] })).hasCoreHere(new Set())).toBe(true);
 });

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { sealNote } from '#actors/generation/generation-note.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import type { FoundGeneration } from '#actors/generation/revive.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { GatewayArgs } from '#gateway/context.ts';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
@@ -39,7 +40,7 @@ function scene(living: readonly string[] = []) {
    * An agent connects with one of two choices, which that coordinator started. Undefined: an older coordinator that did not record its
    * name.
    */
-  const comes = (index: number, coordinator?: string): boolean => {
+  const comes = (index: number, coordinator?: string, allows: FoundGeneration['allows'] = () => true): boolean => {
     const choice = { index, of: 2, n: 2 };
     const shown = JSON.stringify({
       kind: 'chat',
@@ -53,9 +54,14 @@ function scene(living: readonly string[] = []) {
     });
     const generation = uuid(index);
     const whose = { generation, attempt: generation, model: 'm', file: 'a'.repeat(64), tenant: 't', apiKey: 'k', moves: 0, pieces: [] };
-    const note = sealNote(key, { ...whose, coordinator, shown }, REQUEST) ?? '';
+    const note = sealNote(key, { ...whose, pools: ['a'], coordinator, shown }, REQUEST) ?? '';
     return (
-      take({ message: { type: 'reattached', generation, model: 'm', request: REQUEST, note }, device: 'd', ref: {} as DeviceRef }) !== null
+      take({
+        message: { type: 'reattached', generation, model: 'm', request: REQUEST, note },
+        device: 'd',
+        ref: {} as DeviceRef,
+        allows,
+      }) !== null
     );
   };
   const received: string[] = [];
@@ -113,4 +119,11 @@ it.each([
   if (isRead) listen();
   await host.advance(5_000);
   expect(revived.map(({ cancelled }) => cancelled)).toEqual([false, false]);
+});
+
+it('resumes a stream only on a device that may still have it, and keeps the pools of its job', () => {
+  const { revived, comes } = scene();
+  expect(comes(0, undefined, ({ tenant }) => tenant !== 't')).toBe(false);
+  expect(comes(0, undefined, ({ pools }) => pools?.includes('a') === true)).toBe(true);
+  expect(revived.map(({ pools }) => pools)).toEqual([['a']]);
 });

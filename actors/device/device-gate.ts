@@ -1,0 +1,38 @@
+import type { JobScope } from '#contract/pools/job-scope.ts';
+import { haveSamePools, mayHave, type Membership, type WorkScope } from '#contract/pools/pool-rules.ts';
+import type { DeviceSettings } from '#store/pools.ts';
+import type { DeviceRow } from '#store/rows.ts';
+
+import type { Assignment } from './pool-watch.ts';
+
+/** The reason of an attempt or a completion that is taken from a device. */
+export const NOT_ALLOWED = 'the pools or the trust of the device no longer allow this work';
+
+/**
+ * The last check before work is sent to an agent. Placement and the model pools choose by the same rule, but their choice may be older than
+ * an admin's change.
+ */
+export class DeviceGate {
+  readonly membership: Membership;
+  readonly trusted: boolean;
+
+  constructor({ pools = [], trusted }: DeviceSettings, rules: Membership['rules']) {
+    this.membership = { pools, rules };
+    this.trusted = trusted;
+  }
+
+  allows(work: WorkScope | JobScope): boolean {
+    return mayHave(this.membership, work) && (this.trusted || !('hasSecrets' in work) || !work.hasSecrets);
+  }
+
+  /** Whether the device's stages of split models must end, because they were planned for its earlier pools or trust. */
+  endsStagesOf(before: DeviceGate): boolean {
+    return !haveSamePools(this.membership.pools, before.membership.pools) || (before.trusted && !this.trusted);
+  }
+}
+
+export function withSettings(row: DeviceRow, { settings }: Assignment): DeviceRow {
+  if (settings === undefined) return row;
+  const { pools: _pools, ...rest } = row;
+  return { ...rest, ...settings };
+}

@@ -1,0 +1,64 @@
+import { z } from 'zod';
+
+import { PoolName, PoolNames } from '../pools/pool-names.ts';
+import { ALL_TENANTS } from '../pools/pool-rules.ts';
+import { DeviceId, Label } from '../primitives.ts';
+import { TenantName } from './tenant-policy.ts';
+
+/** The most names in one request, so that its entry in the audit log has all of them. */
+export const MAX_LISTED = 100;
+
+const Admitted = z.string().refine((name) => name === ALL_TENANTS || TenantName.safeParse(name).success, {
+  error: 'expected a tenant name of lower-case letters, digits and -, such as finance, or * for all tenants',
+});
+const Tenants = z.array(Admitted).max(MAX_LISTED);
+
+/** The body of `POST /api/pools`. */
+export const NewPool = z.strictObject({
+  // The CLI uses these two words for an empty list.
+  name: PoolName.refine((name) => name !== 'none' && name !== 'any', {
+    error: 'none and any are reserved: choose a name such as finance-pcs',
+  }),
+  tenants: Tenants.default([]),
+});
+export type NewPool = z.input<typeof NewPool>;
+
+/** The body of `PUT /api/pools/NAME`. Omitted fields stay unchanged. */
+export const PoolChange = z.strictObject({
+  /** Replaces the tenants that the pool admits. */
+  tenants: Tenants.optional(),
+});
+export type PoolChange = z.infer<typeof PoolChange>;
+
+/** The body of `POST /api/pools/NAME/add` and `/remove`. */
+export const PoolDevices = z.strictObject({ devices: z.array(DeviceId).min(1).max(MAX_LISTED) });
+
+/** The body of `PUT /api/devices/ID`. Omitted fields stay unchanged. */
+export const DeviceChange = z.strictObject({
+  name: Label.regex(/^(?=.*\S)\P{Cc}*$/u, 'expected a name on one line, such as finance-pc-7').optional(),
+  /** A trusted device decides results alone, and can receive the secrets of every tenant whose work it may have. */
+  trusted: z.boolean().optional(),
+  /** Replaces its pools. */
+  pools: PoolNames.optional(),
+});
+export type DeviceChange = z.infer<typeof DeviceChange>;
+
+/** A pool. Other keys than an admin's see only the pools that admit their tenant, and no other tenant's name. */
+export const PoolSummary = z.strictObject({
+  name: z.string(),
+  /** The tenants that it admits; `*` stands for all. */
+  tenants: z.array(z.string()),
+  /** The tenants that are bound to it, and possibly to other pools. */
+  boundTenants: z.array(z.string()),
+  /** The ids of its devices, without revoked ones. */
+  devices: z.array(DeviceId),
+  /** How many of them are connected, are trusted, and build environments. */
+  connected: z.number().int(),
+  trusted: z.number().int(),
+  builders: z.number().int(),
+});
+export type PoolSummary = z.infer<typeof PoolSummary>;
+
+/** The response of `DELETE /api/pools/NAME`. These devices and tenants keep the pool's name, which admits nobody. */
+export const DeletedPool = PoolSummary.pick({ name: true, devices: true, boundTenants: true }).extend({ deleted: z.literal(true) });
+export type DeletedPool = z.infer<typeof DeletedPool>;

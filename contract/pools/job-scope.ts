@@ -1,0 +1,11 @@
+import type { JobSpec } from '../jobs/job-spec.ts';
+import { scopeOfJob, type WorkScope } from './pool-rules.ts';
+
+/** The facts about a job that decide whether a device may keep its attempts after an admin has changed the device. */
+export interface JobScope extends WorkScope {
+  readonly hasSecrets: boolean;
+}
+
+export function jobScopeOf(job: { readonly tenant: string; readonly spec: JobSpec }): JobScope {
+  return { ...scopeOfJob(job), hasSecrets: (job.spec.secrets?.length ?? 0) > 0 };
+}

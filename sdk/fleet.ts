@@ -1,0 +1,57 @@
+import type { DeviceSummary } from '#contract/api/live.ts';
+import type { DeviceChange, PoolSummary } from '#contract/api/pools.ts';
+import type { PolicyChange, TenantSummary } from '#contract/api/tenant-policy.ts';
+
+import { findDevice } from './client/find-one.ts';
+import type { GridClient } from './client/grid-client.ts';
+
+/** The part of a client that decides where work runs (docs/pools.md). Every change needs an admin key, and applies when it resolves. */
+export interface Fleet {
+  /** A device is given by its id, an id prefix or its name. @throws GridError NOT_FOUND */
+  readonly pools: {
+    /** Other keys than an admin's get the pools that admit their tenant. */
+    list(): Promise<PoolSummary[]>;
+    /** `*` in `tenants` stands for all. @throws GridError CONFLICT if the pool exists */
+    create(name: string, options?: { readonly tenants?: readonly string[] }): Promise<PoolSummary>;
+    /** Replaces the tenants that the pool admits. */
+    set(name: string, change: { readonly tenants: readonly string[] }): Promise<PoolSummary>;
+    add(name: string, devices: readonly string[]): Promise<void>;
+    /** A device that is left in no pool gets the work of every tenant that is bound to none. */
+    remove(name: string, devices: readonly string[]): Promise<void>;
+    /** Its devices and tenants keep its name, which admits nobody. */
+    delete(name: string): Promise<void>;
+  };
+  readonly devices: {
+    list(): Promise<DeviceSummary[]>;
+    /** Renames a device, replaces its pools, or grants or withdraws its trust. A trusted device can receive the secrets of tenants. */
+    set(device: string, change: DeviceChange): Promise<DeviceSummary>;
+  };
+  readonly tenants: {
+    /** It needs an admin key. */
+    list(): Promise<TenantSummary[]>;
+    /** Changes what `change` names, and creates the tenant if it does not exist. An empty list of `pools` ends its binding. */
+    set(name: string, change: PolicyChange): Promise<TenantSummary>;
+  };
+}
+
+export function fleetOf(client: GridClient): Fleet {
+  async function changeDevices(name: string, action: 'add' | 'remove', devices: readonly string[]): Promise<void> {
+    await (await import('./client/pool-devices.ts')).changePoolDevices(client, name, action, devices);
+  }
+
+  return {
+    pools: {
+      list: () => client.pools(),
+      create: (name, { tenants = [] } = {}) => client.createPool({ name, tenants: tenants as string[] }),
+      set: (name, { tenants }) => client.changePool(name, { tenants: tenants as string[] }),
+      add: (name, devices) => changeDevices(name, 'add', devices),
+      remove: (name, devices) => changeDevices(name, 'remove', devices),
+      delete: async (name) => void (await client.deletePool(name)),
+    },
+    devices: {
+      list: () => client.devices(),
+      set: async (device, change) => client.changeDevice(await findDevice(client, device), change),
+    },
+    tenants: { list: () => client.tenants(), set: (name, change) => client.setTenant(name, change) },
+  };
+}

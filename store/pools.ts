@@ -1,0 +1,52 @@
+import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
+
+import type { DeviceRow } from './rows.ts';
+
+/** What an admin has set for a device. */
+export type DeviceSettings = Pick<DeviceRow, 'name' | 'trusted' | 'pools'>;
+
+/** The pools and the settings of all devices at one moment. */
+export interface PoolSnapshot {
+  /** Every method below that changes something replaces it with a value that was never used. An enrolment does not. */
+  readonly stamp: string;
+  readonly rules: PoolRules;
+  readonly devices: ReadonlyMap<string, DeviceSettings>;
+}
+
+/** The stamp of a grid in which none of these methods has changed anything. */
+export const FIRST_STAMP = '';
+
+export interface SettingsChange {
+  readonly name?: string | undefined;
+  readonly trusted?: boolean | undefined;
+  /** Replaces the pools. */
+  readonly pools?: readonly string[] | undefined;
+  readonly join?: string;
+  readonly leave?: string;
+}
+
+/** Device pools, and the settings of devices. The callers check that the pools that they name exist. */
+export interface PoolMethods {
+  poolRules(): Promise<PoolRules>;
+  /** Null if the stamp is still `known`. */
+  poolSnapshot(known: string): Promise<PoolSnapshot | null>;
+  /** Returns false if the pool exists. */
+  createPool(name: string, tenants: readonly string[], at: number): Promise<boolean>;
+  /** Returns false if the pool does not exist. */
+  setPoolTenants(name: string, tenants: readonly string[]): Promise<boolean>;
+  /** Devices, tokens and tenants keep the name. Returns false if the pool does not exist. */
+  deletePool(name: string): Promise<boolean>;
+  /** An empty list ends the binding. */
+  bindTenant(tenant: string, pools: readonly string[]): Promise<void>;
+  /** Changes all of these devices in one transaction. Unknown ids are ignored. */
+  changeDevices(ids: readonly string[], change: SettingsChange): Promise<void>;
+}
+
+export function poolsAfter(before: readonly string[], { pools = before, join, leave }: SettingsChange): string[] {
+  return sortedNames(join === undefined ? pools : [...pools, join]).filter((pool) => pool !== leave);
+}
+
+/** The field of a row, which is absent for an empty list. */
+export function poolsField(pools: readonly string[] | null | undefined): { readonly pools?: readonly string[] } {
+  return pools == null || pools.length === 0 ? {} : { pools: sortedNames(pools) };
+}
