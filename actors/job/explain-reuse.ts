@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
+import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { FileSetError, readFileSet } from '#runtime/files/file-set.ts';
 import { commandHashOf } from '#store/reused-shards.ts';
@@ -47,7 +48,7 @@ export async function whyNotReused({ store, objects }: Source, job: JobRow, at: 
   const settings = Object.entries(SETTINGS).flatMap(([name, read]) =>
     isDeepStrictEqual(read(before), read(spec)) ? [] : `${name} changed`,
   );
-  const changes = [...settings, ...(isDeepStrictEqual(before.bundles, spec.bundles) ? [] : await fileChanges(before, spec, objects))];
+  const changes = [...settings, ...(isDeepStrictEqual(bundlesOf(before), bundlesOf(spec)) ? [] : await fileChanges(before, spec, objects))];
   return `since job ${similar.id}, ${changes.join(', ') || 'the settings changed'}`;
 }
 
@@ -67,9 +68,9 @@ async function fileChanges(before: JobSpec, after: JobSpec, objects: Source['obj
 }
 
 /** Each entry of the job's bundles as text, by its path. Null if a bundle cannot be read any more. */
-async function entriesOf({ bundles = [] }: JobSpec, objects: Source['objects']): Promise<Map<string, string> | null> {
+async function entriesOf(spec: JobSpec, objects: Source['objects']): Promise<Map<string, string> | null> {
   const found = new Map<string, string>();
-  for (const { object } of bundles) {
+  for (const { object } of bundlesOf(spec)) {
     const opened = await objects.open(object.sha256);
     if (opened === null) return null;
     try {

@@ -31,7 +31,7 @@ export function progressNote({ progress }: JobSummary): string | null {
 }
 
 /** Says why a job with `cache` reused nothing. It never rejects: a released coordinator cannot tell. */
-async function explainReuse(client: GridClient, { id, name }: JobSummary, beforeLine: () => void): Promise<void> {
+export async function explainReuse(client: GridClient, { id, name }: JobSummary, beforeLine: () => void): Promise<void> {
   const { why } = await client.reuse(id).catch(() => ({ why: null }));
   if (why === null) return;
   beforeLine();

@@ -5,7 +5,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 
 import { createBuildLog } from './build-log.ts';
-import { progressNote } from './job-progress.ts';
+import { explainReuse, progressNote } from './job-progress.ts';
 import { note, onOneLine } from './print.ts';
 import { createStepLines } from './step-lines.ts';
 
@@ -73,6 +73,7 @@ export async function showPipelineProgress(
     draw();
     const ended = await Promise.all(submitted.map(follow));
     await buildLog.end('finish');
+    for (const job of ended) if (job.reused === 0) await explainReuse(client, job, () => {});
     return ended;
   } catch (error) {
     failure.abort();

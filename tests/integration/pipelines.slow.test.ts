@@ -88,6 +88,8 @@ describe('submit --out', () => {
     await writeFiles(folder, { 'steps.json': (await read('steps.json')).replace('cat *.sum', 'sort -rn *.sum') });
     expect(await ran()).toEqual([0, 0, 1]);
     expect(await read('got/all.txt')).toBe('120\n70\n30\n');
+    await writeFiles(folder, { 'numbers.txt': '1\n2\n3\n4\n5\n8\n' });
+    expect(succeeded(await submit('--cache')).stderr).toMatch(/^join: nothing was reused: .* ac\.sum changed$/m);
   });
 
   it('explains a failed step once, and its hint runs only what is missing', async () => {

@@ -1,8 +1,9 @@
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
-import { path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
+import { existsSync, path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { encodeListing, type Entry, FileSetError, sortEntries } from '#runtime/files/file-set.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -148,7 +149,7 @@ async function packWorkdir(
       isSentOtherwise: (location, file, entry) =>
         locations.has(location) ||
         (entry.isSymbolicLink() && parents.has(file)) ||
-        (given === undefined && !entry.isDirectory() && isLeftToOtherSteps(packing, file)),
+        (given === undefined && isKeptFromStep(packing, location, file, entry.isDirectory())),
       check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
     });
     addOutputFolders(tree, root, job);
@@ -159,11 +160,16 @@ async function packWorkdir(
   return isEmpty(tree) ? null : packTree(packing, WORKDIR, tree);
 }
 
-function isLeftToOtherSteps({ options: { pipeline }, leftOut }: Packing, file: string): boolean {
+/** With `cache`, each of these would make a step run again although nothing that it reads has changed. */
+function isKeptFromStep({ options: { pipeline }, leftOut }: Packing, location: string, name: string, isFolder: boolean): boolean {
   if (pipeline === undefined) return false;
-  if (file === pipeline.file) return true;
-  if (!pipeline.isOfOthers(file)) return false;
-  leftOut.push({ path: file, reason: `is used only by other steps than ${pipeline.step}` });
+  if (name === pipeline.file) return true;
+  const has = (record: string): boolean => existsSync(path.join(location, record));
+  if (isFolder && has(RECORDS.shards) && (has(RECORDS.receipts) || has(RECORDS.partial)) && !pipeline.mayEnter(name))
+    leftOut.push({ path: `${name}/`, reason: 'holds the results of an earlier job' });
+  else if (!isFolder && pipeline.isOfOthers(name))
+    leftOut.push({ path: name, reason: `is used only by other steps, so ${pipeline.step} does not get it` });
+  else return false;
   return true;
 }
 

@@ -11,8 +11,13 @@ export interface PackOptions {
   readonly fromFlags?: boolean;
   /** Opens what `stdin: -` stands for. */
   readonly standardInput?: () => AsyncIterable<Uint8Array>;
-  /** For a step of a pipeline: the job file, and the files that only other steps use. Its default working directory has neither. */
-  readonly pipeline?: { readonly step: string; readonly file: string | null; readonly isOfOthers: (file: string) => boolean };
+  /** For a step of a pipeline: its default working directory lacks the job `file`, other steps' files, and results that it does not read. */
+  readonly pipeline?: {
+    readonly step: string;
+    readonly file: string | null;
+    readonly isOfOthers: (file: string) => boolean;
+    readonly mayEnter: (folder: string) => boolean;
+  };
   /** Called a few times a second during long work, with a description of the current step. */
   readonly onProgress?: (step: string) => void;
 }

@@ -20,6 +20,8 @@ export interface StepFiles {
   readonly uses: (file: string) => boolean;
   /** Also true if it has the file's name, one of its folders, or a pattern that matches it. */
   readonly mayUse: (file: string) => boolean;
+  /** The same for a folder, or anything in it. */
+  readonly mayEnter: (folder: string) => boolean;
 }
 
 /** Programs that read a file which their command does not name. */
@@ -116,7 +118,8 @@ export async function stepFilesOf(folder: string, step: FileWork): Promise<StepF
   const isMentioned = (name: string): boolean => words.has(name) || matches(name);
   const mayUse = (file: string): boolean =>
     uses(file) || [file, ...parentsOf(file)].some((name) => isMentioned(name) || isMentioned(name.slice(name.lastIndexOf('/') + 1)));
-  return { uses, mayUse };
+  const entered = globMatcher([...words].flatMap((word) => (/\s/.test(word) ? [] : parentsOf(word))));
+  return { uses, mayUse, mayEnter: (name) => mayUse(name) || entered(name) };
 }
 
 /** Returns a test of whether a file is left out of this step's default working directory. */

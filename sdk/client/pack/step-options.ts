@@ -22,7 +22,14 @@ export async function optionsOfSteps(file: string, { jobs }: JobsFile, warnings:
       if (shards !== undefined && 'each' in shards && shards.each.some((pattern) => /^(shard-|\*)/.test(pattern))) continue;
       warnings.push(`jobs.${source}.outputs is missing, so ${key} gets only the standard output of ${source}, as the file ${stdout}`);
     }
-    options.set(key, { pipeline: { step: key, file: own.uses(name) ? null : name, isOfOthers: usedOnlyByOthers(own, files.values()) } });
+    options.set(key, {
+      pipeline: {
+        step: key,
+        file: own.uses(name) ? null : name,
+        isOfOthers: usedOnlyByOthers(own, files.values()),
+        mayEnter: own.mayEnter,
+      },
+    });
   }
   return options;
 }

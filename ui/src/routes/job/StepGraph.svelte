@@ -110,6 +110,9 @@
     text-overflow: ellipsis;
     white-space: nowrap;
   }
+  b :global(svg) {
+    margin-right: 4px;
+  }
   span {
     color: var(--ink-2);
     font-size: var(--fs-1);

@@ -55,6 +55,12 @@ describe('the default working directory of a step', () => {
     expect(files).toEqual(['rows.csv', 'x.cfg']);
   });
 
+  it('lacks the results of earlier runs, unless the step names them', async () => {
+    const jobs = { a: { run: 'true', outputs: ['*'] }, b: { from: 'a', run: 'diff old/*.txt new' } };
+    const files = { 'old/receipts.json': '[]', 'old/shards.json': '[]', 'old/x.txt': '' };
+    expect(await workdirsOf(jobs, files)).toEqual([[], Object.keys(files)]);
+  });
+
   it('is the whole folder with `workdir`, and in a file without `from`', async () => {
     const a = { run: 'sh a.sh', outputs: ['*'] };
     for (const b of [{ from: 'a', workdir: '.' }, { needs: ['a'] }])
