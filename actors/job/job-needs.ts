@@ -56,8 +56,8 @@ export async function specAgain(store: NeedsStore & Pick<Store, 'findDevice'>, {
   if (needs.length > 0 && (await store.historyOf(id, { index: null, limit: 1, trouble: false })).length > 0) return alone;
   const gone = new Set<string>();
   for (const need of needsOf(spec)) if ((await store.findJob(need))?.tenant !== tenant) gone.add(need);
-  const read = [...awaitedSources(spec), ...('outputsOf' in spec.shards ? [spec.shards.outputsOf] : [])];
-  const missed = [...gone].find((need) => state === 'failed' || read.includes(need));
+  const read = new Set([...awaitedSources(spec), ...('outputsOf' in spec.shards ? [spec.shards.outputsOf] : [])]);
+  const missed = [...gone].find((need) => state === 'failed' || read.has(need));
   if (missed !== undefined) {
     throw new GridError('NOT_FOUND', `job ${id} needs job ${missed}, which is deleted`, {
       fix: "submit that job again, then submit this job's file with the new id",

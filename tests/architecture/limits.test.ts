@@ -22,6 +22,7 @@ import { MAX_JOBS } from '#contract/jobs/job-file.ts';
 import { MAX_NEEDS } from '#contract/jobs/job-spec.ts';
 import { MAX_KERNEL_BYTES } from '#contract/jobs/kernel-sources.ts';
 import { MAX_PROGRAM_BYTES } from '#contract/jobs/native-program.ts';
+import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
 import { MAX_BUNDLES, MAX_CACHED_SHARDS, MAX_RUN_ARGUMENTS } from '#contract/jobs/process-fields.ts';
 import { MAX_COLUMNS, MAX_ROW_BYTES, MAX_TABLE_BYTES } from '#contract/jobs/shard-table.ts';
 import { MAX_INLINE_SHARDS, MAX_SHARDS, MODEL_LIMIT, OBJECT_LIMIT } from '#contract/primitives.ts';
@@ -56,6 +57,7 @@ const LIMITS = {
   'shards of a job': MAX_SHARDS,
   'input objects listed in a spec': MAX_INLINE_SHARDS,
   'jobs that one job needs': MAX_NEEDS,
+  "files of a job's sources": MAX_SOURCE_FILES,
   'bundles of a job': MAX_BUNDLES,
   'arguments of a command': MAX_RUN_ARGUMENTS,
   'shard table': MAX_TABLE_BYTES,
