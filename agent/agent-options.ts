@@ -64,6 +64,8 @@ export interface AgentOptions {
   readonly newKey?: boolean;
   /** Accept work even while the machine's user is present. */
   readonly whileInUse?: boolean;
+  /** Whether jobs with `constraints.owner: any` may run while the user is present. It is saved with the user's limits. */
+  readonly ownerAny?: 'allow' | 'forbid' | undefined;
   /** The machine serves only the grid. This implies `whileInUse`, and models run at normal priority. */
   readonly dedicated?: boolean;
   readonly log: Log;

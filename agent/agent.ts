@@ -4,8 +4,11 @@ import path from 'node:path';
 import { openJobAccess } from '#agent/access/job-access.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import { CACHE_FOLDERS } from '#agent/bundle/caches.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
+import { changeLimits } from '#agent/control/limits-file.ts';
+import { LocalControl } from '#agent/control/local-control.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
 import { createDrivers, selectDrivers } from '#agent/drivers/registry.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
@@ -84,7 +87,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   try {
     let key = loadOrCreateKey(folder.keys, 'device');
     // Check the models before enrolling, so that a bad option does not use up the token.
-    const modelFolder = path.join(folder.root, 'models');
+    const modelFolder = path.join(folder.root, CACHE_FOLDERS.models);
     const fetched = new ModelFiles({ folder: modelFolder, quotaBytes: 0, inUse: () => new Set() });
     const own = await readModels(options);
     const loadsProjectors = options.llamaServer !== undefined;
@@ -168,11 +171,21 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     };
     // On a Mac these readings start two programs, so they are cached while it runs on battery.
     const machine = holdReading(host.clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
+    const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, log });
+    const { caches } = control;
     const environments = await new EnvironmentCache({
-      folder: path.join(folder.root, 'environments'),
+      folder: path.join(folder.root, CACHE_FOLDERS.environments),
       maxBytes: options.environmentsDiskBytes ?? DEFAULT_ENVIRONMENTS_DISK_BYTES,
       now: () => host.clock.wall(),
+      admit: caches.admit,
     }).open();
+    const bundles = new BundleCache({
+      folder: path.join(folder.root, CACHE_FOLDERS.bundles),
+      maxBytes: options.bundlesDiskBytes ?? DEFAULT_BUNDLES_DISK_BYTES,
+      now: () => host.clock.wall(),
+      admit: caches.admit,
+    });
+    const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
     const logged = logFullDisk(folder.root, log);
     const vitals = async (): Promise<Vitals> =>
       logged({ ...(await machine()), ...environments.vitals(), owner: (await owner?.read()) ?? 'unwatched' });
@@ -182,6 +195,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       const until = paused.until === null ? {} : { until: new Date(paused.until).toISOString() };
       log.warn(until, 'this machine is paused by its owner; resume it with `corpgrid agent resume`');
     }
+    const saveOwnerAny = async (): Promise<unknown> => options.ownerAny && changeLimits(folder.root, { ownerAny: options.ownerAny });
+    if (options.checkOnly !== true) await saveOwnerAny();
+    const limits = await control.readLimits(pausedBy(sensed, paused));
     const epochs = await openEpochs(folder.root);
     tracing = tracingOfProcess();
     const system = createSystem({
@@ -201,14 +217,16 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     /** The connection errors since the last successful connection. Each is logged only once, however often the agent retries. */
     const loggedProblems = new Set<string>();
 
-    system.spawn({
+    const session = system.spawn({
       id: 'session',
       actor: sessionActor,
       restart: 'permanent',
       args: {
         capabilities,
-        vitals: pausedBy(sensed, paused),
-        watchVitals: watchPause(host, { sensed, paused, sensors: (listener) => watchVitals(host, vitals, listener), read: readPaused }),
+        vitals: limits.vitals,
+        watchVitals: limits.watch(
+          watchPause(host, { sensed, paused, sensors: (listener) => watchVitals(host, vitals, listener), read: readPaused }),
+        ),
         readLoad: () => ({ load: loadavg()[0] ?? 0, memoryFreeBytes }),
         key,
         gridUrl: () => addresses.current(),
@@ -219,12 +237,10 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           { clock: host.clock, log },
         ),
         cacheFolder: folder.cache,
-        bundles: new BundleCache({
-          folder: path.join(folder.root, 'bundles'),
-          maxBytes: options.bundlesDiskBytes ?? DEFAULT_BUNDLES_DISK_BYTES,
-          now: () => host.clock.wall(),
-        }),
-        environments,
+        bundles: caches.add('bundles', bundles),
+        environments: caches.add('environments', environments),
+        contribute: control.contribute,
+        onPoolLimits: (sets) => limits.setPools(sets),
         workFolder: folder.work,
         upload: (file, put, signal) => uploadFile(file, put, { ...transfer(), signal }),
         onUpdate: (order, report) => options.updates?.receive(order, report, transfer()),
@@ -236,8 +252,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           offered: models,
           gpus: plan,
           engineFor: await engineOf(options, host, sensed.owner !== 'unwatched'),
-          files: (inUse) =>
-            new ModelFiles({ folder: modelFolder, quotaBytes: options.modelsDiskBytes, inUse, own: own.map(({ file }) => file) }),
+          files: (inUse) => caches.add('models', new ModelFiles({ ...modelFiles, inUse })),
+          usage: control.models,
           gridUrl: () => addresses.current(),
           signatory: { device: membership.device, key },
           sequences,
@@ -275,16 +291,19 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         onState: options.onState,
       },
     });
+    if (options.checkOnly !== true) control.start(session, limits);
 
     return {
       device: membership.device,
       name: membership.name,
       async stop() {
+        await control.stop();
         await system.shutdown();
+        await control.save();
         await runner.close();
         tracing?.close();
         watch.stop();
-        if (options.checkOnly === true && hasConnected) await saveAddress(folder.root, membership);
+        if (options.checkOnly === true && hasConnected) await Promise.all([saveAddress(folder.root, membership), saveOwnerAny()]);
         await folder.release();
       },
     };

@@ -1,5 +1,6 @@
 import { type FromAgent, GPU_GRANTS, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
+import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
@@ -143,7 +144,7 @@ const PREEMPTION = 'gives-way';
 
 /** Adapts a command to the agent: one without checkpoint support gets no checkpoint order and starts every shard from the beginning. */
 export function commandFor(command: AttemptSpec, features: ReadonlySet<string>): AttemptSpec {
-  const { checkpoint, through, process, gpus, ...plain } = command;
+  const { checkpoint, through, process, gpus, about, ...plain } = command;
   return {
     ...plain,
     // Placement gives an agent without this feature only jobs that need no process spec.
@@ -154,6 +155,7 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
     ...(features.has(VOTE_REPORTS) ? { voteReports: true } : {}),
     ...(checkpoint !== undefined && features.has(CHECKPOINTS) ? { checkpoint } : {}),
     ...(through !== undefined && features.has(PREEMPTION) ? { through } : {}),
+    ...(about !== undefined && features.has(MACHINE_LIMITS) ? { about } : {}),
   };
 }
 

@@ -1,3 +1,5 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import { isDiskFull, isTooHot, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 import type { Draining } from './draining.ts';
@@ -45,7 +47,7 @@ export class Condition {
     return this.#tooHot || isWantedBack(this.#vitals);
   }
 
-  /** Only a machine that is drained, reclaimed by its user or out of disk space may release work without a failure being counted. */
+  /** Only a machine that is drained, reclaimed by its user, newly limited or out of disk space may release work without a failure being counted. */
   get mayRelease(): boolean {
     return this.#draining.on || this.wantedBack || isDiskFull(this.#vitals) || this.#now() < this.#excusedUntil;
   }
@@ -67,17 +69,18 @@ export class Condition {
     return this.wantedBack ? 'makeWay' : 'back';
   }
 
-  /** Called when a device that was drained, or reclaimed by its user, is available again. */
+  /** Called when a device that was drained, or reclaimed by its user, is available again, and when its limits change. */
   becameAvailable(): void {
     this.#excusedUntil = this.#now() + RELEASE_RACE_MS;
   }
 
-  /** Applies new telemetry. Returns whether the machine's availability has changed. */
+  /** Applies new telemetry. Returns whether the machine's availability or its limits have changed. */
   received(now: Vitals): boolean {
     const { paused, wantedBack, takesNothing } = this;
+    const hasOtherLimits = !isDeepStrictEqual(now.limits, this.#vitals.limits);
     this.#tooHot = isTooHot(now, this.#tooHot);
     this.#vitals = now;
-    if (wantedBack && !this.wantedBack) this.becameAvailable();
-    return paused !== this.paused || wantedBack !== this.wantedBack || takesNothing !== this.takesNothing;
+    if (hasOtherLimits || (wantedBack && !this.wantedBack)) this.becameAvailable();
+    return hasOtherLimits || paused !== this.paused || wantedBack !== this.wantedBack || takesNothing !== this.takesNothing;
   }
 }

@@ -1,6 +1,7 @@
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare, TakenMemory } from '#actors/placement/fleet-node.ts';
 import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
@@ -63,6 +64,7 @@ export class DeviceModels {
   /** The latest telemetry. Heartbeats include it only when it has changed. */
   #vitals: Vitals;
   #stages: StageEvents | undefined;
+  #limitBytes = Infinity;
 
   constructor({ device, capabilities, vitals, command, found, taken, now }: DeviceModelsArgs) {
     this.#vitals = vitals;
@@ -102,6 +104,18 @@ export class DeviceModels {
       },
       now,
     );
+    this.limit(vitals);
+  }
+
+  /** Applies the machine's memory limit to further loads. */
+  limit({ limits }: Vitals): void {
+    this.#limitBytes = ceilingsOf(limits).memoryMiB * MIB;
+    this.#memory.limit(this.#limitBytes);
+  }
+
+  /** The main memory that a model may have if nothing else runs. */
+  get memoryBytes(): number {
+    return Math.min(this.#capabilities.memoryBytes, this.#limitBytes);
   }
 
   /** Stages are accounted in the same ledger, under `stageKeyOf`. */
@@ -130,8 +144,8 @@ export class DeviceModels {
 
   /** The largest model that can run partly on the GPUs; 0 if the agent cannot divide one. */
   get offloadBytes(): number {
-    const { features = [], memoryBytes } = this.#capabilities;
-    return features.includes(LOAD_PLANS) ? Math.min(this.gpuBytes / MIN_GPU_SHARE, this.gpuBytes + memoryBytes) : 0;
+    const { features = [] } = this.#capabilities;
+    return features.includes(LOAD_PLANS) ? Math.min(this.gpuBytes / MIN_GPU_SHARE, this.gpuBytes + this.memoryBytes) : 0;
   }
 
   load(order: LoadOrder): void {

@@ -70,14 +70,25 @@ function installationOf(c: Capabilities | null, session: SessionView): Pick<Devi
 /** Whether a summary would show different telemetry. Free disk space changes all the time, and only a full disk is shown. */
 export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
   const shown = (v: Vitals): string =>
-    JSON.stringify([v.power, v.owner, v.celsius, v.gpuUsedBytes, v.gpuCelsius, v.gpuWatts, v.paused, isDiskFull(v)]);
+    JSON.stringify([
+      v.power,
+      v.owner,
+      v.celsius,
+      v.gpuUsedBytes,
+      v.gpuCelsius,
+      v.gpuWatts,
+      v.paused,
+      v.outsideHours,
+      v.limits,
+      isDiskFull(v),
+    ]);
   return shown(a) !== shown(b);
 }
 
 /** A device as the API shows it. Unknown values are null, never 0. */
 export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): DeviceSummary {
   const c = row.capabilities;
-  const { owner, power, celsius } = session.vitals;
+  const { owner, power, celsius, paused, outsideHours, limits } = session.vitals;
   return {
     id: row.id,
     name: row.name,
@@ -99,9 +110,10 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     trusted: row.trusted,
     // These come last, because V8 adds each field after a spread with a separate runtime call.
     ...(session.drained ? { drained: true } : {}),
-    ...(session.vitals.paused === undefined ? {} : { paused: session.vitals.paused }),
+    ...(paused && (outsideHours === true ? { outsideHours: paused } : { paused })),
+    ...(limits && { limits }),
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
-    ...((owner === 'present' || owner === 'unknown') && { inUse: true }),
+    ...((owner === 'present' || owner === 'unknown') && outsideHours !== true && { inUse: true }),
     ...(session.tooHot && { tooHot: true }),
     ...(power !== 'unknown' && { power }),
     ...(celsius !== null && { celsius }),

@@ -176,12 +176,12 @@ export const deviceActor = defineActor({
     context.showState(() => ({ ...summary(), suspended: condition.isDisconnected, attempts: held.fences, sessionEpoch }));
 
     function servingDevice(): ServingDevice {
-      const { memoryBytes, sequences = 1, site } = hello.capabilities;
+      const { sequences = 1, site } = hello.capabilities;
       return {
         device,
         name: row.name,
         ref: context.self,
-        memoryBytes,
+        memoryBytes: models.memoryBytes,
         gpuBytes: models.gpuBytes,
         offloadBytes: models.offloadBytes,
         capacity: sequences,
@@ -192,6 +192,7 @@ export const deviceActor = defineActor({
         site,
         trusted: row.trusted,
         ...gate.membership,
+        limits: condition.vitals.limits,
         backends: stages.backends,
         stages: stages.held.map(({ model }) => model),
       };
@@ -339,6 +340,7 @@ export const deviceActor = defineActor({
 
     function updateVitals(now: Vitals): void {
       const wasTooHot = condition.tooHot;
+      models.limit(now);
       if (condition.received(now)) announceAvailability();
       if (wasTooHot !== condition.tooHot) changed();
     }

@@ -1,3 +1,6 @@
+import { mibWords } from '#contract/agent/machine-limits.ts';
+import { MIB } from '#contract/primitives.ts';
+
 import { ForeignUse } from './foreign-use.ts';
 import { type Grant, type LoadChoice, loadChoicesOf, type LoadNeed } from './load-choices.ts';
 import type { Debit, MemoryPool } from './memory-pools.ts';
@@ -56,6 +59,7 @@ export class ModelMemory {
   #jobs: Debit = [];
   #reported: Debit = [];
   #uses = 0;
+  #limitBytes = Infinity;
 
   /** @param now monotonic, ms */
   constructor(pools: readonly MemoryPool[], events: ModelMemoryEvents, now: () => number) {
@@ -85,9 +89,17 @@ export class ModelMemory {
 
   /** As `free`, but negative for an overcommitted pool. */
   #room(): number[] {
-    return this.#pools.map(
-      ({ totalBytes, overheadBytes }, at) => totalBytes - this.#besideJobs(at) - (this.#jobs[at] ?? 0) - overheadBytes,
-    );
+    return this.#pools.map(({ totalBytes, overheadBytes, gpu }, at) => {
+      const allowed = gpu === null ? this.#limitBytes - this.#debited(at) : Infinity;
+      return Math.min(totalBytes - this.#besideJobs(at), allowed) - (this.#jobs[at] ?? 0) - overheadBytes;
+    });
+  }
+
+  /** Sets the most main memory that models and jobs may have together. The agent itself unloads the models that exceed it. */
+  limit(bytes: number): void {
+    if (bytes === this.#limitBytes) return;
+    this.#limitBytes = bytes;
+    this.#changed();
   }
 
   #besideJobs(at: number): number {
@@ -331,9 +343,10 @@ export class ModelMemory {
 
   #whatIsFree(): string {
     const { free } = this;
-    if (free.length === 1) return `${gib(free[0] ?? 0)} GiB are free`;
+    const limit = this.#limitBytes === Infinity ? '' : ` (its user or its pool limits the memory to ${mibWords(this.#limitBytes / MIB)})`;
+    if (free.length === 1) return `${gib(free[0] ?? 0)} GiB are free${limit}`;
     const parts = this.#pools.map(({ gpu }, at) => `${gib(free[at] ?? 0)} GiB ${gpu === null ? 'of main memory' : `on GPU ${gpu}`}`);
-    return `the free memory is ${parts.join(', ')}`;
+    return `the free memory is ${parts.join(', ')}${limit}`;
   }
 }
 

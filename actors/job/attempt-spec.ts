@@ -3,6 +3,7 @@ import type { Disturbance } from '#contract/agent/vitals.ts';
 import type { KernelLaunch, KernelSettings } from '#contract/jobs/gpu-kernel.ts';
 import { inputLine } from '#contract/jobs/input-list.ts';
 import { argumentsOf, inputOf, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { reservationOf } from '#contract/jobs/requirements.ts';
 import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { INLINE_LIMIT, type Body, type ObjectRef } from '#contract/primitives.ts';
@@ -189,5 +190,6 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(spec.kernel && { kernel: isMerge ? mergeLaunch(spec.kernel, spec.merge?.kernel) : spec.kernel }),
     ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, address, job.tenant) }),
     through: throughOf(spec),
+    about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },
   };
 }

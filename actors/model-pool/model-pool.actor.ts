@@ -119,6 +119,12 @@ export const modelPoolActor = defineActor({
         if (entry !== undefined) replicas.drain(entry, on || slots.isClosed, coolsDown && !slots.isClosed);
         serve();
       },
+      limitsChanged(device) {
+        const entry = replicas.wholeAt(device);
+        if (entry?.state !== 'failed') return;
+        Object.assign(entry, { state: 'offered', reason: '' });
+        serve();
+      },
       stage: (event) => splits.onEvent(event),
       foundHead: (head) => splits.foundHead(head),
       startSplit: ({ plan, hosts }) => splits.start(plan, hosts),

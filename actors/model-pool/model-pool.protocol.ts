@@ -6,6 +6,7 @@ import type { DeviceLimits, ModelSettings } from '#contract/inference/model-sett
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
+import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { StageReport } from '#contract/inference/split-plan.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import type { Membership, PoolRules, WorkScope } from '#contract/pools/pool-rules.ts';
@@ -44,6 +45,7 @@ export interface ServingDevice extends Partial<Membership> {
   readonly backends?: readonly Backend[] | undefined;
   /** The models of which it has had a stage recently. */
   readonly stages?: readonly string[];
+  readonly limits?: readonly LimitSet[] | undefined;
 }
 
 /** Which devices a planner wants to know about. */
@@ -172,6 +174,8 @@ export const ModelPoolProtocol = protocol('model-pool', {
   offered: tell<{ device: string; ref: DeviceRef; capacity: number; need?: ModelNeed; images?: boolean }>(),
   /** A device session starts. Its offers do not include the models that it has downloaded since its agent started. */
   back: tell<{ device: string; ref: DeviceRef; capacity: number }>(),
+  /** The device has other limits, so a load that has failed there may be tried again at once. */
+  limitsChanged: tell<string>(),
   /** The device stops (or resumes) accepting work; its completions move elsewhere. `coolsDown`: as in `ServingDevice`. */
   draining: tell<{ device: string; on: boolean; coolsDown?: boolean | undefined }>(),
   /** The device prefers no load (battery, heat or its owner): it serves only when no other device can. */

@@ -1,3 +1,5 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
@@ -232,11 +234,13 @@ export const modelsActor = defineActor({
         const before = serving.get(id);
         const isNewSession = before?.ref !== ref;
         const isReassigned = !isNewSession && (before.trusted !== device.trusted || !haveSamePools(before.pools, device.pools));
+        const hasOtherLimits = !isDeepStrictEqual(before?.limits, device.limits);
         serving.set(id, device);
         for (const entry of pools.values()) {
           if (isNewSession) entry.ref.back({ device: id, ref, capacity });
           entry.ref.draining({ device: id, on: draining, coolsDown });
           entry.ref.avoid({ device: id, on: avoided });
+          if (hasOtherLimits) entry.ref.limitsChanged(id);
           // The device may have left the model's limits.
           if (isReassigned) entry.ref.configured(settingsOf(entry.model.name));
         }

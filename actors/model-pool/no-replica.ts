@@ -32,7 +32,7 @@ function isRuledOut({ serving, permits }: PoolSituation): boolean {
   return serving.size > 0 && ![...serving.keys()].some(permits);
 }
 
-export const UNAVAILABLE = 'the device is being drained, was paused by its owner or is too hot';
+export const UNAVAILABLE = 'the device is being drained, was paused by its owner, is outside its hours or is too hot';
 
 /** MODEL_FAILED when a load was tried and never succeeded; otherwise UNREACHABLE, so that a caller that can wait retries later. */
 export function noReplicaError(situation: PoolSituation, hasRun: boolean, whyNotSplit: string): GridError {
@@ -71,9 +71,9 @@ function whyNone(situation: PoolSituation): string {
       : `its settings limit it to ${poolsText(pools)}, and no device that they permit is connected`;
   }
   if (serving.size > 0 && [...serving.values()].every(({ draining }) => draining))
-    return 'the devices that serve models are being drained, were paused by their owners or are too hot';
+    return 'the devices that serve models are being drained, were paused by their owners, are outside their hours or are too hot';
   if (replicas.length > 0) return hasQuarantine ? 'no device that is not in quarantine has it ready' : 'no replica is ready';
   if (needsBytes === null) return 'no connected device offers it';
   if (serving.size === 0) return 'no connected device serves models';
-  return `it needs about ${gib(needsBytes)} of memory, and no connected device has that`;
+  return `it needs about ${gib(needsBytes)} of memory, and no connected device has that within its limits`;
 }

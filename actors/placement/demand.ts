@@ -6,8 +6,16 @@ import { isLongCommand } from '#contract/jobs/process-fields.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
 import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
-import { Constraints, SANDBOX_GRADES, type GpuBackend, type JobKind, type SandboxGrade } from '#contract/jobs/requirements.ts';
+import {
+  Constraints,
+  reservationOf,
+  SANDBOX_GRADES,
+  type GpuBackend,
+  type JobKind,
+  type SandboxGrade,
+} from '#contract/jobs/requirements.ts';
 import { type JobScope, jobScopeOf } from '#contract/pools/job-scope.ts';
+import { MIB } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { programOf } from '#store/program.ts';
 
@@ -22,6 +30,8 @@ export interface Demand {
   readonly cores: number;
   readonly memoryMiB: number;
   readonly diskMiB: number;
+  /** The least that the job's bundles and environment take in an agent's caches. */
+  readonly cachedMiB?: number;
   readonly gpus: number;
   /** The memory needed on each GPU; null for whole GPUs. */
   readonly vramMiB: number | null;
@@ -57,7 +67,6 @@ function constraintsOf(spec: JobSpec): Constraints {
   return spec.kind === 'process' ? { ...constraints, os: systemsOf(spec), ...(built && { arch: [archOf(built.platform)] }) } : constraints;
 }
 
-/** The default is one core. The memory is at least the job's memory limit, because its module may grow to that. */
 export function demandOf(spec: JobSpec, tenant = ''): Demand {
   const { resources = {} } = spec;
   return {
@@ -65,9 +74,9 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     kind: spec.kind,
     app: programOf(spec).sha256,
     work: workOf(spec),
-    cores: resources.cores ?? 1,
-    memoryMiB: Math.max(resources.memoryMiB ?? 0, spec.limits.memoryMiB),
+    ...reservationOf(spec),
     diskMiB: resources.diskMiB ?? 0,
+    cachedMiB: (spec.bundles ?? []).reduce((sum, { object }) => sum + object.size, spec.builtEnvironment?.archive.size ?? 0) / MIB,
     gpus: resources.gpu?.count ?? 0,
     vramMiB: resources.gpu?.vramMiB ?? null,
     backend: resources.gpu?.backend ?? null,

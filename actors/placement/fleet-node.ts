@@ -1,5 +1,6 @@
 import type { AccessOffer } from '#contract/agent/access-order.ts';
 import { type Capabilities, QUEUES } from '#contract/agent/agent-link.ts';
+import { type Ceilings, ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import { type EnvironmentLayout, layoutsOf } from '#contract/environments/built-environment.ts';
 import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
@@ -94,6 +95,8 @@ export interface FleetNode {
   /** The time of its last heartbeat, on a monotonic clock. */
   lastSeenAt: number;
   vitals: Vitals;
+  /** From the limits in `vitals`. */
+  ceilings: Ceilings;
   /** The machine's agent suspends all work until the machine has cooled down. */
   tooHot: boolean;
   foreignMemoryMiB: number;
@@ -169,6 +172,7 @@ export function fleetNode({
     suspended: false,
     lastSeenAt: 0,
     vitals,
+    ceilings: ceilingsOf(undefined),
     // Assume that the machine was too hot, so that a warm one gets work only once it has cooled down.
     tooHot: true,
     foreignMemoryMiB: 0,
@@ -185,6 +189,7 @@ export function fleetNode({
 
 export function readVitals(node: FleetNode, vitals: Vitals): void {
   node.vitals = vitals;
+  node.ceilings = ceilingsOf(vitals.limits);
   node.tooHot = isTooHot(vitals, node.tooHot);
   for (const [i, gpu] of node.gpus.entries()) {
     const used = vitals.gpuUsedBytes[i] ?? null;
@@ -214,11 +219,16 @@ export function promisedSince({ claimedMemoryMiB, gpus }: FleetNode, reported?: 
 }
 
 export function freeCores(node: FleetNode): number {
-  return node.cores - node.claimedCores;
+  return Math.min(node.cores, node.ceilings.cores) - node.claimedCores;
 }
 
 export function freeMemoryMiB(node: FleetNode): number {
-  return node.memoryMiB - node.claimedMemoryMiB - Math.max(node.foreignMemoryMiB, node.takenMemoryMiB);
+  return Math.min(node.memoryMiB - node.claimedMemoryMiB - Math.max(node.foreignMemoryMiB, node.takenMemoryMiB), allowedMemoryMiB(node));
+}
+
+/** What attempts and models leave of the memory limit. Other programs do not count against it. */
+export function allowedMemoryMiB({ ceilings, claimedMemoryMiB, models }: FleetNode): number {
+  return ceilings.memoryMiB - claimedMemoryMiB - (models.loaded?.memoryMiB ?? 0);
 }
 
 export function freeVramMiB(gpu: NodeGpu): number {

@@ -1,4 +1,5 @@
 import { accessBlock } from '#contract/agent/access-order.ts';
+import { forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
 import { isDiskFull } from '#contract/agent/vitals.ts';
 import { kernelBlock } from '#contract/jobs/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
@@ -7,7 +8,7 @@ import { mayHave } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
-import { fitsGpu, freeCores, freeMemoryMiB, suitsGpu, type FleetNode } from './fleet-node.ts';
+import { allowedMemoryMiB, fitsGpu, freeCores, freeMemoryMiB, suitsGpu, type FleetNode } from './fleet-node.ts';
 import { crowdsOutModel } from './model-room.ts';
 
 /** The standing of a device with one app. */
@@ -26,7 +27,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   const { vitals } = node;
   if (!mayHave(node.membership, demand.scope)) return 'pool';
   if (node.draining) return 'draining';
-  if (vitals.paused !== undefined) return 'paused';
+  if (vitals.paused !== undefined) return vitals.outsideHours === true ? 'hours' : 'paused';
   if (node.suspended) return 'suspended';
   if (!node.kinds.includes(demand.kind)) return 'kind';
   if (demand.isBuild && !node.isBuilder) return 'builder';
@@ -56,8 +57,14 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
     if (offered < demand.gpus) return 'backend';
     if (large < demand.gpus) return 'vramTotal';
   }
+  if (node.ceilings.cores < demand.cores) return 'coresLimit';
+  if (node.ceilings.memoryMiB < demand.memoryMiB) return 'memoryLimit';
+  if (node.ceilings.diskMiB < Math.max(demand.diskMiB, demand.cachedMiB ?? 0)) return 'diskLimit';
   if (c.power === 'mains' && vitals.power !== 'mains') return 'power';
-  if (c.owner === 'away' && (vitals.owner === 'present' || vitals.owner === 'unknown')) return 'owner';
+  if (vitals.owner === 'present' || vitals.owner === 'unknown') {
+    if (c.owner === 'away') return 'owner';
+    if (forbidsOwnerAny(vitals.limits)) return 'ownerAny';
+  }
   if (node.tooHot || (vitals.celsius !== null && vitals.celsius > c.maxCelsius)) return 'temperature';
   if (isDiskFull(vitals)) return 'diskFull';
   if (reputation?.quarantined === true) return 'quarantine';
@@ -68,8 +75,9 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
 /** Why a machine that may run the job has no free capacity for it; null when it has. */
 export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null {
   if (node.freeSlots < 1) return 'slots';
-  if (freeCores(node) < demand.cores) return 'cores';
-  if (freeMemoryMiB(node) < demand.memoryMiB) return 'memory';
+  if (freeCores(node) < demand.cores) return node.ceilings.cores < node.cores ? 'limitReached' : 'cores';
+  if (freeMemoryMiB(node) < demand.memoryMiB) return allowedMemoryMiB(node) < demand.memoryMiB ? 'limitReached' : 'memory';
+  if (demand.diskMiB > 0 && node.ceilings.diskMiB - node.claimedDiskMiB < demand.diskMiB) return 'limitReached';
   const { diskFreeBytes } = node.vitals;
   // An unreadable disk does not exclude a job that requests no disk space.
   if (demand.diskMiB > 0 && (diskFreeBytes === null || diskFreeBytes / MIB - node.claimedDiskMiB < demand.diskMiB)) return 'disk';

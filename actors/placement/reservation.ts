@@ -111,7 +111,8 @@ export class Reservation {
  * slot without a reservation.
  */
 export function couldServe(node: FleetNode, demand: Demand): boolean {
-  const { slots, cores, memoryMiB } = node;
+  const { slots, ceilings } = node;
+  const [cores, memoryMiB] = [Math.min(node.cores, ceilings.cores), Math.min(node.memoryMiB, ceilings.memoryMiB)];
   if (demand.gpus === 0 && demand.cores * slots <= cores && demand.memoryMiB * slots <= memoryMiB) return false;
   return hasRoomAlone(node, demand);
 }

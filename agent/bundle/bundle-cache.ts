@@ -9,6 +9,7 @@ import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
+import type { Admit, CacheEntry, SharedCache } from './caches.ts';
 import { requireRoom } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
 import { downloadTo } from './fetch-object.ts';
@@ -26,6 +27,7 @@ export interface BundleCacheOptions {
   readonly maxBytes: number;
   /** Wall clock, ms. */
   readonly now: () => number;
+  readonly admit?: Admit;
 }
 
 interface Cached {
@@ -33,6 +35,8 @@ interface Cached {
   readonly size: number;
   usedAt: number;
   users: number;
+  /** It is on the disk, or being downloaded. */
+  isStored: boolean;
   /** Null until this process has downloaded or verified it. */
   tree: Promise<Tree> | null;
 }
@@ -55,7 +59,7 @@ export async function fetchTree(body: Body, target: string, transfer: Transfer):
 }
 
 /** The bundles of jobs, downloaded once per machine. A bundle from an earlier run of the agent is hashed again before its first use. */
-export class BundleCache {
+export class BundleCache implements SharedCache {
   readonly #options: BundleCacheOptions;
   readonly #cached = new Map<string, Cached>();
   #opened: Promise<void> | null = null;
@@ -68,13 +72,10 @@ export class BundleCache {
   /** Calls `use` with the bundles' trees, which stay in the cache until it has settled. */
   async with<T>(bodies: readonly Body[], transfer: Transfer, use: (trees: readonly Tree[]) => Promise<T>): Promise<T> {
     if (bodies.length === 0) return use([]);
-    await (this.#opened ??= this.#open().catch((error: unknown) => {
-      this.#opened = null;
-      throw error;
-    }));
+    await this.#openOnce();
     const held = bodies.map((body) => {
       const name = `${body.sha256}-${body.size}`;
-      const cached = this.#cached.get(name) ?? { name, size: body.size, usedAt: 0, users: 0, tree: null };
+      const cached = this.#cached.get(name) ?? { name, size: body.size, usedAt: 0, users: 0, isStored: false, tree: null };
       this.#cached.set(name, cached);
       cached.users += 1;
       return { body, cached };
@@ -88,6 +89,26 @@ export class BundleCache {
     }
   }
 
+  async bytes(): Promise<number> {
+    await this.#openOnce();
+    return [...this.#cached.values()].reduce((sum, { size, isStored }) => sum + (isStored ? size : 0), 0);
+  }
+
+  async entries(): Promise<CacheEntry[]> {
+    await this.#openOnce();
+    const evict = async (cached: Cached): Promise<void> => {
+      if (cached.users === 0 && this.#cached.get(cached.name) === cached) await this.#evict(cached);
+    };
+    return Array.from(this.#cached.values(), (cached) => ({ usedAt: cached.usedAt, evict: () => evict(cached) }));
+  }
+
+  #openOnce(): Promise<void> {
+    return (this.#opened ??= this.#open().catch((error: unknown) => {
+      this.#opened = null;
+      throw error;
+    }));
+  }
+
   async #open(): Promise<void> {
     const { folder } = this.#options;
     await mkdir(folder, { recursive: true, mode: 0o700 });
@@ -95,7 +116,14 @@ export class BundleCache {
       const [, size] = NAME.exec(name) ?? [];
       if (size === undefined) await rm(path.join(folder, name), { recursive: true, force: true });
       else
-        this.#cached.set(name, { name, size: Number(size), usedAt: (await stat(path.join(folder, name))).mtimeMs, users: 0, tree: null });
+        this.#cached.set(name, {
+          name,
+          size: Number(size),
+          usedAt: (await stat(path.join(folder, name))).mtimeMs,
+          users: 0,
+          isStored: true,
+          tree: null,
+        });
     }
   }
 
@@ -106,7 +134,7 @@ export class BundleCache {
       if (tree !== null) return this.#touch(cached, tree);
       if (cached.tree === shared) cached.tree = null;
     }
-    cached.tree = this.#load(cached.name, body, transfer);
+    cached.tree = this.#load(cached, body, transfer);
     return this.#touch(cached, await cached.tree);
   }
 
@@ -118,8 +146,8 @@ export class BundleCache {
     return tree;
   }
 
-  async #load(name: string, body: Body, transfer: Transfer): Promise<Tree> {
-    const place = path.join(this.#options.folder, name);
+  async #load(wanted: Cached, body: Body, transfer: Transfer): Promise<Tree> {
+    const place = path.join(this.#options.folder, wanted.name);
     const kept = await verifiedTree(place, body.sha256).catch(() => null);
     if (kept !== null) return kept;
     await evictUntilFits({
@@ -128,12 +156,16 @@ export class BundleCache {
       evict: (cached) => this.#evict(cached),
     });
     await rm(place, { recursive: true, force: true });
+    wanted.isStored = false;
+    await this.#options.admit?.(body.size);
     await mkdir(place, { mode: 0o755 });
     try {
+      wanted.isStored = true;
       const tree = await fetchTree(body, path.join(place, 'files'), transfer);
       await writeFile(path.join(place, 'listing'), encodeListing(tree.entries));
       return tree;
     } catch (error) {
+      wanted.isStored = false;
       await rm(place, { recursive: true, force: true });
       throw error;
     }
@@ -144,6 +176,7 @@ export class BundleCache {
     // The bundle counts as loading until its folder is renamed, so an attempt that needs it now waits and then downloads it again.
     const discarded = path.join(folder, `discarded-${(this.#discarded += 1)}`);
     const moved = rename(path.join(folder, cached.name), discarded).catch(() => {});
+    cached.isStored = false;
     cached.tree = moved.then(() => Promise.reject(new Error('the bundle was evicted')));
     await cached.tree.catch(() => {});
     if (cached.users === 0) this.#cached.delete(cached.name);

@@ -39,8 +39,13 @@ export function hasRoom(bytes: number, disk: Disk): boolean {
   return bytes < CHECK_BYTES || leavesReserve(bytes, disk);
 }
 
-function leavesReserve(bytes: number, { free, total }: Disk): boolean {
-  return free - bytes >= Math.min(RESERVE_BYTES, total / 50);
+/** The bytes that stay free for the machine's user. */
+export function reserveOf({ total }: Disk): number {
+  return Math.min(RESERVE_BYTES, total / 50);
+}
+
+function leavesReserve(bytes: number, disk: Disk): boolean {
+  return disk.free - bytes >= reserveOf(disk);
 }
 
 async function checkRoom(needed: number, readDisk: () => Promise<Disk>): Promise<void> {

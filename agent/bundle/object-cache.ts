@@ -4,6 +4,7 @@ import path from 'node:path';
 import type { Body } from '#contract/primitives.ts';
 import { rename } from '#runtime/os/rename.ts';
 
+import type { SharedCache } from './caches.ts';
 import { evictUntilFits } from './evict.ts';
 import { appendObject, hashFile } from './fetch-object.ts';
 import type { Transfer } from './transfer.ts';
@@ -76,25 +77,53 @@ async function versionOf(file: string): Promise<string> {
   return `${ino}:${size}:${mtimeMs}:${ctimeMs}`;
 }
 
-/** Evicts old files, including partial ones from a crashed process. */
-async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: ObjectCache): Promise<void> {
-  const files: { readonly file: string; readonly size: number; readonly usedAt: number }[] = [];
+interface CachedFile {
+  readonly file: string;
+  readonly size: number;
+  readonly usedAt: number;
+}
+
+/** Includes partial files from a crashed process. */
+async function filesIn(folder: string): Promise<CachedFile[]> {
+  const files: CachedFile[] = [];
   for (const name of await readdir(folder)) {
     const file = path.join(folder, name);
     // Another attempt may remove it at the same time.
     const found = await stat(file).catch(() => null);
     if (found !== null) files.push({ file, size: found.size, usedAt: found.mtimeMs });
   }
+  return files;
+}
+
+/** The clock may have been set back in the meantime. */
+const isHeld = ({ usedAt }: CachedFile, now: number): boolean => Math.abs(now - usedAt) < HELD_MS;
+
+/** Returns false if another attempt has started to use the file since it was listed. */
+async function removeUnused({ file, usedAt }: CachedFile): Promise<boolean> {
+  if ((await stat(file).catch(() => null))?.mtimeMs !== usedAt) return false;
+  await rm(file, { force: true });
+  return true;
+}
+
+async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: ObjectCache): Promise<void> {
+  const files = await filesIn(folder);
   let taken = files.reduce((sum, { size }) => sum + size, bytes);
   await evictUntilFits({
-    // The clock may have been set back in the meantime.
-    idle: () => files.filter(({ usedAt }) => Math.abs(now() - usedAt) >= HELD_MS),
+    idle: () => files.filter((file) => !isHeld(file, now())),
     fits: () => taken <= maxBytes,
-    async evict({ file, size, usedAt }) {
-      // Another attempt may have started to use it since.
-      if ((await stat(file).catch(() => null))?.mtimeMs !== usedAt) return;
-      await rm(file, { force: true });
-      taken -= size;
+    async evict(file) {
+      if (await removeUnused(file)) taken -= file.size;
     },
   });
+}
+
+/** @param hasAttempts without attempts, even a file that was just used may go */
+export function sharedObjects({ folder, now }: ObjectCache, hasAttempts: () => Promise<boolean>): SharedCache {
+  const evict = async (file: CachedFile): Promise<void> => {
+    if (!isHeld(file, now()) || !(await hasAttempts())) await removeUnused(file);
+  };
+  return {
+    bytes: async () => (await filesIn(folder)).reduce((sum, { size }) => sum + size, 0),
+    entries: async () => (await filesIn(folder)).map((file) => ({ usedAt: file.usedAt, evict: () => evict(file) })),
+  };
 }

@@ -2,6 +2,7 @@ import { addAbortListener } from 'node:events';
 import { mkdir, mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
+import type { Admit, CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { hasRoom, NoRoomError } from '#agent/bundle/disk-room.ts';
 import { evictUntilFits } from '#agent/bundle/evict.ts';
 import type { Environment } from '#agent/drivers/driver.ts';
@@ -33,6 +34,7 @@ export interface EnvironmentCacheOptions {
   readonly maxBytes: number;
   /** Wall clock, ms. */
   readonly now: () => number;
+  readonly admit?: Admit;
 }
 
 export interface WantedEnvironment {
@@ -94,7 +96,7 @@ const treesOf = ({ folder }: Store): string => path.join(folder, 'trees');
 const partialOf = ({ folder }: Tree): string => path.join(folder, 'partial');
 const mib = (bytes: number): string => `${Math.ceil(bytes / MIB)} MiB`;
 
-export class EnvironmentCache {
+export class EnvironmentCache implements SharedCache {
   readonly #options: EnvironmentCacheOptions;
   readonly #stores = new Map<string, Store>();
   readonly #trees = new Set<Tree>();
@@ -150,6 +152,40 @@ export class EnvironmentCache {
     }
   }
 
+  async bytes(): Promise<number> {
+    if (this.#inexact().length > 0) await this.#onThread((thread) => this.#measure(thread));
+    const { used, reserved } = this.#usage();
+    return used + reserved;
+  }
+
+  entries(): Promise<CacheEntry[]> {
+    const isIdle = (tree: Tree): boolean => this.#trees.has(tree) && !this.#users.has(tree.key);
+    const evict = (tree: Tree): Promise<void> => this.#onThread(async (thread) => (isIdle(tree) ? this.#evict(tree, thread) : undefined));
+    return Promise.resolve([...this.#trees].filter(isIdle).map((tree) => ({ usedAt: tree.usedAt, evict: () => evict(tree) })));
+  }
+
+  #onThread(task: (thread: DiskThread) => Promise<void>): Promise<void> {
+    return this.#space.run(() => {
+      const thread = new DiskThread();
+      return task(thread).finally(() => thread.close());
+    });
+  }
+
+  #inexact(): Store[] {
+    return [...this.#stores.values()].filter(({ isExact, reservedBytes }) => !isExact && reservedBytes === 0);
+  }
+
+  async #measure(thread: DiskThread): Promise<void> {
+    for (const store of this.#inexact()) await this.#sweep(store, thread);
+  }
+
+  #usage(): { readonly used: number; readonly reserved: number } {
+    let [used, reserved] = [0, 0];
+    for (const { ownBytes } of this.#trees) used += ownBytes;
+    for (const { fileBytes, reservedBytes } of this.#stores.values()) [used, reserved] = [used + fileBytes, reserved + reservedBytes];
+    return { used, reserved };
+  }
+
   #storeAt(name: string): Store {
     const folder = path.join(this.#options.folder, name);
     const store = this.#stores.get(name) ?? { folder, installing: new Lock(), fileBytes: 0, reservedBytes: 0, isExact: false };
@@ -193,9 +229,14 @@ export class EnvironmentCache {
       const place = { store: filesOf(store), root: path.join(folder, 'root'), partial: partialOf(created) };
       this.#trees.add((tree = created));
       await mkdir(place.partial);
-      await this.#space.run(async () => {
-        const missingBytes = await thread.call('linkStored', place);
+      const missingBytes = await this.#space.run(async () => {
+        const missing = await thread.call('linkStored', place);
         for (const earlier of this.#trees) if (earlier.key === key && earlier !== created) await this.#evict(earlier, thread);
+        await this.#measure(thread);
+        return missing;
+      });
+      await this.#options.admit?.(missingBytes);
+      await this.#space.run(async () => {
         await this.#makeRoom(missingBytes, thread);
         store.reservedBytes = missingBytes;
       });
@@ -224,7 +265,7 @@ export class EnvironmentCache {
   }
 
   async #makeRoom(bytes: number, thread: DiskThread): Promise<void> {
-    for (const store of this.#stores.values()) if (!store.isExact && store.reservedBytes === 0) await this.#sweep(store, thread);
+    await this.#measure(thread);
     let problem = '';
     const fits = await evictUntilFits({
       idle: () => [...this.#trees].filter(({ key }) => !this.#users.has(key)),
@@ -237,16 +278,14 @@ export class EnvironmentCache {
   /** Why `bytes` more do not fit; empty if they do. */
   async #shortage(bytes: number): Promise<string> {
     const { folder, maxBytes } = this.#options;
-    let [used, reserved] = [0, bytes];
-    for (const { ownBytes } of this.#trees) used += ownBytes;
-    for (const { fileBytes, reservedBytes } of this.#stores.values()) [used, reserved] = [used + fileBytes, reserved + reservedBytes];
-    if (used + reserved > maxBytes) {
+    const { used, reserved } = this.#usage();
+    if (used + reserved + bytes > maxBytes) {
       const shortage = `it needs ${mib(bytes)} more, and running jobs use the rest of its ${mib(maxBytes)}`;
       return `this machine's cache is too full for the environment: ${shortage}; wait for them, ${FIX}`;
     }
     const disk = await diskOf(folder);
     const shortage = `it needs ${mib(bytes)}, and only ${mib(disk.free)} are free`;
-    return hasRoom(reserved, disk)
+    return hasRoom(reserved + bytes, disk)
       ? ''
       : `this machine has too little disk space for the environment: ${shortage}; free space in ${folder}`;
   }

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
+import type { Admit, CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { evictUntilFits } from '#agent/bundle/evict.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { checkAdapterFile, checkProjectorFile } from '#agent/inference/gguf-header.ts';
@@ -37,6 +38,7 @@ export interface ModelFilesOptions {
   readonly inUse: () => ReadonlySet<string>;
   /** The machine's own model files, which need no download. */
   readonly own?: readonly ModelFile[];
+  readonly admit?: Admit;
 }
 
 type Progress = (received: number) => void;
@@ -45,7 +47,7 @@ type Progress = (received: number) => void;
  * The model files that this machine downloaded from the grid. Each is downloaded once, however many models use it, is verified by chunk and
  * as a whole, and is evicted when space is needed. A model that has lost a file is forgotten.
  */
-export class ModelFiles {
+export class ModelFiles implements SharedCache {
   readonly #options: ModelFilesOptions;
   /** Downloads in progress, by hash. */
   readonly #models = new Map<string, Promise<ModelFile>>();
@@ -222,27 +224,42 @@ export class ModelFiles {
   #reserve(sha256: string, size: number, keep: readonly string[]): Promise<void> {
     const room = this.#lastRoom.then(async () => {
       await this.#makeRoom(sha256, size, keep);
+      await this.#options.admit?.(size - (await sizeOf(`${this.#placeOf(sha256)}.part`)));
       this.#reserved.set(sha256, size);
     });
     this.#lastRoom = room.catch(() => {});
     return room;
   }
 
+  /** The whole and partial files, without the downloads in progress. */
+  async #stored(uses?: ReadonlyMap<string, number>): Promise<{ sha256: string; size: number; usedAt: number }[]> {
+    const { folder } = this.#options;
+    const files = [];
+    for (const entry of await readdir(folder).catch(() => [])) {
+      const sha256 = entry.slice(0, 64);
+      if ((!entry.endsWith('.gguf') && !entry.endsWith('.part')) || this.#reserved.has(sha256)) continue;
+      const sliceNote = await stat(path.join(folder, `${entry}${SLICE_NOTE}`)).catch(() => null);
+      files.push({ sha256, size: await sizeOf(path.join(folder, entry)), usedAt: uses?.get(sha256) ?? sliceNote?.mtimeMs ?? 0 });
+    }
+    return files;
+  }
+
+  async bytes(): Promise<number> {
+    return [...(await this.#stored()).map(({ size }) => size), ...this.#reserved.values()].reduce((sum, size) => sum + size, 0);
+  }
+
+  async entries(): Promise<CacheEntry[]> {
+    const evict = async (sha256: string): Promise<void> => {
+      if (!this.#options.inUse().has(sha256) && !this.#slices.has(sha256)) await this.#delete(sha256);
+    };
+    return (await this.#stored(await this.#uses())).map(({ sha256, usedAt }) => ({ usedAt, evict: () => evict(sha256) }));
+  }
+
   /** Evicts the least recently used files until this file and all downloads in progress fit. */
   async #makeRoom(wanted: string, bytes: number, keep: readonly string[]): Promise<void> {
-    const { folder, quotaBytes, inUse } = this.#options;
-    const uses = await this.#uses();
-    const files: { sha256: string; size: number; usedAt: number }[] = [];
-    let taken = bytes + [...this.#reserved.values()].reduce((sum, size) => sum + size, 0);
-    for (const entry of await readdir(folder)) {
-      if (!entry.endsWith('.gguf') && !entry.endsWith('.part')) continue;
-      const sha256 = entry.slice(0, 64);
-      if (sha256 === wanted || this.#reserved.has(sha256)) continue;
-      const size = await sizeOf(path.join(folder, entry));
-      taken += size;
-      const sliceNote = await stat(path.join(folder, `${entry}${SLICE_NOTE}`)).catch(() => null);
-      files.push({ sha256, size, usedAt: uses.get(sha256) ?? sliceNote?.mtimeMs ?? 0 });
-    }
+    const { quotaBytes, inUse } = this.#options;
+    const files = (await this.#stored(await this.#uses())).filter(({ sha256 }) => sha256 !== wanted);
+    let taken = [...files.map(({ size }) => size), ...this.#reserved.values()].reduce((sum, size) => sum + size, bytes);
     const busy = new Set([...keep, ...inUse(), ...this.#slices.keys()]);
     const idle = files.filter((f) => !busy.has(f.sha256));
     const reclaimable = idle.reduce((sum, f) => sum + f.size, 0);

@@ -105,6 +105,11 @@ export class ModelStages {
     return [...this.#held.values()].flatMap(({ stage, frameAt }) => (stage !== undefined && now - frameAt < BUSY_MS ? [stage.model] : []));
   }
 
+  /** The engine of each stage by its model; undefined while its slice is being fetched. */
+  get engines(): [model: string, engine: InferenceHost | undefined][] {
+    return Array.from(this.#held, ([model, { stage }]) => [model, stage?.model]);
+  }
+
   headOf(model: string): Head | undefined {
     const held = this.#held.get(model);
     if (held?.stage === undefined || !held.isClaimed || !held.isRouted) return undefined;

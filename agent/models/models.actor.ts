@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 
 import type { Transfer } from '#agent/bundle/transfer.ts';
+import type { Contribute } from '#agent/control/contribution.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
 import { defaultThreads } from '#agent/inference/host-options.ts';
@@ -9,11 +10,13 @@ import { createInferenceHost, type GenerationHandle, type InferenceHost } from '
 import type { ModelFile } from '#agent/inference/model-file.ts';
 import { type Offload, planOffload } from '#agent/inference/offload.ts';
 import type { GenerationOutcome, GenerationSink } from '#agent/inference/running-generations.ts';
+import { LIMITED } from '#agent/session/within-limits.ts';
 import type { FromAgent, ModelDelivery } from '#contract/agent/agent-link.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
+import { MIB } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { messageOf } from '#runtime/errors.ts';
@@ -23,6 +26,7 @@ import { type AnswerSigner, createAnswerSigner, type Signatory, type SignedParts
 import type { GenerationLogs } from './generation-logs.ts';
 import { deliveredHashes, type ModelFiles } from './model-files.ts';
 import { ModelStages, type StartStage } from './model-stages.ts';
+import { describeModels, type Engine, mainMemoryOf, type ModelUsage } from './model-usage.ts';
 import { type LoadOrder, ModelsProtocol } from './models.protocol.ts';
 import { filesOf, identityOf, partsOf, type OfferedModel, type OfferedUpstream, takesImages } from './offered-model.ts';
 import type { StageStore } from './stage-store.ts';
@@ -48,6 +52,10 @@ export interface ModelsArgs {
   readonly isDedicated?: boolean | undefined;
   /** Whether the machine's user is present. */
   readonly isInUse: () => boolean;
+  /** The machine's limit of cores, and what its attempts leave of its limits. Default: there are none. */
+  readonly room?: (() => { readonly maxCores: number; readonly cores: number; readonly memoryMiB: number }) | undefined;
+  readonly usage?: ModelUsage | undefined;
+  readonly contribute?: Contribute | undefined;
   readonly log: Log;
   /** `taken` is called when the link has accepted the message; until then it stays in memory. */
   readonly send: (message: FromAgent, taken?: () => void) => void;
@@ -92,6 +100,9 @@ export const modelsActor = defineActor({
       threads = defaultThreads(),
       isDedicated,
       isInUse,
+      room = () => ({ maxCores: Infinity, cores: Infinity, memoryMiB: Infinity }),
+      usage,
+      contribute,
       log,
       send,
       logs,
@@ -99,13 +110,14 @@ export const modelsActor = defineActor({
     }: ModelsArgs,
   ) {
     const offered = [...given];
+    const cores = availableParallelism();
     const hosts = new Map<string, Served>();
     /** Models whose last order in this session had a plan. An older coordinator refuses the fields that report one. */
     const planned = new Set<string>();
     /** Models that wait for their download, or for another model of the same name to unload. */
     const pendingLoads = new Map<string, PendingLoad>();
     const files = openFiles(() => new Set([...[...pendingLoads.values()].flatMap(({ hashes }) => hashes), ...hashesInUse()]));
-    const generations = new Map<string, { readonly inference: InferenceHost; readonly handle: GenerationHandle }>();
+    const generations = new Map<string, { inference: InferenceHost; handle: GenerationHandle; tenant: string | undefined }>();
     /** The generations whose end this session's coordinator wants announced. The next one may be too old for that. */
     const toAnnounce = new Set<string>();
     const stages: ModelStages | undefined =
@@ -124,6 +136,9 @@ export const modelsActor = defineActor({
         cancelAll,
         woke: shareThreads,
       });
+
+    let { maxCores } = room();
+    if (usage !== undefined) usage.loaded = () => describeModels(engines(), [...generations.values()], stages?.busy ?? []);
 
     context.onStop(async () => {
       for (const { download } of pendingLoads.values()) download?.abort(new Error('the agent is stopping'));
@@ -145,7 +160,10 @@ export const modelsActor = defineActor({
             }),
         name: model,
         ...use,
-        threads,
+        // A llama-server keeps the threads that it starts with. The built-in engine is given its share with each request.
+        get threads() {
+          return engineFor === undefined ? threads : Math.min(threads, maxCores);
+        },
         isDedicated,
         log,
         // Another model may have taken over the name by now.
@@ -163,6 +181,12 @@ export const modelsActor = defineActor({
       const served = { offer, use, inference };
       hosts.set(model, served);
       return served;
+    }
+
+    function engines(): Engine[] {
+      const whole = [...hosts].flatMap(([model, { inference }]): Engine[] => (inference.absent ? [] : [[model, inference]]));
+      const fetching = [...pendingLoads].flatMap(([model, { wanted }]): Engine[] => (wanted === null ? [] : [[model, undefined]]));
+      return [...whole, ...fetching, ...(stages?.engines ?? [])];
     }
 
     function hashesInUse(): string[] {
@@ -285,8 +309,8 @@ export const modelsActor = defineActor({
       send({ type: 'modelState', model, state, memoryBytes, ...more });
     }
 
-    function onStarted(generation: string, inference: InferenceHost, handle: GenerationHandle): void {
-      generations.set(generation, { inference, handle });
+    function onStarted(generation: string, inference: InferenceHost, handle: GenerationHandle, tenant: string | undefined): void {
+      generations.set(generation, { inference, handle, tenant });
       shareThreads();
     }
 
@@ -297,7 +321,7 @@ export const modelsActor = defineActor({
           ({ gpus, offload, pid }) => (gpus.length === 0 || offload !== undefined) && pid !== undefined,
         ),
       );
-      const share = threadShare({ cores: availableParallelism(), alone: threads, models: busy.size, isInUse: isInUse() });
+      const share = threadShare({ cores, alone: threads, models: busy.size, isInUse: isInUse(), allowed: room().cores });
       for (const inference of busy) inference.useThreads(share);
     }
 
@@ -306,6 +330,7 @@ export const modelsActor = defineActor({
       toAnnounce.delete(generation);
       shareThreads();
       const { outcome, promptTokens, completionTokens, retryable } = end;
+      contribute?.({ modelRequests: outcome === 'failed' || outcome === 'cancelled' ? 0 : 1, tokens: completionTokens });
       const more =
         end.outcome === 'failed'
           ? { code: end.code, reason: end.reason, ...(end.retryAfterMs === undefined ? {} : { retryAfterMs: end.retryAfterMs }) }
@@ -335,15 +360,28 @@ export const modelsActor = defineActor({
       });
     }
 
+    function unloadAll(reason: string): void {
+      for (const { download } of pendingLoads.values()) download?.abort(new Error(reason));
+      for (const model of new Set([...pendingLoads.keys(), ...hosts.keys()])) unload(model);
+      stages?.unloadAll(reason);
+      // The models unload once their generations have ended.
+      for (const { handle } of generations.values()) handle.cancel();
+    }
+
     return {
       load,
       unload,
-      unloadAll() {
-        for (const { download } of pendingLoads.values()) download?.abort(new Error('the machine was paused'));
-        for (const model of new Set([...pendingLoads.keys(), ...hosts.keys()])) unload(model);
-        stages?.unloadAll('its machine was paused by its owner');
-        // The models unload once their generations have ended.
-        for (const { handle } of generations.values()) handle.cancel();
+      unloadAll,
+      unloadIdle() {
+        const loaded = describeModels(engines(), [...generations.values()], stages?.busy ?? []);
+        for (const { model, busy } of loaded) if (!busy) unload(model);
+        if (stages?.busy.length === 0 && generations.size === 0) stages.unloadAll('the user of its machine has emptied the caches');
+      },
+      limited() {
+        const hasTooManyThreads = engineFor !== undefined && room().maxCores < Math.min(threads, maxCores);
+        ({ maxCores } = room());
+        if (hasTooManyThreads || mainMemoryOf(engines(), plan.gpus) > room().memoryMiB * MIB) unloadAll(LIMITED);
+        else shareThreads();
       },
       generate({ generation, model, request, tenant, note, receipt, announceEnd, reportsPrompt = false }) {
         const served = engineOf(model);
@@ -379,7 +417,7 @@ export const modelsActor = defineActor({
             },
           },
         );
-        onStarted(generation, served.inference, handle);
+        onStarted(generation, served.inference, handle, tenant);
       },
       compute({ generation, model, task, tenant }) {
         const inference = engineOf(model)?.inference;
@@ -390,7 +428,7 @@ export const modelsActor = defineActor({
           alive: () => send({ type: 'values', generation, from: 0 }),
           ended: (end) => tellEnd(generation, end),
         };
-        onStarted(generation, inference, inference.compute({ generation, task, tenant }, sink));
+        onStarted(generation, inference, inference.compute({ generation, task, tenant }, sink), tenant);
       },
       cancel(generation) {
         generations.get(generation)?.handle.cancel();

@@ -20,8 +20,12 @@ export interface LoadOrder {
 export const ModelsProtocol = protocol('agent-models', {
   load: tell<LoadOrder>(),
   unload: tell<string>(),
-  /** The user has paused the machine: unloads all models, and ends their generations. */
-  unloadAll: tell(),
+  /** Unloads all models, and ends their generations. The text says why, such as that the user has paused the machine. */
+  unloadAll: tell<string>(),
+  /** Unloads the models that serve no request, so that their files can be deleted. */
+  unloadIdle: tell(),
+  /** The machine's limits have changed: unloads the models if they no longer fit. */
+  limited: tell(),
   generate: tell<{
     generation: string;
     model: string;

@@ -7,6 +7,8 @@ export interface ThreadOptions {
   readonly models: number;
   /** Whether the machine's user is present. */
   readonly isInUse: boolean;
+  /** The cores that the machine's limit leaves for models. */
+  readonly allowed?: number;
 }
 
 /**
@@ -14,8 +16,8 @@ export interface ThreadOptions {
  * models down many times over, and disturb the machine's user. Together the models leave one core free, or half of the cores while the
  * machine is in use.
  */
-export function threadShare({ cores, alone, models, isInUse }: ThreadOptions): number {
+export function threadShare({ cores, alone, models, isInUse, allowed = Infinity }: ThreadOptions): number {
   // A setting that gives a model all cores is honoured, unless the user is present.
   const together = isInUse ? Math.floor(cores / 2) : Math.max(cores - 1, alone);
-  return Math.max(1, Math.min(alone, Math.floor(together / Math.max(1, models))));
+  return Math.max(1, Math.min(alone, Math.floor(Math.min(together, allowed) / Math.max(1, models))));
 }

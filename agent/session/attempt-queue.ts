@@ -24,6 +24,11 @@ export class AttemptQueue<T extends Queued> {
     return [...this.#jobs.keys()];
   }
 
+  /** The attempts that occupy a slot. */
+  running(): T[] {
+    return [...this.#jobs.values()].flatMap(({ running }) => [...running]);
+  }
+
   hasWaiting(job: string): boolean {
     return (this.#jobs.get(job)?.waiting.size ?? 0) > 0;
   }
@@ -50,15 +55,20 @@ export class AttemptQueue<T extends Queued> {
     if (ofJob?.waiting.size === 0 && ofJob.running.size === 0) this.#jobs.delete(job);
   }
 
-  /** Gives the job's free slots to its first waiting attempts. `next` are those that follow them. */
-  advance(job: string, mayStart: (attempt: T) => boolean): { readonly started: T[]; readonly next: T[] } {
+  /** Gives the job's free slots to its first waiting attempts, as far as each `fits` beside the running ones. `next` are those that follow them. */
+  advance(
+    job: string,
+    mayStart: (attempt: T) => boolean,
+    fits: (attempt: T) => boolean = () => true,
+  ): { readonly started: T[]; readonly next: T[] } {
     const { waiting = new Set<T>(), running = new Set<T>(), newest } = this.#jobs.get(job) ?? {};
     const slots = newest?.command.slots ?? 0;
     const [started, next]: [T[], T[]] = [[], []];
     for (const attempt of waiting) {
       if (next.length >= slots * PREPARED_PER_SLOT || !mayStart(attempt)) break;
-      (running.size < slots ? started : next).push(attempt);
-      if (running.size >= slots) continue;
+      const starts = running.size < slots && fits(attempt);
+      (starts ? started : next).push(attempt);
+      if (!starts) continue;
       waiting.delete(attempt);
       running.add(attempt);
     }

@@ -62,7 +62,8 @@ export class Heartbeat {
     this.vitals = now;
     this.isTooHot = isTooHot(now, wasTooHot);
     const isSame = now.owner === before.owner && now.power === before.power && now.paused?.until === before.paused?.until;
-    const decides = !isSame || (this.isTooHot && !wasTooHot) || isDiskFull(now) !== isDiskFull(before);
+    const hasSameLimits = now.outsideHours === before.outsideHours && isDeepStrictEqual(now.limits, before.limits);
+    const decides = !isSame || !hasSameLimits || (this.isTooHot && !wasTooHot) || isDiskFull(now) !== isDiskFull(before);
     if (decides && this.#uplink.isConnected) this.#send();
   }
 

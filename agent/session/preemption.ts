@@ -56,6 +56,10 @@ export class Preemption {
     this.#ending = leavesCheckpoint ? after(resultTimeoutMs - ENDING_MS, checkpointNow) : null;
   }
 
+  get isSuspended(): boolean {
+    return this.#suspension !== null;
+  }
+
   /** Suspends or resumes the attempt. @param cause null if it may run */
   update(cause: Cause | null): void {
     const { now, after, suspend, resume, release } = this.#options;

@@ -1,11 +1,13 @@
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import type { Contribute } from '#agent/control/contribution.ts';
 import type { JobRunner } from '#agent/drivers/driver.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { SignedRequest } from '#contract/primitives.ts';
 import type { ActorDefinition } from '#runtime/actor/actor.ts';
@@ -42,7 +44,10 @@ export interface SessionArgs {
   readonly log: Log;
   readonly attempt: ActorDefinition<typeof AttemptProtocol, AttemptArgs>;
   readonly models: ActorDefinition<typeof ModelsProtocol, ModelsArgs>;
-  readonly modelArgs: Omit<ModelsArgs, 'send' | 'logs' | 'isInUse'>;
+  readonly modelArgs: Omit<ModelsArgs, 'send' | 'logs' | 'isInUse' | 'room' | 'contribute'>;
+  readonly contribute?: Contribute;
+  /** Called with the policies of the machine's pools, which then become part of the vitals. */
+  readonly onPoolLimits?: (limits: readonly LimitSet[]) => void;
   readonly openLink: (events: LinkEvents, hello: () => AgentHello) => LinkClient<FromAgent>;
   /** Called when the grid has refused this device permanently. */
   readonly onRefused: (reason: string) => void;

@@ -1,7 +1,8 @@
 import type { AttemptOwner, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts';
 import { type AgentHello, type CheckpointMessage, resultTimeoutMs, type AttemptSpec } from '#contract/agent/agent-link.ts';
-import { isDiskFull, isWantedBack } from '#contract/agent/vitals.ts';
+import { ceilingsOf } from '#contract/agent/machine-limits.ts';
+import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import { AttemptQueue } from './attempt-queue.ts';
@@ -9,10 +10,14 @@ import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
 import { Preemption } from './preemption.ts';
 import type { SessionArgs } from './session-args.ts';
-import type { SessionContext } from './session.protocol.ts';
+import type { RunningShard, SessionContext } from './session.protocol.ts';
 import type { AttemptName, Uplink } from './uplink.ts';
+import { excessOf, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
 
-export const PAUSED = 'its machine was paused by its owner';
+/** Why a paused machine hands work back. */
+export function pauseReason({ outsideHours }: Vitals): string {
+  return outsideHours === true ? 'its machine is outside its hours' : 'its machine was paused by its owner';
+}
 
 interface Held {
   readonly command: AttemptSpec;
@@ -20,6 +25,8 @@ interface Held {
   ref?: AttemptRef;
   /** Undefined until the attempt starts, and if the coordinator does not accept released attempts. */
   preemption?: Preemption;
+  /** Wall clock, ms. */
+  startedAt?: number;
 }
 
 interface Parts {
@@ -82,6 +89,30 @@ export class SessionAttempts {
     return [...this.#held.values()].filter((held) => !this.#queue.isWaiting(held));
   }
 
+  /** What the running attempts have reserved. */
+  get reserved(): Reserved {
+    return reservedBy(this.#running());
+  }
+
+  describe(): RunningShard[] {
+    return this.started().map(({ command, startedAt = 0, preemption }) => {
+      const { job, shard, about: { name = null, tenant = null, submittedBy = null } = {} } = command;
+      return { job, name, shard, tenant, submittedBy, ...reservedBy([command]), startedAt, suspended: preemption?.isSuspended === true };
+    });
+  }
+
+  /** The cores that a held attempt has reserved. */
+  coresOf(fence: Fence): number {
+    const held = this.#held.get(fenceText(fence));
+    return reservedBy(held === undefined ? [] : [held.command]).cores;
+  }
+
+  /** Hands back the newest attempts until the others fit the machine's limits. */
+  limitsChanged(): void {
+    const excess = excessOf(this.#running(), ceilingsOf(this.#parts.heartbeat.vitals.limits));
+    for (const command of excess) this.release(command, LIMITED);
+  }
+
   /** What a new session is told. The queue is not part of it. */
   inventory(): Pick<AgentHello, 'held' | 'heldGpus'> {
     const commands = this.started().map(({ command }) => command);
@@ -94,11 +125,13 @@ export class SessionAttempts {
     const { vitals } = this.#parts.heartbeat;
     if (this.#parts.drain.on) return 'the machine is draining and accepts no new work';
     if (through === undefined) return null;
-    if (vitals.paused !== undefined) return PAUSED;
+    if (vitals.paused !== undefined) return pauseReason(vitals);
     return isDiskFull(vitals) ? 'disk full: its machine takes no jobs' : null;
   }
 
   add(command: AttemptSpec): void {
+    // Placement keeps to the limits, but may have leased this attempt before it learnt of new ones.
+    if (!this.#fits(command, command.slots === undefined ? undefined : [])) return this.release(command, LIMITED);
     const held = { command };
     this.#held.set(fenceText(command.fence), held);
     this.#queue.add(held);
@@ -167,7 +200,7 @@ export class SessionAttempts {
     if (message.event !== 'stored') return;
     if (drain.closing) this.release(held.command, 'the machine is drained; it left a checkpoint');
     else if (heartbeat.vitals.paused !== undefined && held.preemption !== undefined)
-      this.release(held.command, `${PAUSED}; it left a checkpoint`);
+      this.release(held.command, `${pauseReason(heartbeat.vitals)}; it left a checkpoint`);
   }
 
   /** Called when the vitals, the drain or the connection have changed. */
@@ -178,19 +211,34 @@ export class SessionAttempts {
 
   #free(held: Held): void {
     this.#queue.remove(held);
-    this.#advance(held.command.job);
+    // Under a limit, the attempts of other jobs may be waiting for these cores.
+    for (const job of this.#parts.heartbeat.vitals.limits === undefined ? [held.command.job] : this.#queue.jobs()) this.#advance(job);
+  }
+
+  /** The commands of the attempts that occupy a slot and were not stopped, the oldest first. */
+  #running(): AttemptSpec[] {
+    const running = this.#queue.running().filter(({ command }) => this.has(command.fence));
+    return running.sort((a, b) => (a.startedAt ?? Infinity) - (b.startedAt ?? Infinity) || 0).map(({ command }) => command);
+  }
+
+  /** @param beside default: the running attempts */
+  #fits(command: AttemptSpec, beside?: readonly AttemptSpec[]): boolean {
+    const ceilings = ceilingsOf(this.#parts.heartbeat.vitals.limits);
+    if (ceilings.cores === Infinity && ceilings.memoryMiB === Infinity) return true;
+    return isWithin([...(beside ?? this.#running()), command], ceilings);
   }
 
   #advance(job: string): void {
     const { uplink, heartbeat } = this.#parts;
     const mayStart = ({ command }: Held): boolean =>
       uplink.isConnected && !heartbeat.isTooHot && !isWantedBack(heartbeat.vitals, command.through) && this.refusalOf(command) === null;
-    const { started, next } = this.#queue.advance(job, mayStart);
+    const { started, next } = this.#queue.advance(job, mayStart, ({ command }) => this.#fits(command));
     for (const held of started) this.#start(held);
     for (const held of next) held.ref ??= this.#spawn(held, true);
   }
 
   #start(held: Held): void {
+    held.startedAt = this.#context.clock.wall();
     held.ref?.start();
     const ref = (held.ref ??= this.#spawn(held, false));
     const { command } = held;

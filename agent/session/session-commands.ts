@@ -9,7 +9,7 @@ import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
 import { tellModels } from './model-commands.ts';
 import type { SessionArgs } from './session-args.ts';
-import { PAUSED, type SessionAttempts } from './session-attempts.ts';
+import { pauseReason, type SessionAttempts } from './session-attempts.ts';
 import { CANNOT_WRITE, type SessionResults } from './session-results.ts';
 import type { Uplink } from './uplink.ts';
 
@@ -41,7 +41,7 @@ export class SessionCommands {
   async carryOut(message: ToAgent): Promise<void> {
     const { uplink, heartbeat, attempts, results, models, logs } = this.#parts;
     const { outbox } = results;
-    const refusal = heartbeat.vitals.paused && ({ state: 'failed', memoryBytes: 0, reason: PAUSED } as const);
+    const refusal = heartbeat.vitals.paused && ({ state: 'failed', memoryBytes: 0, reason: pauseReason(heartbeat.vitals) } as const);
     switch (message.type) {
       case 'run':
         return this.#run(message);
@@ -80,6 +80,8 @@ export class SessionCommands {
         return tellModels(message, models, logs);
       case 'drain':
         return this.#drain(message);
+      case 'limits':
+        return this.#args.onPoolLimits?.(message.limits);
       case 'update':
       case 'restart':
         return this.#args.onUpdate?.(message, uplink.report);

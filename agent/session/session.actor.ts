@@ -1,16 +1,21 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import { GenerationLogs } from '#agent/models/generation-logs.ts';
+import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
+import { ceilingsOf, limitWords } from '#contract/agent/machine-limits.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
 import { createDrain } from './drain.ts';
 import { Heartbeat } from './heartbeat.ts';
 import type { SessionArgs } from './session-args.ts';
-import { SessionAttempts } from './session-attempts.ts';
+import { pauseReason, SessionAttempts } from './session-attempts.ts';
 import { SessionCommands, type SessionParts } from './session-commands.ts';
 import { SessionResults } from './session-results.ts';
 import { type SessionContext, SessionProtocol } from './session.protocol.ts';
 import { Uplink } from './uplink.ts';
 import { availabilityOf } from './vitals-log.ts';
+import { LIMITED } from './within-limits.ts';
 
 function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   const unfinished = (): number => attempts.size + results.fences().length;
@@ -36,7 +41,11 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   const logs = new GenerationLogs({ after: (ms, run) => context.after(ms, run), send: uplink.report });
   // An unknown presence counts as present.
   const isInUse = (): boolean => heartbeat.vitals.owner === 'present' || heartbeat.vitals.owner === 'unknown';
-  const modelArgs = { ...args.modelArgs, send: uplink.report, logs, isInUse };
+  const room: ModelsArgs['room'] = () => {
+    const [{ cores, memoryMiB }, { reserved }] = [ceilingsOf(heartbeat.vitals.limits), attempts];
+    return { maxCores: cores, cores: cores - reserved.cores, memoryMiB: memoryMiB - reserved.memoryMiB };
+  };
+  const modelArgs = { ...args.modelArgs, send: uplink.report, logs, isInUse, room, contribute: args.contribute };
   const models = context.spawn({ id: 'models', actor: args.models, restart: 'permanent', args: modelArgs });
 
   /** Lists what the agent still holds, which the grid compares with its leases. */
@@ -96,7 +105,8 @@ export const sessionActor = defineActor({
       checkpoint: (message) => attempts.checkpoint(message),
       vacated: (fence) => attempts.vacate(fence),
       finished(result) {
-        const { fence } = result.vote;
+        const { fence, seconds } = result.vote;
+        if (attempts.has(fence)) args.contribute?.({ shards: 1, coreSeconds: seconds * attempts.coresOf(fence) });
         // The lease may have been taken back while the last byte was written. An attempt keeps its files until its output is moved.
         if (attempts.ended(fence)) results.add(result, () => result.output !== undefined && attempts.stopActor(fence));
       },
@@ -110,10 +120,28 @@ export const sessionActor = defineActor({
         const ownerChanged = reading.owner !== before.owner;
         const pauseChanged = reading.paused?.until !== before.paused?.until;
         heartbeat.read(reading);
+        if (!isDeepStrictEqual(reading.limits, before.limits)) {
+          args.log.info({ limits: (reading.limits ?? []).flatMap(limitWords) }, 'the limits of this machine have changed');
+          attempts.limitsChanged();
+          models.limited();
+        }
         attempts.conditionChanged();
         if (ownerChanged || pauseChanged) args.log.info({}, availabilityOf(reading));
         if (ownerChanged) models.inUse();
-        if (pauseChanged && reading.paused !== undefined) models.unloadAll();
+        if (pauseChanged && reading.paused !== undefined) models.unloadAll(pauseReason(reading));
+      },
+      activity: () => ({
+        isConnected: uplink.isConnected,
+        isDraining: drain.on,
+        isTooHot: heartbeat.isTooHot,
+        vitals: heartbeat.vitals,
+        shards: attempts.describe(),
+        hasVotes: results.fences().length > 0,
+      }),
+      unloadIdleModels: () => void models.unloadIdle(),
+      diskExceeded() {
+        attempts.releaseAll(LIMITED);
+        models.unloadAll(LIMITED);
       },
       report: () => ({ connected: uplink.isConnected, running: attempts.started().length, unsettledVotes: results.fences().length }),
     };

@@ -12,6 +12,32 @@ export interface SessionReport {
   readonly unsettledVotes: number;
 }
 
+/** An attempt that has started. An older coordinator does not send the job's name, tenant and submitter. */
+export interface RunningShard {
+  readonly job: string;
+  readonly name: string | null;
+  readonly shard: number;
+  readonly tenant: string | null;
+  readonly submittedBy: string | null;
+  /** What it has reserved. */
+  readonly cores: number;
+  readonly memoryMiB: number;
+  /** ms since 1970. */
+  readonly startedAt: number;
+  readonly suspended: boolean;
+}
+
+/** What the machine's user is told about the session. */
+export interface SessionActivity {
+  readonly isConnected: boolean;
+  readonly isDraining: boolean;
+  readonly isTooHot: boolean;
+  readonly vitals: Vitals;
+  readonly shards: readonly RunningShard[];
+  /** Results have yet to reach the grid. */
+  readonly hasVotes: boolean;
+}
+
 /** The agent's side of the link. It carries out commands, keeps votes until they are settled, and sends heartbeats. */
 export const SessionProtocol = protocol('session', {
   opened: tell<{ resumed: boolean }>(),
@@ -27,6 +53,10 @@ export const SessionProtocol = protocol('session', {
   /** A new reading of the machine's vitals. */
   vitals: tell<Vitals>(),
   report: ask<void, SessionReport>(),
+  activity: ask<void, SessionActivity>(),
+  unloadIdleModels: tell(),
+  /** The files in use exceed a new disk limit: gives up all attempts and models. Those that fit the limit come back. */
+  diskExceeded: tell(),
 });
 export type SessionContext = Context<typeof SessionProtocol>;
 export type SessionRef = Ref<typeof SessionProtocol>;

@@ -6,6 +6,7 @@ import { kindOf } from '#contract/inference/model-kind.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS, QUEUES } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
+import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
@@ -118,6 +119,7 @@ export function readCapabilities(options: {
       PROCESS_TREE,
       LONG_COMMANDS,
       GPU_GRANTS,
+      MACHINE_LIMITS,
       ...(options.driverFeatures ?? []),
     ],
     site: options.site,

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 
 import { RUNNABLE_KINDS } from '#contract/jobs/requirements.ts';
 
-import { pauseCommands } from './pause-commands.ts';
+import { localCommands } from './local-commands.ts';
 import type { AgentOptions } from './run-agent.ts';
 import { STATE_FOLDER } from './settings.ts';
 
@@ -42,11 +42,15 @@ export function agentCommand(program: Command): void {
     )
     .option('--new-key', 'replace the device key before connecting; earlier receipts stay valid')
     .option('--while-in-use', 'accept work even while the machine is in use (default: its user has priority)')
+    .option(
+      '--owner-any <choice>',
+      'allow or forbid jobs with `constraints.owner: any` while the machine is in use; saved as by `agent set` (default: allow, and forbid after a join line)',
+    )
     .option('--dedicated', 'this machine is a server for the grid: as --while-in-use, and models run at normal instead of low priority')
     .option('--check', 'enrol if necessary, connect once without accepting work, and exit')
     .option('--tied', 'stop when standard input closes, that is, when the parent process exits')
     .option('--log <level>', 'debug, info, warn, error or silent', 'info')
     // Imported on demand, so that other commands do not load an inference engine.
     .action(async (options: AgentOptions) => (await import('./run-agent.ts')).runAgent(options));
-  pauseCommands(agent);
+  localCommands(agent);
 }

@@ -1,7 +1,8 @@
 import type { Command } from 'commander';
 
 import { GRACE_SECONDS } from '#actors/device/draining.ts';
-import { pauseWords } from '#bin/terminal/pause-words.ts';
+import { limitLines } from '#bin/terminal/agent-status-lines.ts';
+import { pauseWords, untilWords } from '#bin/terminal/pause-words.ts';
 import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { statusOf } from '#contract/api/device-status.ts';
@@ -39,9 +40,10 @@ function printDevices(devices: readonly DeviceSummary[]): void {
 }
 
 function stateWords(device: DeviceSummary): string {
-  const { paused, update } = device;
+  const { paused, outsideHours, update } = device;
   if (update !== undefined && update.state !== 'failed') return 'updating';
   const status = statusOf(device);
+  if (status === 'outside hours') return `${status}${untilWords(outsideHours?.until ?? null)}`;
   return status === 'paused' && paused !== undefined ? pauseWords(paused) : status;
 }
 
@@ -143,6 +145,7 @@ export function deviceCommands(program: Command): void {
         printDevices([device]);
         printGpus(device);
         printKinds(device);
+        if (device.limits !== undefined) for (const line of limitLines(device.limits)) print(line);
         printRelease(device);
         return printTrust(trust);
       }

@@ -17,6 +17,7 @@ import { parseMiB } from '#sdk/client/run-flags/units.ts';
 
 import { type AccessOptions, ownerAccessOf } from './access-options.ts';
 import { installBubblewrap } from './install-bubblewrap.ts';
+import { parseOwnerAny } from './limit-options.ts';
 import { parseLevel, parseWhole, version } from './settings.ts';
 import { untilStopped } from './until-stopped.ts';
 
@@ -43,6 +44,7 @@ export interface AgentOptions extends AccessOptions {
   readonly threads?: string;
   readonly newKey?: boolean;
   readonly whileInUse?: boolean;
+  readonly ownerAny?: string;
   readonly dedicated?: boolean;
   readonly tied?: boolean;
   readonly check?: boolean;
@@ -143,6 +145,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     version: version(),
     newKey: options.newKey === true,
     whileInUse: options.whileInUse === true,
+    ownerAny: options.ownerAny === undefined ? undefined : parseOwnerAny(options.ownerAny),
     dedicated: options.dedicated === true,
     log,
     onRefused(reason) {

@@ -3,6 +3,7 @@ import { cp, mkdir, mkdtemp, readFile, realpath, writeFile } from 'node:fs/promi
 import { homedir } from 'node:os';
 import path from 'node:path';
 
+import { readLimits } from '#agent/control/limits-file.ts';
 import { type Machine, readMachine, releaseFolder, writeMachine } from '#agent/machine/machine-file.ts';
 import { type StagedRelease, unpackRelease } from '#agent/machine/stage-release.ts';
 import { readMembership } from '#agent/session/enrol.ts';
@@ -43,8 +44,10 @@ export interface JoinOptions {
  */
 export async function join(args: readonly string[], options: JoinOptions): Promise<void> {
   const folder = path.join(userFolder(), 'machine');
+  // The machine's user has priority over every job, unless the line or an earlier choice on this machine says otherwise.
+  const ownerAny = (await readLimits(path.join(folder, 'state')))?.ownerAny ?? 'forbid';
   // A line without a pin also removes the pin of an earlier line.
-  const given = parseOptionsOf(agentCommand, ['--pin', 'none', ...args]);
+  const given = parseOptionsOf(agentCommand, ['--pin', 'none', '--owner-any', ownerAny, ...args]);
   const known = await readMachine(folder);
   refuseBadOptions(options, given, known, folder);
   const manager = serviceManager();

@@ -31,7 +31,7 @@ export interface ServiceSetup {
 }
 
 /** The agent saves these at its first start. The token must not be stored. */
-export const ENROLMENT_OPTIONS = ['--url', '--pin', '--token', '--name'];
+export const ENROLMENT_OPTIONS = ['--url', '--pin', '--token', '--name', '--owner-any'];
 
 interface Flags {
   readonly json?: boolean;

@@ -1,7 +1,11 @@
 import type { Pause } from '#contract/agent/vitals.ts';
 
+/** Empty without an end. */
+export function untilWords(until: number | null): string {
+  return until === null ? '' : ` until ${new Date(until).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'short' })}`;
+}
+
 /** Describes a pause by the machine's owner. */
 export function pauseWords({ until }: Pause): string {
-  const end = until === null ? '' : ` until ${new Date(until).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'short' })}`;
-  return `paused by its owner${end}`;
+  return `paused by its owner${untilWords(until)}`;
 }

@@ -25,6 +25,7 @@ const COMMANDS: { readonly [T in ToAgent['type']]: Lane } = {
   reattach: 'control',
   cancelGeneration: 'control',
   drain: 'control',
+  limits: 'control',
   update: 'control',
   restart: 'control',
   loadStage: 'control',

@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { forbidsOwnerAny, LimitSets } from './machine-limits.ts';
+
 /** The machine's owner has paused it: until this time (ms since 1970), or until the owner resumes it (null). */
 export const Pause = z.object({ until: z.number().int().nonnegative().nullable() });
 export type Pause = z.infer<typeof Pause>;
@@ -24,6 +26,10 @@ export const Vitals = z.object({
   gpuWatts: z.array(z.number().nonnegative().nullable()).max(64).optional(),
   /** Absent unless paused. During a pause `owner` is `present`, for coordinators that do not know this field. */
   paused: Pause.optional(),
+  /** The cause of `paused` is not a command of the user, but the hours in `limits`. */
+  outsideHours: z.literal(true).optional(),
+  /** The limits in force; absent if there are none. */
+  limits: LimitSets.optional(),
   /** The cache keys of the environments that the machine used last; absent if it has none. */
   environments: z.array(z.string().max(32)).max(MAX_REPORTED_ENVIRONMENTS).optional(),
 });
@@ -42,10 +48,9 @@ export const Disturbance = z.enum(['owner', 'battery']);
 export type Disturbance = z.infer<typeof Disturbance>;
 
 /** Whether work must yield, because of a pause, the machine's user or its battery. Unknown readings do not count. */
-export function isWantedBack({ power, owner, paused }: Vitals, through: readonly Disturbance[] = []): boolean {
-  return (
-    paused !== undefined || (power === 'battery' && !through.includes('battery')) || (owner === 'present' && !through.includes('owner'))
-  );
+export function isWantedBack({ power, owner, paused, limits }: Vitals, through: readonly Disturbance[] = []): boolean {
+  if (paused !== undefined || (power === 'battery' && !through.includes('battery'))) return true;
+  return owner === 'present' && (!through.includes('owner') || forbidsOwnerAny(limits));
 }
 
 /** Whether the machine is too hot to work. Once it is, it has to cool down by some degrees first. */

@@ -17,18 +17,20 @@ export const DEVICE_STATUSES = [
   'absent',
   'enrolled',
   'revoked',
+  'outside hours',
 ] as const;
 export type DeviceStatus = (typeof DEVICE_STATUSES)[number];
 
 type StatusFields = Pick<
   DeviceSummary,
-  'state' | 'running' | 'completions' | 'drained' | 'paused' | 'diskFull' | 'inUse' | 'power' | 'tooHot'
+  'state' | 'running' | 'completions' | 'drained' | 'paused' | 'outsideHours' | 'diskFull' | 'inUse' | 'power' | 'tooHot'
 >;
 
 export function statusOf(device: StatusFields): DeviceStatus {
   if (device.drained === true) return 'drained';
   if (device.state !== 'present') return device.state;
   if (device.paused !== undefined) return 'paused';
+  if (device.outsideHours !== undefined) return 'outside hours';
   if (device.tooHot === true) return 'too hot';
   if (device.power === 'battery') return 'on battery';
   if (device.inUse === true) return 'in use';

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { UpdateProgress } from '../agent/agent-update.ts';
+import { LimitSets } from '../agent/machine-limits.ts';
 import { Pause } from '../agent/vitals.ts';
 import { View } from '../jobs/job-spec.ts';
 import { DeviceState, JobState, ShardState } from '../jobs/job-states.ts';
@@ -160,6 +161,10 @@ export const DeviceSummary = z.strictObject({
   drained: z.boolean().optional(),
   /** The device's owner has paused it. */
   paused: Pause.optional(),
+  /** The device takes no work until its hours begin. `until` is null if the hours of its user and its pool never overlap. */
+  outsideHours: Pause.optional(),
+  /** The limits of its user and its pool, while it is connected; absent if there are none. */
+  limits: LimitSets.optional(),
   /** The disk of its agent's state folder is full: it takes no jobs. */
   diskFull: z.literal(true).optional(),
   /** The device's user is present, or its agent cannot tell. */

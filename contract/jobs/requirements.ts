@@ -51,6 +51,14 @@ export const Resources = z.strictObject({
 });
 export type Resources = z.infer<typeof Resources>;
 
+/** What an attempt reserves. The default is one core. The memory is at least the job's memory limit, because its module may grow to that. */
+export function reservationOf(spec: { readonly resources?: Resources | undefined; readonly limits: { readonly memoryMiB: number } }): {
+  readonly cores: number;
+  readonly memoryMiB: number;
+} {
+  return { cores: spec.resources?.cores ?? 1, memoryMiB: Math.max(spec.resources?.memoryMiB ?? 0, spec.limits.memoryMiB) };
+}
+
 /** Restrictions on the machines that may run a job's shards, in addition to its resources. */
 export const Constraints = z.strictObject({
   os: z

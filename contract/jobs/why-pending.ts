@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { JobId } from '../primitives.ts';
 
-const BUSY = ['reserved', 'emptying', 'slots', 'cores', 'memory', 'disk', 'vram', 'models'] as const;
+const BUSY = ['reserved', 'emptying', 'slots', 'cores', 'memory', 'limitReached', 'disk', 'vram', 'models'] as const;
 
 /** Why a device may not run a shard now. The first reason that applies is reported, in the order of placement's checks. */
 export const DEVICE_REASONS = [
@@ -11,6 +11,7 @@ export const DEVICE_REASONS = [
   'pool',
   'draining',
   'paused',
+  'hours',
   'suspended',
   'kind',
   'builder',
@@ -29,8 +30,12 @@ export const DEVICE_REASONS = [
   'coresTotal',
   'memoryTotal',
   'vramTotal',
+  'coresLimit',
+  'memoryLimit',
+  'diskLimit',
   'power',
   'owner',
+  'ownerAny',
   'temperature',
   'diskFull',
   'quarantine',
@@ -56,6 +61,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   pool: 'are outside the job’s device pools',
   draining: 'are draining and accept no new work',
   paused: 'were paused by their owner',
+  hours: 'are outside the hours that their user or their pool has set',
   suspended: 'lost their connection a moment ago',
   kind: 'cannot run this kind of job',
   builder: 'are not builders of environments (an admin adds one with `corpgrid builders add DEVICE`)',
@@ -74,8 +80,12 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   coresTotal: 'have too few cores',
   memoryTotal: 'have too little memory',
   vramTotal: 'have too little GPU memory',
+  coresLimit: 'are limited to fewer cores than the job needs, by their user or their pool',
+  memoryLimit: 'are limited to less memory than the job needs, by their user or their pool',
+  diskLimit: 'are limited to less disk space than the job needs, by their user or their pool',
   power: 'are not known to be on mains power',
   owner: 'are in use by their owner',
+  ownerAny: 'are in use, and their user or their pool forbids `constraints.owner: any`',
   temperature: 'are too hot',
   diskFull: 'report “disk full” for their state folder, which the agent’s log names',
   quarantine: 'are in quarantine for wrong results',
@@ -91,6 +101,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   slots: 'have no free slot',
   cores: 'have too few free cores',
   memory: 'have too little free memory',
+  limitReached: 'have reached the limit of cores, memory or disk that their user or their pool has set',
   disk: 'have too little free disk',
   vram: 'have too little free GPU memory',
   models: 'keep their remaining memory for the grid’s models, which the job calls: a lower --memory lets more shards run',

@@ -14,6 +14,7 @@ import { Body, Fence, JobId, Label, MODEL_LIMIT, Sha256, SignedRequest } from '.
 import { MAX_VOTE_BATCH } from '../../receipts/vote-batch.ts';
 import { AccessOrder } from '../access-order.ts';
 import { RestartMessage, UpdateMessage } from '../agent-update.ts';
+import { LimitSets } from '../machine-limits.ts';
 import { STAGE_COMMANDS } from '../stage-link.ts';
 import { Disturbance } from '../vitals.ts';
 import { GpuIndices } from './hello.ts';
@@ -104,6 +105,16 @@ export const AttemptSpec = z.strictObject({
    * agents with the feature `gives-way`.
    */
   through: z.array(Disturbance).max(2).optional(),
+  /** Whose work it is, for the machine's user, and what placement has reserved for it. For agents with the feature `machine-limits`. */
+  about: z
+    .object({
+      name: z.string(),
+      tenant: z.string(),
+      submittedBy: z.string(),
+      cores: z.number().positive(),
+      memoryMiB: z.number().positive(),
+    })
+    .optional(),
 });
 export type AttemptSpec = z.infer<typeof AttemptSpec>;
 
@@ -230,6 +241,8 @@ export const ToAgent = z.discriminatedUnion('type', [
   RestartMessage,
   ...STAGE_COMMANDS,
   z.strictObject({ type: z.literal('cancelGeneration'), generation: GenerationId }),
+  /** The policies of the machine's pools; they replace those sent before. For agents with the feature `machine-limits`. */
+  z.strictObject({ type: z.literal('limits'), limits: LimitSets }),
   /** `graceSeconds` goes to agents with the feature `drain`, which answer `drained`. */
   z.strictObject({ type: z.literal('drain'), on: z.boolean(), graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() }),
 ]);

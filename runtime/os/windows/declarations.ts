@@ -7,7 +7,7 @@
 export const TYPES = {
   uint8_t: ['BYTE'],
   uint16_t: ['WORD'],
-  uint32_t: ['DWORD', 'UINT', 'ULONG', 'SECURITY_INFORMATION'],
+  uint32_t: ['DWORD', 'UINT', 'ULONG', 'SECURITY_INFORMATION', 'EXECUTION_STATE'],
   int32_t: ['BOOL', 'HRESULT', 'JOBOBJECTINFOCLASS', 'SE_OBJECT_TYPE', 'ACCESS_MODE', 'TRUSTEE_FORM', 'TRUSTEE_TYPE'],
   int64_t: ['LARGE_INTEGER'],
   uint64_t: ['ULONGLONG'],
@@ -139,6 +139,7 @@ export const FUNCTIONS = {
     GetProcessTimes: ['BOOL', 'HANDLE, LPFILETIME, LPFILETIME, LPFILETIME, LPFILETIME'],
     GetTickCount: ['DWORD', 'void'],
     GetSystemPowerStatus: ['BOOL', '_Out_ SYSTEM_POWER_STATUS *'],
+    SetThreadExecutionState: ['EXECUTION_STATE', 'EXECUTION_STATE'],
     ProcessIdToSessionId: ['BOOL', 'DWORD, _Out_ DWORD *'],
     WTSGetActiveConsoleSessionId: ['DWORD', 'void'],
   },

@@ -89,7 +89,9 @@ describe('the join line', () => {
     const picture = await submitPicture(grid.client, { side: 16, tile: 16, samples: 1, quorum: 1 });
     expect((await untilOver(grid.client, picture)).state).toBe('done');
     expect(await grid.corpgrid('run', '--no-workdir', '--', 'echo', 'hello')).toMatchObject({ code: 0, stdout: 'hello\n' });
-    expect((await machine.run('.local/bin/corpgrid agent status')).output).toBe('first is available to the grid\n');
+    expect((await machine.run('.local/bin/corpgrid agent status')).output).toMatch(
+      /^first is available to the grid\n.*owner: any is forbidden/s,
+    );
     const { findings } = JSON.parse((await machine.run('.local/bin/corpgrid doctor --json')).output) as { findings: { check: string }[] };
     expect(findings).toContainEqual({ check: 'grid', state: 'ok', detail: `${grid.url} answers` });
     expect(findings).toContainEqual(expect.objectContaining({ check: 'device key', detail: expect.stringContaining(machine.folder) }));

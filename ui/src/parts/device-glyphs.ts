@@ -10,6 +10,7 @@ export const STATUS_GLYPHS: Readonly<Record<DeviceStatus, CellKind>> = {
   'on battery': 'retrying',
   'too hot': 'retrying',
   paused: 'retrying',
+  'outside hours': 'retrying',
   'disk full': 'retrying',
   draining: 'draining',
   drained: 'draining',

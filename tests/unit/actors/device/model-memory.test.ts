@@ -251,3 +251,14 @@ describe('the ledger of a machine with GPUs', () => {
     expect(taken()).toEqual(['load resident on 1', 'load other on 0', 'ask resident']);
   });
 });
+
+it('loads a model only if it fits the machine’s memory limit beside the jobs', () => {
+  const { memory, want, taken } = ledger();
+  memory.limit(50);
+  memory.jobs([20]);
+  want('large', 31);
+  want('small', 30);
+  memory.limit(Infinity);
+  want('large', 31);
+  expect(taken()).toEqual(['refuse large', 'load small', 'load large']);
+});

@@ -156,6 +156,8 @@ export async function openScene({
             load: () => undefined,
             unload: () => undefined,
             unloadAll: () => void (machine.unloads += 1),
+            unloadIdle: () => undefined,
+            limited: () => undefined,
             generate: () => undefined,
             compute: () => undefined,
             cancel: () => undefined,

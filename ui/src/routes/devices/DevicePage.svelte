@@ -1,6 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
+  import { limitWords } from '#contract/agent/machine-limits.ts';
   import { isConnected, loadShare, statusOf } from '#contract/api/device-status.ts';
   import type { DeviceActivity, DeviceAvailability } from '#contract/api/history.ts';
   import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
@@ -58,6 +59,8 @@
     return {
       Running: connected ? `${count(one.running)} of ${counted(one.slots ?? 0, 'slot')}` : 'nothing: it is not connected',
       ...(pause !== null && { 'Paused by its owner': pause }),
+      ...(one.outsideHours && { 'Outside its hours': one.outsideHours.until === null ? 'always: the hours of its user and its pool do not overlap' : `until ${clock(one.outsideHours.until, now.current)}` }),
+      ...Object.fromEntries((one.limits ?? []).map((set) => [set.pool === undefined ? 'Limits of its user' : `Limits of pool ${set.pool}`, limitWords(set).join('; ')])),
       Load: withUnit(load === null ? null : load * 100, '%'),
       Temperature: withUnit(one.celsius, '°C'),
       'Power source': orDash(one.power),
@@ -121,6 +124,8 @@
             <p>It is paused {pause}. This command resumes it now.</p>
             <Command text="corpgrid agent resume" />
           {/if}
+          <p>This command limits what the grid takes of the machine, and when. <code>corpgrid agent status</code> shows what runs there.</p>
+          <Command text="corpgrid agent set --cores 4 --hours 'Mon-Fri 19:00-07:00,Sat-Sun'" />
         </div>
       </Section>
     {/if}

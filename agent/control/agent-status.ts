@@ -1,0 +1,61 @@
+import type { CacheName } from '#agent/bundle/caches.ts';
+import type { LoadedModel } from '#agent/models/model-usage.ts';
+import type { RunningShard, SessionActivity } from '#agent/session/session.protocol.ts';
+import type { LimitSet } from '#contract/agent/machine-limits.ts';
+import { isDiskFull } from '#contract/agent/vitals.ts';
+
+import type { Contribution } from './contribution.ts';
+
+export type AgentState = 'available' | 'working' | 'in-use' | 'outside-hours' | 'paused' | 'drained' | 'offline';
+
+/** What `corpgrid agent status` shows. */
+export interface AgentStatus {
+  readonly state: AgentState;
+  /** Why the agent is in that state, as text for users. */
+  readonly reason: string;
+  /** When a pause ends or the hours begin, in ms since 1970; null if unknown or if the state has no end. */
+  readonly until: number | null;
+  /** The shards that have started, and the models that compute. */
+  readonly running: readonly (({ readonly kind: 'shard' } & RunningShard) | ({ readonly kind: 'model' } & LoadedModel))[];
+  /** The models that are loaded or loading, busy or not. */
+  readonly models: readonly LoadedModel[];
+  readonly disk: {
+    /** The caches and the files of running shards. */
+    readonly usedBytes: number;
+    readonly caches: Readonly<Record<CacheName, number>>;
+    readonly workBytes: number;
+    readonly limitBytes: number | null;
+    readonly freeBytes: number | null;
+  };
+  readonly limits: readonly LimitSet[];
+  readonly keepsAwake: boolean;
+  readonly contributed: Contribution;
+}
+
+/** Whether the machine computes for the grid now. A suspended shard and an idle model do not. */
+export function isWorking({ shards }: Pick<SessionActivity, 'shards'>, models: readonly LoadedModel[]): boolean {
+  return shards.some(({ suspended }) => !suspended) || models.some(({ busy }) => busy);
+}
+
+/** The first state that applies. */
+export function stateOf(activity: SessionActivity, models: readonly LoadedModel[]): Pick<AgentStatus, 'state' | 'reason' | 'until'> {
+  const { vitals, isConnected, isDraining, isTooHot } = activity;
+  const is = (state: AgentState, reason: string, until: number | null = null): ReturnType<typeof stateOf> => ({ state, reason, until });
+  const { paused, outsideHours, owner, power } = vitals;
+  if (paused !== undefined && outsideHours !== true) return is('paused', 'its user has paused it', paused.until);
+  if (!isConnected) return is('offline', 'the agent has no connection to the grid, and keeps trying');
+  if (isWorking(activity, models)) {
+    if (isDraining) return is('working', 'it finishes its work, because the grid is draining it');
+    return is('working', owner === 'present' ? 'this work may run while the machine is in use' : 'the grid has work for it');
+  }
+  if (isDraining) return is('drained', 'the grid gives it no work, because an admin has drained it or it is being updated');
+  if (paused?.until === null) return is('outside-hours', 'the hours of its user and of its pool never overlap');
+  if (paused !== undefined) return is('outside-hours', 'it works only within its hours', paused.until);
+  if (owner === 'present') return is('in-use', 'its user is present, and has priority');
+  if (owner === 'unknown') return is('in-use', 'the agent cannot tell whether its user is present; `corpgrid doctor` says why');
+  if (power === 'battery') return is('paused', 'it runs on battery power');
+  if (isTooHot) return is('paused', 'it is too hot, and cools down');
+  if (isDiskFull(vitals)) return is('paused', 'its disk is full');
+  if (power === 'unknown') return is('available', 'its power source is unknown, so it gets only jobs that may run on battery');
+  return is('available', 'it waits for work');
+}

@@ -1,0 +1,64 @@
+import { isDeepStrictEqual } from 'node:util';
+
+import { pausedBy } from '#agent/telemetry/watch-pause.ts';
+import { limitedBy } from '#contract/agent/limited-vitals.ts';
+import type { LimitSet, MachineLimits } from '#contract/agent/machine-limits.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+
+type Watch = (receive: (vitals: Vitals) => void) => () => void;
+
+/** Adds the limits of the machine's user and of its pools to its vitals, and reports a change of them at once. */
+export class LimitsWatch {
+  /** Wall clock, ms. */
+  readonly #now: () => number;
+  #sensed: Vitals;
+  #own: MachineLimits | null;
+  #pools: readonly LimitSet[] = [];
+  #receive: ((vitals: Vitals) => void) | undefined;
+
+  /** @param own null if the user's limits cannot be read. The machine is then paused, because they may have excluded this hour. */
+  constructor(now: () => number, sensed: Vitals, own: MachineLimits | null) {
+    this.#now = now;
+    this.#sensed = sensed;
+    this.#own = own;
+  }
+
+  get isUnreadable(): boolean {
+    return this.#own === null;
+  }
+
+  get sets(): LimitSet[] {
+    return [this.#own ?? {}, ...this.#pools];
+  }
+
+  get vitals(): Vitals {
+    return limitedBy(pausedBy(this.#sensed, this.#own === null ? { until: null } : null), this.sets, this.#now());
+  }
+
+  /** The hours are checked with each reading of `source`. */
+  watch(source: Watch): Watch {
+    return (receive) => {
+      this.#receive = receive;
+      const end = source((vitals) => {
+        this.#sensed = vitals;
+        receive(this.vitals);
+      });
+      return () => {
+        this.#receive = undefined;
+        end();
+      };
+    };
+  }
+
+  setOwn(own: MachineLimits | null): void {
+    if (isDeepStrictEqual(own, this.#own)) return;
+    this.#own = own;
+    this.#receive?.(this.vitals);
+  }
+
+  setPools(pools: readonly LimitSet[]): void {
+    if (isDeepStrictEqual(pools, this.#pools)) return;
+    this.#pools = pools;
+    this.#receive?.(this.vitals);
+  }
+}

@@ -1,0 +1,189 @@
+import path from 'node:path';
+
+import { CACHE_FOLDERS, Caches } from '#agent/bundle/caches.ts';
+import { sharedObjects } from '#agent/bundle/object-cache.ts';
+import { ModelUsage } from '#agent/models/model-usage.ts';
+import type { SessionActivity, SessionRef } from '#agent/session/session.protocol.ts';
+import { poll } from '#agent/telemetry/watch-vitals.ts';
+import { ceilingsOf } from '#contract/agent/machine-limits.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import { MIB } from '#contract/primitives.ts';
+import type { Host } from '#runtime/actor/host.ts';
+import { pause } from '#runtime/actor/pause.ts';
+import type { Log } from '#runtime/observe/log.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
+
+import { type AgentStatus, isWorking, stateOf } from './agent-status.ts';
+import { type Contribute, openContribution } from './contribution.ts';
+import { folderBytes } from './folder-bytes.ts';
+import { inhibitorOf } from './inhibitors.ts';
+import { KeepAwake } from './keep-awake.ts';
+import { readLimits } from './limits-file.ts';
+import { LimitsWatch } from './limits-watch.ts';
+import { openRequests, takeRequests } from './requests.ts';
+
+const POLL_MS = 500;
+const SHRINK_MS = 2_000;
+const SAVE_MS = 60_000;
+/** `clean` waits this long for idle models to unload. */
+const UNLOAD_MS = 5_000;
+const ASK = { timeoutMs: 10_000 };
+
+export interface LocalControlOptions {
+  readonly host: Host;
+  /** The agent's state folder. */
+  readonly folder: string;
+  /** The root of /run; tests pass a fake tree. */
+  readonly systemRoot: string | undefined;
+  readonly log: Log;
+}
+
+/** What `corpgrid agent clean` did. */
+export interface Cleaned {
+  readonly freedBytes: number;
+  /** In use by running work. */
+  readonly keptBytes: number;
+}
+
+/** The agent's side of the commands of the machine's user: it applies their limits, answers their requests, and keeps the machine awake. */
+export class LocalControl {
+  readonly caches: Caches;
+  readonly models = new ModelUsage();
+  readonly contribute: Contribute;
+  readonly #options: LocalControlOptions;
+  readonly #contribution: Awaited<ReturnType<typeof openContribution>>;
+  readonly #awake: KeepAwake;
+  readonly #polls: (() => void)[] = [];
+  readonly #tasks = new Set<Promise<void>>();
+  #isBusy = false;
+
+  static async open(options: LocalControlOptions): Promise<LocalControl> {
+    await openRequests(options.folder).catch((error: unknown) => options.log.warn({ error }, 'the folder of requests cannot be made'));
+    return new LocalControl(options, await openContribution(options.folder, options.host.clock.wall()));
+  }
+
+  private constructor(options: LocalControlOptions, contribution: Awaited<ReturnType<typeof openContribution>>) {
+    const { host, folder, systemRoot, log } = options;
+    const { platform } = process;
+    this.#options = options;
+    this.#contribution = contribution;
+    this.contribute = contribution.add;
+    this.caches = new Caches({ readDisk: () => diskOf(folder), now: () => host.clock.wall(), isBusy: () => this.#isBusy });
+    this.#awake = new KeepAwake({ inhibit: inhibitorOf(platform, systemRoot), platform, now: () => host.clock.now(), log });
+  }
+
+  /** @param sensed the vitals without limits */
+  async readLimits(sensed: Vitals): Promise<LimitsWatch> {
+    const { host, folder } = this.#options;
+    return new LimitsWatch(() => host.clock.wall(), sensed, await readLimits(folder));
+  }
+
+  start(session: SessionRef, limits: LimitsWatch): void {
+    const { host, folder } = this.#options;
+    const modules = { folder: path.join(folder, CACHE_FOLDERS.modules), now: () => host.clock.wall() };
+    this.caches.add(
+      'modules',
+      sharedObjects(modules, async () => (await this.#look(session)).shards.length > 0),
+    );
+    this.caches.limitBytes = ceilingsOf(limits.sets).diskMiB * MIB;
+    const every = (ms: number, work: () => Promise<void>): void =>
+      void this.#polls.push(
+        poll(
+          host,
+          ms,
+          () => this.#run(work),
+          () => undefined,
+        ),
+      );
+    every(POLL_MS, () => this.#tick(session, limits));
+    every(SHRINK_MS, async () => void (await this.caches.shrink()));
+    every(SAVE_MS, async () => {
+      // Node reads the system's time zone again when this variable is deleted, so the hours follow a laptop that travels.
+      if (process.env['TZ'] === undefined) delete process.env['TZ'];
+      await this.#contribution.save();
+    });
+  }
+
+  /** Call it before the session stops, and `save` afterwards. */
+  async stop(): Promise<void> {
+    for (const end of this.#polls.splice(0)) end();
+    await Promise.all(this.#tasks);
+    this.#awake.stop();
+  }
+
+  save(): Promise<void> {
+    return this.#contribution.save();
+  }
+
+  /** Never rejects. */
+  #run(work: () => Promise<void>): Promise<void> {
+    const task = work()
+      .catch((error: unknown) => this.#options.log.warn({ error }, 'a local request or a check of the limits failed'))
+      .finally(() => this.#tasks.delete(task));
+    this.#tasks.add(task);
+    return task;
+  }
+
+  async #tick(session: SessionRef, limits: LimitsWatch): Promise<void> {
+    const { folder } = this.#options;
+    // The requests are taken first, so that a reply reflects the limits that were set before its request.
+    const requests = await takeRequests(folder);
+    limits.setOwn(await readLimits(folder));
+    const limitBytes = ceilingsOf(limits.sets).diskMiB * MIB;
+    const isLowered = limitBytes < this.caches.limitBytes;
+    this.caches.limitBytes = limitBytes;
+    const shrunk = isLowered ? this.#run(async () => void ((await this.caches.shrink()) || session.diskExceeded())) : undefined;
+    for (const request of requests) {
+      void this.#run(async () => {
+        await shrunk;
+        const work = request.verb === 'clean' ? this.#clean(session) : this.#status(session, limits);
+        await request.reply(await work.catch((error: Error) => ({ error: error.message })));
+      });
+    }
+    const activity = await this.#look(session);
+    this.#awake.update(isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes), activity.vitals);
+  }
+
+  async #look(session: SessionRef): Promise<SessionActivity> {
+    const activity = await session.activity(undefined, ASK);
+    this.#isBusy = activity.shards.length > 0;
+    return activity;
+  }
+
+  async #clean(session: SessionRef): Promise<Cleaned> {
+    const { host } = this.#options;
+    const before = await this.caches.bytes();
+    session.unloadIdleModels();
+    const deadline = host.clock.now() + UNLOAD_MS;
+    while (this.models.loaded().some(({ busy }) => !busy) && host.clock.now() < deadline) await pause(host, 100);
+    await this.caches.empty();
+    const keptBytes = await this.caches.bytes();
+    return { freedBytes: Math.max(0, before - keptBytes), keptBytes };
+  }
+
+  async #status(session: SessionRef, limits: LimitsWatch): Promise<AgentStatus> {
+    const [caches, workBytes] = [await this.caches.usage(), await folderBytes(path.join(this.#options.folder, 'work'))];
+    const activity = await this.#look(session);
+    const models = this.models.loaded();
+    const { limitBytes } = this.caches;
+    return {
+      ...stateOf(activity, models),
+      ...(limits.isUnreadable && { reason: 'its file limits.json cannot be read; set the limits again with `corpgrid agent set`' }),
+      running: [
+        ...activity.shards.map((shard) => ({ kind: 'shard', ...shard }) as const),
+        ...models.filter(({ busy }) => busy).map((model) => ({ kind: 'model', ...model }) as const),
+      ],
+      models,
+      disk: {
+        usedBytes: Object.values(caches).reduce((sum, bytes) => sum + bytes, workBytes),
+        caches,
+        workBytes,
+        limitBytes: limitBytes === Infinity ? null : limitBytes,
+        freeBytes: activity.vitals.diskFreeBytes,
+      },
+      limits: activity.vitals.limits ?? [],
+      keepsAwake: this.#awake.isHeld,
+      contributed: this.#contribution.total,
+    };
+  }
+}

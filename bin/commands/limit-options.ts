@@ -1,0 +1,62 @@
+import type { Command } from 'commander';
+
+import { HOURS_EXAMPLE, hoursProblem } from '#contract/agent/hours.ts';
+import { type MachineLimits, MAX_LIMIT_CORES, MAX_LIMIT_MIB } from '#contract/agent/machine-limits.ts';
+import { badFlag, parseMiB } from '#sdk/client/run-flags/units.ts';
+
+/** The flags with which a machine's user and an admin set the same limits. */
+export type LimitOptions = Readonly<Partial<Record<'cores' | 'memory' | 'disk' | 'hours' | 'ownerAny', string>>>;
+
+const NONE = 'none';
+const OR_NONE = `, or ${NONE} to remove the limit`;
+
+export function withLimitOptions(command: Command): Command {
+  return command
+    .option('--cores <n>', `cores for shards and models${OR_NONE}`)
+    .option('--memory <size>', `main memory for shards and models, such as 8G${OR_NONE}`)
+    .option('--disk <size>', `disk space for all caches together, such as 20G${OR_NONE}`)
+    .option('--hours <hours>', `when to work, in the machine’s local time, such as '${HOURS_EXAMPLE}'${OR_NONE}`)
+    .option('--owner-any <choice>', 'allow or forbid jobs with `constraints.owner: any` to run while the machine is in use');
+}
+
+function parseCores(text: string): number {
+  if (/^[1-9]\d{0,3}$/.test(text) && Number(text) <= MAX_LIMIT_CORES) return Number(text);
+  throw badFlag('--cores', `${JSON.stringify(text)} is not a whole number from 1 to ${MAX_LIMIT_CORES}`, `write it like 4${OR_NONE}`);
+}
+
+function parseSize(text: string, flag: string): number {
+  try {
+    return parseMiB(text, flag, MAX_LIMIT_MIB);
+  } catch (error) {
+    throw badFlag(flag, (error as Error).message, `write it like 512M or 8G${OR_NONE}`);
+  }
+}
+
+function parseHours(text: string): string {
+  const problem = hoursProblem(text);
+  if (problem === null) return text.trim();
+  throw badFlag('--hours', problem, `write them like '${HOURS_EXAMPLE}'${OR_NONE}`);
+}
+
+/** @throws GridError BAD_CONFIGURATION */
+export function parseOwnerAny(text: string): 'allow' | 'forbid' {
+  if (text === 'allow' || text === 'forbid') return text;
+  throw badFlag('--owner-any', `${JSON.stringify(text)} is neither allow nor forbid`, 'write --owner-any forbid or --owner-any allow');
+}
+
+/**
+ * The limits that the flags name; one that is to be removed is undefined.
+ *
+ * @throws GridError BAD_CONFIGURATION
+ */
+export function limitChangeOf({ cores, memory, disk, hours, ownerAny }: LimitOptions): MachineLimits {
+  const unlessNone = <T>(text: string, parse: (text: string) => T): T | undefined =>
+    text.toLowerCase() === NONE ? undefined : parse(text);
+  return {
+    ...(cores !== undefined && { cores: unlessNone(cores, parseCores) }),
+    ...(memory !== undefined && { memoryMiB: unlessNone(memory, (text) => parseSize(text, '--memory')) }),
+    ...(disk !== undefined && { diskMiB: unlessNone(disk, (text) => parseSize(text, '--disk')) }),
+    ...(hours !== undefined && { hours: unlessNone(hours, parseHours) }),
+    ...(ownerAny !== undefined && { ownerAny: parseOwnerAny(ownerAny) }),
+  };
+}

@@ -1,0 +1,71 @@
+import type { AgentState, AgentStatus } from '#agent/control/agent-status.ts';
+import { type LimitSet, limitsNothing, limitWords, mibWords } from '#contract/agent/machine-limits.ts';
+import type { Pause } from '#contract/agent/vitals.ts';
+import { MIB } from '#contract/primitives.ts';
+
+import { pauseWords, untilWords } from './pause-words.ts';
+import { onOneLine } from './print.ts';
+
+const STATES: Readonly<Record<AgentState, string>> = {
+  available: 'available to the grid',
+  working: 'working for the grid',
+  'in-use': 'in use',
+  'outside-hours': 'outside its hours',
+  paused: 'paused',
+  drained: 'drained',
+  offline: 'offline',
+};
+
+const counted = (count: number, noun: string): string => `${count.toLocaleString('en-GB')} ${noun}${count === 1 ? '' : 's'}`;
+
+export function bytesWords(bytes: number): string {
+  return bytes < MIB ? `${Math.ceil(bytes / 1024)} KiB` : mibWords(Math.round(bytes / MIB));
+}
+
+/** One line for the limits of the machine's user, and one for each pool's. */
+export function limitLines(sets: readonly LimitSet[]): string[] {
+  const lines = sets
+    .filter((set) => !limitsNothing(set))
+    .map((set) => `limits of ${set.pool === undefined ? 'its user' : `pool ${onOneLine(set.pool)}`}: ${limitWords(set).join('; ')}`);
+  return lines.length === 0 ? ['limits: none'] : lines;
+}
+
+function workWords(work: AgentStatus['running'][number], now: number): string {
+  if (work.kind === 'model') {
+    const whose = work.tenants.length === 0 ? '' : ` of tenant ${work.tenants.join(', ')}`;
+    return `model ${work.model}: ${work.requests === 0 ? 'loading or computing' : counted(work.requests, 'request')}${whose}`;
+  }
+  const { job, name, shard, tenant, submittedBy, cores, memoryMiB, startedAt, suspended } = work;
+  const seconds = Math.max(0, Math.round((now - startedAt) / 1_000));
+  const time = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
+  const whose = tenant === null ? '' : ` for ${submittedBy} (tenant ${tenant})`;
+  const facts = [counted(cores, 'core'), mibWords(memoryMiB), time, ...(suspended ? ['suspended'] : [])];
+  return `shard ${shard} of ${name ?? 'job'} (${job.slice(0, 8)})${whose}: ${facts.join(', ')}`;
+}
+
+/** @param machine `resume` is the command that ends its pause */
+export function statusLines(
+  machine: { readonly name: string; readonly paused: Pause | null; readonly resume: string; readonly now: number },
+  { state, reason, until, running, models, disk, limits, keepsAwake, contributed }: AgentStatus,
+): string[] {
+  const { name, paused, resume, now } = machine;
+  const isPaused = state === 'paused' && paused !== null;
+  const idle = models.filter(({ busy }) => !busy).map(({ model, memoryBytes }) => `${model} (${bytesWords(memoryBytes)})`);
+  const parts = Object.entries({ ...disk.caches, 'running shards': disk.workBytes }).filter(([, bytes]) => bytes > 0);
+  const used = parts.length === 0 ? '' : ` (${parts.map(([part, bytes]) => `${part} ${bytesWords(bytes)}`).join(', ')})`;
+  const { shards, coreSeconds, modelRequests, tokens, since } = contributed;
+  const work = [counted(shards, 'shard'), `${(coreSeconds / 3_600).toFixed(2)} core-hours`];
+  if (modelRequests + tokens > 0) work.push(counted(modelRequests, 'model request'), counted(tokens, 'token'));
+  return [
+    isPaused ? `${name} is ${pauseWords(paused)}; resume it with ${resume}` : `${name} is ${STATES[state]}${untilWords(until)}`,
+    ...[
+      `reason: ${reason}`,
+      ...(running.length === 0 ? ['running: nothing'] : running.map((each) => `running: ${workWords(each, now)}`)),
+      ...(idle.length === 0 ? [] : [`idle models: ${idle.join(', ')}`]),
+      ...(keepsAwake ? ['sleep: the agent keeps this machine awake while it works'] : []),
+      ...limitLines(limits),
+      `disk: ${bytesWords(disk.usedBytes)} used${used}${disk.freeBytes === null ? '' : `, ${bytesWords(disk.freeBytes)} free`}`,
+      `contributed: ${work.join(', ')} since ${new Date(since).toLocaleDateString('en-GB', { dateStyle: 'medium' })}`,
+    ].map((line) => `  ${onOneLine(line)}`),
+  ];
+}

@@ -1,0 +1,79 @@
+import { z } from 'zod';
+
+import { Label } from '../primitives.ts';
+import { describeHours, HOURS_EXAMPLE, hoursProblem } from './hours.ts';
+
+/** The feature of an agent that enforces limits itself. It takes the message `limits`, and `about` in the command of an attempt. */
+export const MACHINE_LIMITS = 'machine-limits';
+
+export const MAX_LIMIT_CORES = 4096;
+export const MAX_LIMIT_MIB = 1024 ** 3;
+
+const CORES = `expected a whole number of cores from 1 to ${MAX_LIMIT_CORES}, such as 4`;
+const SIZE = 'expected a whole number of MiB, such as 8192';
+const MiB = z.number(SIZE).int(SIZE).min(1, SIZE).max(MAX_LIMIT_MIB, SIZE);
+
+/** What the grid may take of a machine, for shards and models together. An absent field sets no limit. */
+export const MachineLimits = z.object({
+  cores: z.number(CORES).int(CORES).min(1, CORES).max(MAX_LIMIT_CORES, CORES).optional(),
+  /** Main memory. */
+  memoryMiB: MiB.optional(),
+  /** The size of the agent's caches, and the disk space that attempts may reserve. */
+  diskMiB: MiB.optional(),
+  /** When the machine works, in its local time, such as `Mon-Fri 19:00-07:00,Sat-Sun`. */
+  hours: z
+    .string()
+    .superRefine((hours, context) => {
+      const problem = hoursProblem(hours);
+      if (problem !== null) context.addIssue({ code: 'custom', message: `${problem}; write hours like "${HOURS_EXAMPLE}"` });
+    })
+    .optional(),
+  /** `forbid`: a job with `constraints.owner: any` yields to the machine's user like every other job. */
+  ownerAny: z.enum(['allow', 'forbid']).optional(),
+});
+export type MachineLimits = z.infer<typeof MachineLimits>;
+
+/** The limits of the machine's user or, with `pool`, those of that pool's policy. */
+export const LimitSet = z.object({ ...MachineLimits.shape, pool: Label.optional() });
+export type LimitSet = z.infer<typeof LimitSet>;
+
+/** All limits of one machine. Each of them applies. */
+export const LimitSets = z.array(LimitSet).max(64);
+
+/** The strictest value of each quantity; Infinity where nobody has set one. */
+export interface Ceilings {
+  readonly cores: number;
+  readonly memoryMiB: number;
+  readonly diskMiB: number;
+}
+
+const NO_CEILINGS: Ceilings = { cores: Infinity, memoryMiB: Infinity, diskMiB: Infinity };
+
+export function ceilingsOf(sets: readonly MachineLimits[] | undefined): Ceilings {
+  if (sets === undefined) return NO_CEILINGS;
+  const least = (name: keyof Ceilings): number => Math.min(...sets.map((set) => set[name] ?? Infinity));
+  return { cores: least('cores'), memoryMiB: least('memoryMiB'), diskMiB: least('diskMiB') };
+}
+
+export function forbidsOwnerAny(sets: readonly MachineLimits[] | undefined): boolean {
+  return sets?.some(({ ownerAny }) => ownerAny === 'forbid') === true;
+}
+
+export function limitsNothing(limits: MachineLimits): boolean {
+  return limitWords(limits).length === 0;
+}
+
+export function mibWords(mib: number): string {
+  return mib < 1024 ? `${mib} MiB` : `${Number((mib / 1024).toFixed(1))} GiB`;
+}
+
+/** One phrase for each limit. */
+export function limitWords({ cores, memoryMiB, diskMiB, hours, ownerAny }: MachineLimits): string[] {
+  return [
+    ...(cores === undefined ? [] : [cores === 1 ? '1 core' : `${cores} cores`]),
+    ...(memoryMiB === undefined ? [] : [`${mibWords(memoryMiB)} of memory`]),
+    ...(diskMiB === undefined ? [] : [`${mibWords(diskMiB)} of disk`]),
+    ...(hours === undefined ? [] : [`hours ${describeHours(hours)}`]),
+    ...(ownerAny === 'forbid' ? ['no jobs while in use (owner: any is forbidden)'] : []),
+  ];
+}

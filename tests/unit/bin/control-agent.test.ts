@@ -1,0 +1,57 @@
+import { existsSync } from 'node:fs';
+import { mkdir, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { beforeEach, expect, it, vi } from 'vitest';
+
+import { readLimits } from '#agent/control/limits-file.ts';
+import { writeMembership } from '#agent/session/enrol.ts';
+import { cleanCaches, setLimits, showStatus } from '#bin/commands/control-agent.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+async function stoppedAgent(): Promise<string> {
+  const folder = await temporaryFolder('agent');
+  await writeMembership(folder, { url: 'http://127.0.0.1:1', device: 'dev-0123456789', gridKey: 'ab'.repeat(32), name: 'desk' });
+  return folder;
+}
+
+const output: string[] = [];
+const printed = (): unknown => JSON.parse(output.splice(0).join(''));
+beforeEach(() => {
+  output.length = 0;
+  const write = vi.spyOn(process.stdout, 'write').mockImplementation((text) => output.push(String(text)) > 0);
+  return () => write.mockRestore();
+});
+
+it('changes only the limits that are named, and removes one with none', async () => {
+  const state = await stoppedAgent();
+  await setLimits({ state, cores: '4', memory: '1.5G', disk: '20G', ownerAny: 'forbid', json: true });
+  expect(printed()).toMatchObject({ applied: false, limits: { cores: 4, memoryMiB: 1536, diskMiB: 20_480, ownerAny: 'forbid' } });
+  await setLimits({ state, cores: 'none', disk: 'none', hours: 'Sat-Sun', json: true });
+  expect(await readLimits(state)).toEqual({ memoryMiB: 1536, hours: 'Sat-Sun', ownerAny: 'forbid' });
+});
+
+it.each([
+  [{ hours: 'Mon-Fri 19-7' }, '--hours', 'Mon-Fri 19:00-07:00,Sat-Sun'],
+  [{ hours: '' }, '--hours', 'Mon-Fri 19:00-07:00,Sat-Sun'],
+  [{ memory: '8' }, '--memory', '8G'],
+  [{ disk: '0G' }, '--disk', '8G'],
+  [{ cores: '0' }, '--cores', 'like 4'],
+  [{ ownerAny: 'no' }, '--owner-any', 'forbid'],
+])('refuses a bad limit with an example, and changes nothing: %o', async (bad, flag, example) => {
+  const state = await stoppedAgent();
+  const refusal = { code: 'BAD_CONFIGURATION', path: flag, fix: expect.stringContaining(example) };
+  await expect(setLimits({ state, cores: '2', memory: '1G', ...bad })).rejects.toMatchObject(refusal);
+  expect(await readLimits(state)).toEqual({});
+});
+
+it('shows and empties the caches of an agent that is not running, and keeps its identity', async () => {
+  const state = await stoppedAgent();
+  await mkdir(path.join(state, 'bundles/one'), { recursive: true });
+  await writeFile(path.join(state, 'bundles/one/payroll.csv'), 'x'.repeat(100));
+  await expect(showStatus({ state, json: true })).rejects.toMatchObject({ code: 'NOT_FOUND' });
+  expect(printed()).toMatchObject({ name: 'desk', state: 'offline', running: [], disk: { usedBytes: 100 } });
+  await cleanCaches({ state, json: true });
+  expect(printed()).toMatchObject({ freedBytes: 100, keptBytes: 0 });
+  expect(['bundles', 'grid.json'].map((name) => existsSync(path.join(state, name)))).toEqual([false, true]);
+});
