@@ -132,7 +132,7 @@ function unsentWarnings(reviewed: Reviewed, words: readonly string[]): string[] 
   // An image has its own folders, and an earlier job may supply any file.
   const hasOwnRoot = job.environment !== false && (job.environment?.image ?? job.environment?.lock) !== undefined;
   const outside = hasOwnRoot ? [] : names.filter((name) => isElsewhere(name) && realOf(path.resolve(root, name)) !== null);
-  const unsent = 'from' in job && job.from !== undefined ? [] : names.filter((name) => isUnsent(reviewed, name));
+  const unsent = job.from !== undefined ? [] : names.filter((name) => isUnsent(reviewed, name));
   return [
     outside.length > 0 &&
       `the command names ${listed(outside)}, but a shard has only its working directory. Use a relative path, and send what is outside with ${input}`,

@@ -6,7 +6,7 @@ export const NUMBER = /^[-+]?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?$/i;
 const DOUBTS: readonly (readonly [RegExp, string])[] = [
   [/^$/, 'is empty'],
   [/^\s|\s$/, 'starts or ends with a space, which the program gets too'],
-  [/[\u200b-\u200d\u2060\ufeff]/, 'has an invisible character'],
+  [/[\u200b\u2060\ufeff]/, 'has an invisible character'],
   [/^(#(N\/A|NV|[A-Z/0]{3,8}[!?])|#{3,})$/, 'is an error of a spreadsheet'],
   [/^=[A-Z(]/, 'is a formula, not its result'],
   [/^\d\.\d{1,5}E\+(1[1-9]|[2-9]\d)$/, 'may be a long number that a spreadsheet has rounded'],
@@ -17,6 +17,7 @@ const DOUBTS: readonly (readonly [RegExp, string])[] = [
   ],
   [/^[\u2212\u2013]\d[\d.,]*$|^\d[\d.,]*-$|^\(\d+\.\d+\)$/, 'has another minus sign than the - that programs read'],
   [/^-?[$€£] ?-?\d[\d.,]*$|^-?\d[\d.,]*\s?[%$€£]$/, 'has a unit, so most programs do not read it as a number'],
+  [/\u00a0/, 'has a no-break space, which programs do not take for a space'],
   [/^'[-+]?\d[\d.]*$/, 'starts with an apostrophe, which the program gets too'],
 ];
 

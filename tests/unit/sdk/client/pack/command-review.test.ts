@@ -93,6 +93,7 @@ describe('a CSV file', () => {
     ['a;1.23457E+17;\n', 'rounded'],
     ['a;\u22121;\n', 'minus sign'],
     ['a;;x\n', 'rate is empty'],
+    ['a\u00a0b;1;\n', 'no-break space'],
     ['a ;1;\n', 'ends with a space'],
   ])('gets one warning for %j, and keeps every row', async (rows, warning) => {
     const packed = await packIn(await folderWith({ 'a.csv': `name;rate;note\n${rows}` }), job);
@@ -100,7 +101,10 @@ describe('a CSV file', () => {
     expect(await rowsOf(packed)).toHaveLength(rows.split('\n').length - 1);
   });
 
-  it.each([ROWS, `${ROWS}d;None;\n`, 'sum;1;x\nmean;1e-7;y\n', '#ff0000;fast;\nb;2;\n'])('gets none for %j', async (rows) => {
-    expect(await warningsOf(job, { 'a.csv': `name;rate;note\n${rows}` })).toEqual([]);
-  });
+  it.each([ROWS, '👨\u200d🔬;1;\n', `${ROWS}d;None;\n`, 'sum;1;x\nmean;1e-7;y\n', '#ff0000;fast;\nb;2;\n'])(
+    'gets none for %j',
+    async (rows) => {
+      expect(await warningsOf(job, { 'a.csv': `name;rate;note\n${rows}` })).toEqual([]);
+    },
+  );
 });
