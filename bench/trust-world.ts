@@ -106,7 +106,7 @@ const unasked = (): never => {
   throw new Error('nobody asks');
 };
 /** Job messages that this stand-in ignores. */
-const UNASKED = { quorum: unasked, control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked };
+const UNASKED = { quorum: unasked, control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked, failedFiles: unasked };
 const IGNORED = { leased: ignore, attempt: ignore, checkpoint: ignore, jobEnded: ignore, reopened: ignore, shardFailed: ignore };
 
 function answerOf(text: string): Answer {

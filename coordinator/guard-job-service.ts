@@ -40,6 +40,10 @@ export function guardJobService(service: JobService, { host, epochs, diskFull }:
       await admit(args[1]);
       return service.retry(...args);
     },
+    async environment(...args) {
+      await admit(args[1]);
+      return service.environment(...args);
+    },
     async why(...args) {
       const [why, full] = await Promise.all([service.why(...args), diskFull()]);
       return withDiskHold(why, full);

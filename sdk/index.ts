@@ -20,5 +20,5 @@ export { type ErrorCode, GridError } from '#runtime/errors.ts';
 
 export { type Client, connect, type ConnectOptions, type RunOptions } from './connect.ts';
 export type { JobDefinition } from './job-definition.ts';
-export type { Job, LogChunk, ShardResult } from './job.ts';
+export type { Job, LogChunk, RetryOptions, ShardResult } from './job.ts';
 export { verifyReceipt } from './verify.ts';

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { buffer, json } from 'node:stream/consumers';
 
@@ -85,6 +86,12 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
       return verifyOutputs(id, reports, await client.receipts(id), gridKey);
     },
     cancel: () => client.control(id, 'cancel'),
+    async retry({ failed = false, update = false, cwd = '.', id: again = randomUUID(), limits, resources, workdir } = {}) {
+      const { retryJob } = await import('./client/retry/retry-job.ts');
+      const place = { folder: cwd, workdir, outFolders: [path.resolve(cwd, 'results')] };
+      const { job, notes } = await retryJob(client, id, { id: again, failed, update, limits, resources, ...place });
+      return jobHandle(client, reportedKey, job.id, notes);
+    },
   };
 }
 

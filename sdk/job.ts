@@ -1,4 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import type { RetryChanges } from '#contract/api/retry.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 
@@ -34,6 +35,19 @@ export interface ShardResult {
   bytes(): Promise<Uint8Array>;
   /** The same as UTF-8. */
   text(): Promise<string>;
+}
+
+export interface RetryOptions extends Pick<RetryChanges, 'limits' | 'resources'> {
+  /** Run only the shards without a result. The new job inherits the others. */
+  readonly failed?: boolean;
+  /** Use the present files of the working directory, the shared inputs and the shards. */
+  readonly update?: boolean;
+  /** The folder that the job's paths are relative to. Default: the current directory. */
+  readonly cwd?: string;
+  /** The job's working directory, if it is not `cwd`. */
+  readonly workdir?: string;
+  /** The id of the new job, a UUID. */
+  readonly id?: string;
 }
 
 /** A handle of a submitted job. Calls that wait continue through an outage of the grid of up to a minute. */
@@ -78,4 +92,10 @@ export interface Job {
     options?: Abortable & { readonly gridKey?: string },
   ): Promise<{ readonly ok: boolean; readonly problems: readonly string[]; readonly warnings: readonly string[] }>;
   cancel(): Promise<JobSummary>;
+  /**
+   * Runs a job that failed or was cancelled again, as a new job. Its `warnings` say if the files in `cwd` differ from those that it runs with.
+   *
+   * @throws GridError CONFLICT for a job in another state; BAD_REQUEST if `update` does not find the job's files in `cwd`
+   */
+  retry(options?: RetryOptions): Promise<Job>;
 }

@@ -1,4 +1,5 @@
 import type { AttemptUsage, LogChunk, LogStream } from '#contract/agent/attempt-report.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 
 /** The logs, progress and resource usage that agents report. They are deleted with their job. */
 
@@ -15,11 +16,14 @@ export interface NewAttemptReport extends OfAttempt {
   readonly logs: readonly LogChunk[];
   readonly progress?: number | undefined;
   readonly usage?: AttemptUsage | undefined;
+  /** Only together with `usage`. The object is kept as long as the job. */
+  readonly failedFiles?: ObjectRef | undefined;
 }
 
 /** The latest reported values of an attempt. */
 export interface AttemptReportRow extends OfAttempt, AttemptUsage {
   readonly progress: number | null;
+  readonly failedFiles?: ObjectRef;
 }
 
 export interface LogRow extends OfAttempt, LogChunk {
@@ -55,7 +59,7 @@ export interface AttemptReportMethods {
 /** Merges a report into an attempt's row. Fields that the report omits keep their values. */
 export function mergeReport(
   before: AttemptReportRow | undefined,
-  { index, attempt, device, progress, usage }: NewAttemptReport,
+  { index, attempt, device, progress, usage, failedFiles = before?.failedFiles }: NewAttemptReport,
 ): AttemptReportRow {
   return {
     index,
@@ -65,5 +69,6 @@ export function mergeReport(
     exitCode: usage?.exitCode ?? before?.exitCode ?? null,
     seconds: usage?.seconds ?? before?.seconds ?? null,
     peakMemoryBytes: usage?.peakMemoryBytes ?? before?.peakMemoryBytes ?? null,
+    ...(failedFiles && { failedFiles }),
   };
 }

@@ -63,7 +63,9 @@ export function outlineOf(spec: JobSpec): JobOutline {
     hasMerge: spec.merge !== undefined,
     ...(spec.environment && { environment: environmentOutline(environmentName(spec.environment), spec) }),
     ...(spec.outputs !== undefined && { hasOutputs: true }),
-    ...(spec.retryOf !== undefined && { inherited: { job: spec.retryOf, shards: spec.inheritedShards ?? 0 } }),
+    ...(spec.retryOf !== undefined && {
+      inherited: { job: spec.retryOf, shards: spec.inheritedShards ?? 0, ...(spec.earlierRuns && { beforeChange: true }) },
+    }),
     ...(spec.reusedShards !== undefined && { reused: spec.reusedShards }),
     ...(spec.from && { from: spec.from }),
     ...(needs.length > 0 && { needs }),

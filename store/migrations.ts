@@ -1,6 +1,7 @@
 import { AuditedCompletions } from './migrations/2026-12-26-audited-completions.ts';
 import { EnvironmentBuilders } from './migrations/2026-12-27-environment-builders.ts';
 import { DevicePools } from './migrations/2026-12-28-device-pools.ts';
+import { FailedFiles } from './migrations/2026-12-28-failed-files.ts';
 import { JobAccess } from './migrations/2026-12-26-job-access.ts';
 import { ModelSettings } from './migrations/2026-12-26-model-settings.ts';
 import { FirstLight } from './migrations/2026-11-23-first-light.ts';
@@ -81,4 +82,5 @@ export const migrations = [
   { name: '2026-12-26-job-access', class: JobAccess },
   { name: '2026-12-27-environment-builders', class: EnvironmentBuilders },
   { name: '2026-12-28-device-pools', class: DevicePools },
+  { name: '2026-12-28-failed-files', class: FailedFiles },
 ];

@@ -24,7 +24,7 @@ import { createVoteRelay, type VoteRelay } from './vote-relay.ts';
 /** The job that a slot was leased for may be restarting; after this time the slot is released to other jobs. */
 const COMMAND_TIMEOUT_MS = 10_000;
 
-type AttemptMessage = Extract<FromAgent, { type: 'vote' | 'votes' | 'offer' | 'attemptReport' | 'checkpoint' }>;
+type AttemptMessage = Extract<FromAgent, { type: 'vote' | 'votes' | 'offer' | 'attemptReport' | 'checkpoint' | 'offerFailedFiles' }>;
 type EndMessage = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
 
 export interface DeviceAttemptsOptions {
@@ -221,10 +221,12 @@ export class DeviceAttempts {
   /** Passes a message of the agent to its job. */
   relay(message: AttemptMessage): void {
     if (message.type === 'attemptReport') return this.#reports?.received(message);
-    if (message.type !== 'checkpoint') return this.#votes.received(message);
+    if (message.type !== 'checkpoint' && message.type !== 'offerFailedFiles') return this.#votes.received(message);
     const attempt = this.#held.get(message.fence);
     const { voter, self, jobs } = this.#options;
-    if (attempt !== undefined) jobs().checkpoint({ job: attempt.job, index: attempt.index, device: voter.device, from: self, message });
+    if (attempt === undefined) return;
+    if (message.type === 'offerFailedFiles') jobs().failedFiles({ job: attempt.job, from: self, message });
+    else jobs().checkpoint({ job: attempt.job, index: attempt.index, device: voter.device, from: self, message });
   }
 
   /** The agent ended an attempt without a result. `mayRelease` is described at `attemptEndOf`. */

@@ -302,6 +302,7 @@ export const deviceActor = defineActor({
         case 'offer':
         case 'attemptReport':
         case 'checkpoint':
+        case 'offerFailedFiles':
           return attempts.relay(message);
         case 'attemptFailed':
         case 'attemptReleased':

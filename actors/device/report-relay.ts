@@ -38,7 +38,7 @@ export class ReportRelay {
     evictOldest(this.#released, MAX_RELEASED, (oldest) => this.#forget(oldest));
   }
 
-  received({ fence, logs: chunks, progress, usage }: AttemptReportMessage): void {
+  received({ fence, logs: chunks, progress, usage, failedFiles }: AttemptReportMessage): void {
     const attempt = this.#reporting.get(fenceText(fence));
     if (attempt === undefined) return;
     const { job, index, ends } = attempt;
@@ -48,7 +48,16 @@ export class ReportRelay {
       return true;
     });
     if (usage !== undefined) this.#forget(fenceText(fence));
-    this.#jobs().attemptReport({ job, index, attempt: fence.seq, device: this.#device, logs, progress, usage });
+    this.#jobs().attemptReport({
+      job,
+      index,
+      attempt: fence.seq,
+      device: this.#device,
+      logs,
+      progress,
+      usage,
+      ...(usage && failedFiles && { failedFiles }),
+    });
   }
 
   #forget(key: string): void {

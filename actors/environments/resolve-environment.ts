@@ -31,6 +31,9 @@ export type EnvironmentStoreMethods =
   | 'listDevices'
   | 'poolRules';
 
+/** The job that asks for an environment. */
+export type Asker = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec'>;
+
 export interface Resolver {
   readonly services: Pick<Services<EnvironmentStoreMethods>, 'store' | 'objects' | 'epochs'>;
   /** The wall clock, ms. */
@@ -58,7 +61,7 @@ export function lacksEnvironment({ environment, builtEnvironment }: JobSpec): bo
   return environment !== undefined && builtEnvironment === undefined;
 }
 
-export async function resolveEnvironment(resolver: Resolver, job: JobRow): Promise<Resolution> {
+export async function resolveEnvironment(resolver: Resolver, job: Asker): Promise<Resolution> {
   const { services, at } = resolver;
   const { spec } = job;
   if (spec.environment === undefined || spec.builtEnvironment !== undefined) return { type: 'ready', spec };
@@ -88,7 +91,7 @@ function waiting(spec: JobSpec, build: string): Resolution {
 }
 
 /** A new build is also at least as permissive as those in `replaced`, so that jobs do not replace each other's builds in turn. */
-async function claim(resolver: Resolver, job: JobRow, request: EnvironmentRequest, replaced: readonly JobSpec[] = []): Promise<Resolution> {
+async function claim(resolver: Resolver, job: Asker, request: EnvironmentRequest, replaced: readonly JobSpec[] = []): Promise<Resolution> {
   const { services, at, random } = resolver;
   const { store } = services;
   const scope = scopeOfJob(job);
@@ -121,7 +124,7 @@ async function reuse({ services, at }: Resolver, { tenant, built, builder }: Env
 /** Null if the row's build has failed or was deleted before this job asked. */
 async function joinBuild(
   { services, at, created }: Resolver,
-  { tenant, submittedBy }: JobRow,
+  { tenant, submittedBy }: Asker,
   newBuild: () => Promise<JobSpec>,
   row: EnvironmentRow,
 ): Promise<Found | 'building' | null> {

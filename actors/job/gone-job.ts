@@ -22,6 +22,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     leased: ignore,
     attempt: ignore,
     checkpoint: ignore,
+    failedFiles: ignore,
     report: ignore,
     decided: ignore,
     abort: ignore,

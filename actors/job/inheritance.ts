@@ -36,10 +36,3 @@ export async function* inheritableResults(source: EvidenceSource, job: JobRow): 
     });
   }
 }
-
-/** The shards of a failed or cancelled job whose results a retry keeps. */
-export async function inheritableShards(source: EvidenceSource, job: JobRow): Promise<InheritedShard[]> {
-  const kept: InheritedShard[] = [];
-  for await (const results of inheritableResults(source, job)) for (const { votes: _votes, ...shard } of results) kept.push(shard);
-  return kept;
-}

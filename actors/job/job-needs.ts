@@ -48,7 +48,7 @@ export function outputCount(spec: JobSpec): number {
  * @throws GridError NOT_FOUND if it cannot start without a deleted job
  */
 export async function specAgain(store: NeedsStore & Pick<Store, 'findDevice'>, { id, spec, state, tenant }: JobRow): Promise<JobSpec> {
-  const { needs = [], retryOf: _retryOf, inheritedShards: _inheritedShards, reusedShards: _reusedShards, ...rest } = spec;
+  const { needs = [], retryOf: _retryOf, inheritedShards: _inherited, earlierRuns: _runs, reusedShards: _reused, ...rest } = spec;
   const { builtEnvironment, environmentBuild, ...unbuilt } = rest;
   const builder = environmentBuild?.builder;
   // A job that had its environment keeps it. One whose build failed, or whose builder was revoked, gets a new build.

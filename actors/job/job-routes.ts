@@ -24,6 +24,7 @@ export function jobRoutes(cluster: GridCluster): JobRoutes {
     offer: (offer) => tell(offer.job, 'offer', offer),
     attempt: (event) => tell(event.job, 'attempt', event),
     checkpoint: (event) => tell(event.job, 'checkpoint', event),
+    failedFiles: (event) => tell(event.job, 'failedFiles', event),
     attemptReport: (report) => tell(report.job, 'attemptReport', report),
     report: (reports) => perJob(reports, ({ attempt }) => attempt.job, 'report'),
     // The owner returns the ref of the job's actor, which is a proxy if it runs on another coordinator.

@@ -15,9 +15,10 @@ import { partitionOf } from '#store/partition.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 
 import { checkEnvironment } from '#actors/environments/check-environment.ts';
+import { provideEnvironment } from '#actors/environments/provide-environment.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
-import { inheritableShards } from './inheritance.ts';
+import { readJobFiles } from './job-files.ts';
 import { outputCount, specAgain } from './job-needs.ts';
 import { checkPools, withPoolsOf } from './job-pools.ts';
 import { jobSummary, listedSummary } from './job-view.ts';
@@ -29,6 +30,7 @@ import { readLogs } from './read-logs.ts';
 import { outlineOf } from './job-outline.ts';
 import { readWhy, withMachineFault } from './read-why.ts';
 import { Receipts } from './receipts.ts';
+import { withChanges, withInheritance } from './retry-spec.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { SealedLog } from './sealed-log.ts';
 import { readShard } from './shard-detail.ts';
@@ -178,7 +180,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       await checkPools(store, tenantOf(submission.spec, by), submission.spec);
       return submit(submission, by);
     },
-    async retry(job, id, by, failedOnly = false) {
+    async retry(job, id, by, failedOnly = false, changes = {}) {
       const row = await rowOf(job, by.role === 'admin' ? null : by.tenant);
       const { state, tenant } = row;
       if (row.spec.build !== undefined) {
@@ -191,14 +193,20 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
           fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it has finished, or cancel it',
         });
       }
-      const spec = { ...(await specAgain(store, row)), tenant };
-      // Results are inherited only together with the environment that computed them.
-      const isSameEnvironment = spec.builtEnvironment?.id === row.spec.builtEnvironment?.id;
-      const inherited = failedOnly && isSameEnvironment ? await inheritableShards(services, row) : [];
-      if (inherited.length === 0) return submit({ id, spec }, by);
-      const retry: JobSpec = { ...spec, retryOf: row.id, inheritedShards: inherited.length };
-      return submit({ id, spec: retry }, by, inherited);
+      const changed = withChanges({ ...(await specAgain(store, row)), tenant }, changes);
+      // The comparison of rows reads the new table, which the tenant must own.
+      if (changes.table !== undefined)
+        await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(changed), clock.wall());
+      const { spec, inherited } = failedOnly ? await withInheritance(services, row, changed) : { spec: changed };
+      return submit({ id, spec }, by, inherited);
     },
+    async environment(wanted, id, by) {
+      // The id of a new build is a hash of `id` and of this number, which only has to differ between claims.
+      let claims = 0;
+      const resolver = { services, at: clock.wall(), random: () => (claims += 1), created: (build: string) => void jobs.created(build) };
+      return provideEnvironment(resolver, { id, tenant: by.tenant, submittedBy: by.name }, wanted);
+    },
+    files: async (id, tenant) => readJobFiles(objects, (await rowOf(id, tenant)).spec),
     async control(id, action, tenant) {
       const { state } = await rowOf(id, tenant);
       // The first notification may have been lost. Repeating it saves the wait for the coordinator's next poll.

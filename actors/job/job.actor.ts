@@ -49,6 +49,7 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases)
       if (event.index < job.shards.states.length) shards.attempt(event);
     },
     checkpoint: (event) => void shards.checkpoint(event),
+    failedFiles: (event) => void shards.failedFiles(event),
     decided({ counted, provisional }) {
       job.votes += counted.length;
       for (const { index } of counted) job.shards.set(index, afterVote(job.shards.get(index)));

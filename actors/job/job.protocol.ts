@@ -1,4 +1,4 @@
-import type { AttemptEvent, AttemptReport, CheckpointEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent, AttemptReport, CheckpointEvent, FailedFilesEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
@@ -19,6 +19,7 @@ export const JobProtocol = protocol('job', {
   quorum: ask<void, QuorumRef>(),
   attempt: tell<AttemptEvent>(),
   checkpoint: tell<CheckpointEvent>(),
+  failedFiles: tell<FailedFilesEvent>(),
   report: tell<AttemptReport[]>(),
   /** From the QuorumActor: votes that are durable and count, and the results that they decided. */
   decided: tell<{

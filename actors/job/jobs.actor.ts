@@ -206,6 +206,9 @@ export const jobsActor = defineActor({
       checkpoint(event) {
         live.get(event.job)?.checkpoint(event);
       },
+      failedFiles(event) {
+        live.get(event.job)?.failedFiles(event);
+      },
       attemptReport(report) {
         reports.add(report);
         if (report.progress !== undefined) live.get(report.job)?.progress({ index: report.index, fraction: report.progress });

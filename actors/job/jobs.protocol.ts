@@ -1,8 +1,10 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import type { CheckpointMessage, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import type { CheckpointMessage, FailedFilesOffer, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
 import type { Role } from '#contract/api/access.ts';
 import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
+import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
@@ -62,6 +64,12 @@ export interface CheckpointEvent {
   readonly message: CheckpointMessage;
 }
 
+export interface FailedFilesEvent {
+  readonly job: string;
+  readonly from: DeviceRef;
+  readonly message: FailedFilesOffer;
+}
+
 /** What happened to an attempt, as its device's session sees it. */
 export interface AttemptEvent {
   readonly job: string;
@@ -90,6 +98,7 @@ export const JobsProtocol = protocol('jobs', {
   offer: tell<OutputOffer>(),
   attempt: tell<AttemptEvent>(),
   checkpoint: tell<CheckpointEvent>(),
+  failedFiles: tell<FailedFilesEvent>(),
   /** Logs, progress and usage. They are stored also after the job has ended. */
   attemptReport: tell<NewAttemptReport>(),
   report: tell<AttemptReport[]>(),
@@ -119,7 +128,11 @@ export interface Submitter {
 export interface JobService {
   submit(submission: Submission, by: Submitter): Promise<JobSummary>;
   /** Submits the spec of a job that failed or was cancelled again, as the job `id`. With `failedOnly` it inherits the accepted shards. */
-  retry(job: string, id: string, by: Submitter, failedOnly?: boolean): Promise<JobSummary>;
+  retry(job: string, id: string, by: Submitter, failedOnly?: boolean, changes?: RetryChanges): Promise<JobSummary>;
+  /** Finds an environment in the tenant's cache, or starts its build. `id` is a fresh UUID. */
+  environment(wanted: WantedEnvironment, id: string, by: Submitter): Promise<ProvidedEnvironment>;
+  /** The files that the job was submitted with. */
+  files(job: string, tenant: string | null): Promise<JobFiles>;
   /** A `tenant` of null matches any tenant. Rejects with NOT_FOUND if there is no such job for the tenant. */
   control(job: string, action: 'pause' | 'resume' | 'cancel', tenant: string | null): Promise<JobSummary>;
   /** Deletes a finished job with all its data. CONFLICT while it is open, or while an open job needs it. */

@@ -19,6 +19,7 @@ import { verify } from '#runtime/identity/verify.ts';
 import { programOf } from '#store/program.ts';
 import type { JobRow, ManifestRow, ShardRow, VoteRow } from '#store/rows.ts';
 
+import { signedSpecOf } from './earlier-runs.ts';
 import { originOf } from './proving-votes.ts';
 import { inputDigest, isMergeShard, moduleOf } from './attempt-spec.ts';
 
@@ -59,7 +60,7 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
     if (output === null) throw new Error(`shard ${shard.index} of job ${job.id} has no accepted output`);
     const agreeing = (byIndex.get(shard.index) ?? []).filter((v) => resultOf(v, groups ?? null) === output.sha256);
     const [first] = agreeing;
-    const digest = first?.signed?.inputDigest ?? inputDigest(job.spec, shard.index, mapOutputs);
+    const digest = first?.signed?.inputDigest ?? inputDigest(signedSpecOf(job.spec, first?.job ?? job.id), shard.index, mapOutputs);
     const sealed = agreeing.map((v) => {
       const publicKey = keyOf(evidence, v, digest);
       return {
@@ -94,7 +95,7 @@ function keyOf({ job, publicKeys, formerKeys }: Evidence, vote: VoteRow, inputDi
   const former = formerKeys?.get(vote.device) ?? [];
   if (former.length === 0) return current;
   const { index, fence, output, batch, signature } = vote;
-  const module = moduleOf(job.spec, index).sha256;
+  const module = moduleOf(signedSpecOf(job.spec, vote.job), index).sha256;
   const bytes = signedBytes(
     voteBytes({ job: vote.job, shard: vote.signed?.shard ?? index, fence, module, inputDigest, output }),
     batch && pathOf(batch, sha256),
@@ -144,6 +145,7 @@ export function comparedOutputs(leaf: ReceiptLeaf, votes: readonly VoteRow[]): R
 export function makeManifest(job: JobRow, { root, plain }: Sealed, epoch: number, { key, at }: { key: KeyPair; at: number }): ManifestRow {
   const comparator = comparatorOf(job.spec);
   const homogeneous = classByOf(job.spec);
+  const earlierRuns = job.spec.earlierRuns?.map(({ job: id }) => ({ job: id, module: programOf(signedSpecOf(job.spec, id)).sha256 }));
   const manifest: Manifest = {
     ...(plain
       ? { version: 1 }
@@ -159,6 +161,7 @@ export function makeManifest(job: JobRow, { root, plain }: Sealed, epoch: number
     mergeModule: job.spec.merge?.module.sha256 ?? null,
     ...(job.spec.builtEnvironment && { environment: job.spec.builtEnvironment.id }),
     ...(job.spec.received && { sources: [...job.spec.received.sources] }),
+    ...(earlierRuns && { earlierRuns }),
     spec: specDigestOf(job.spec, sha256),
     shards: shardCount(job.spec),
     quorum: quorumOf(job.spec),

@@ -11,6 +11,7 @@ import { commandHashOf, type ReusedShard, type ReusedVote, storedOutputsOf } fro
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
+import { earlierRunOf } from './earlier-runs.ts';
 import { inheritableResults, type ProvenResult } from './inheritance.ts';
 import type { EvidenceSource } from './read-evidence.ts';
 import { inputDigest } from './attempt-spec.ts';
@@ -53,6 +54,8 @@ export async function findReusable(
     for await (const results of inheritableResults(source, earlier)) {
       const matches: [key: string, result: ProvenResult][] = [];
       for (const result of results) {
+        // A retry was found by its own files, which did not compute such a result.
+        if (result.votes.some((vote) => earlierRunOf(earlier.spec, vote.job) !== undefined)) continue;
         const key = await keyOfEarlier(result.index);
         if (open.has(key)) matches.push([key, result]);
       }
@@ -95,7 +98,7 @@ function machinesOf({ constraints, resources }: JobSpec): unknown[] {
 }
 
 /** Returns a function that hashes what one shard gets besides the job's command, environment and shared files. */
-function inputKeys(spec: JobSpec, objects: Services['objects']): (index: number) => Promise<string> {
+export function inputKeys(spec: JobSpec, objects: Services['objects']): (index: number) => Promise<string> {
   const { shards } = spec;
   const rows = 'table' in shards ? new TableRows(objects, shards.table) : null;
   const isFile = ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);

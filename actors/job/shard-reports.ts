@@ -7,6 +7,7 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { AttemptReportRow } from '#store/attempt-reports.ts';
 import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
 
+import { earlierRunOf } from './earlier-runs.ts';
 import { originOf, provingVotes } from './proving-votes.ts';
 import { TableRows } from './table-rows.ts';
 
@@ -77,6 +78,7 @@ function reportOf({ id, spec }: JobRow, { index, state, output }: ShardRow, row:
   const failed = attempts.findLast((attempt) => attempt.state === 'failed');
   const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? attempts.at(-1);
   const { exitCode, seconds, peakMemoryBytes, progress } = (attempt && known.usage.get(attempt.fence.seq)) ?? NO_USAGE;
+  const failedOutput = output === null ? failed && known.usage.get(failed.fence.seq)?.failedFiles : undefined;
   const { okExitCodes = [0] } = spec;
   const outputPatterns = spec.outputs && shardCommandOf(spec, index, row).outputs;
   return {
@@ -94,6 +96,8 @@ function reportOf({ id, spec }: JobRow, { index, state, output }: ShardRow, row:
     output,
     ...(vote?.bytes && { outputBase64: Buffer.from(vote.bytes).toString('base64') }),
     ...(outputPatterns && { outputPatterns }),
+    ...(outputPatterns && failedOutput && { failedOutput }),
     ...(vote && originOf(id, vote)),
+    ...(vote && earlierRunOf(spec, vote.job) && { beforeChange: true }),
   };
 }

@@ -12,6 +12,7 @@ import { OPEN_SHARD_STATES } from '#store/shard-rules.ts';
 import { isHandedOver, isStaleEpoch } from '#store/stale-epoch.ts';
 
 import { createCheckpointRegistry, MAX_REFUSALS, type CheckpointRegistry, type CheckpointServices } from './checkpoint-registry.ts';
+import { failedFilesPermits } from './failed-files.ts';
 import { LiveAttempts } from './live-attempts.ts';
 import { ShardProtocol } from './shard.protocol.ts';
 import { moves, type EndState, type LiveAttempt } from './shard.state.ts';
@@ -50,6 +51,7 @@ export const shardActor = defineActor({
         else end(attempt, 'suspect', 'no result within the time limit');
       },
     );
+    const permitFailedFiles = failedFilesPermits(services, job.spec);
     context.showState(() => ({
       attempts: attempts.all().map(({ index, fence, state }) => ({ index, fence, state })),
       checkpointBooks: Array.from(registries.values(), (ofShard) => ofShard.size).reduce((sum, size) => sum + size, 0),
@@ -193,6 +195,13 @@ export const shardActor = defineActor({
           event.from.stopAttempt({ partition: job.partition, epoch, fence, reason: 'superseded', failed: true });
           const reason = `its agent sent ${registry.refusals} checkpoints that were refused, the last one because ${result.value}`;
           end({ index, fence }, 'failed', reason);
+        });
+      },
+      failedFiles(event) {
+        const attempt = attempts.get(event.message.fence);
+        if (attempt === undefined) return;
+        context.pipe(permitFailedFiles(attempt, event, context.clock.wall()), (result) => {
+          if (!result.ok) services.log.warn({ job: job.id, error: result.error }, 'the files of a failed attempt could not be accepted');
         });
       },
       decided({ voted, settled }) {

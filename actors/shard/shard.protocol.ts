@@ -1,5 +1,5 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { AttemptEvent, CheckpointEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent, CheckpointEvent, FailedFilesEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
@@ -12,6 +12,7 @@ export const ShardProtocol = protocol('shard', {
   attempt: tell<AttemptEvent>(),
   /** From a device that runs an attempt of it. */
   checkpoint: tell<CheckpointEvent>(),
+  failedFiles: tell<FailedFilesEvent>(),
   /** Attempts whose votes are committed, and accepted shards, whose remaining attempts are stopped. */
   decided: tell<{ voted: Fence[]; settled: number[] }>(),
   /** The job has ended: the actor stops all attempts, and then itself. */

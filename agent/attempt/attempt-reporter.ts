@@ -1,6 +1,6 @@
 import type { DriverResult } from '#agent/drivers/driver.ts';
 import type { AttemptReportMessage, LogChunk, LogStream } from '#contract/agent/attempt-report.ts';
-import { type Fence, INLINE_LIMIT } from '#contract/primitives.ts';
+import { type Fence, INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 
 import type { OnlyReport } from './attempt.protocol.ts';
 import { LogBuffer } from './log-buffer.ts';
@@ -39,7 +39,7 @@ export interface AttemptReporter {
   /** A new session has dropped the report that was waiting. */
   resume(): void;
   /** Sends the last report, or returns it if it can travel with the vote. `result` is null if nothing ran. */
-  end(result: DriverResult | null): OnlyReport | undefined;
+  end(result: DriverResult | null, failedFiles?: ObjectRef): OnlyReport | undefined;
 }
 
 export function createAttemptReporter({ fence, after, send, resultLogBytes, isMasked = false }: ReporterOptions): AttemptReporter {
@@ -87,7 +87,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
       plan();
     },
     resume,
-    end(result) {
+    end(result, failedFiles) {
       if (state === 'ended') return undefined;
       state = 'ended';
       const { exitCode = null, seconds = null, peakMemoryBytes = null } = result ?? {};
@@ -97,7 +97,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
         seconds: seconds && Math.max(0, seconds),
         peakMemoryBytes: peakMemoryBytes && Math.max(0, Math.round(peakMemoryBytes)),
       };
-      const message = { ...report(result?.ok === true ? resultLogBytes : undefined), usage };
+      const message = { ...report(result?.ok === true ? resultLogBytes : undefined), usage, ...(failedFiles && { failedFiles }) };
       const stdoutIsOutput = resultLogBytes !== undefined && !isMasked;
       const isSmall = message.logs.every(({ stream, bytes }) => bytes.length <= INLINE_LIMIT || (stream === 'stdout' && stdoutIsOutput));
       if (result?.ok === true && !hasSent && isSmall) return { message, stdoutIsOutput };

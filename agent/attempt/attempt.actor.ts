@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -13,9 +14,10 @@ import type { EnvironmentCache } from '#agent/environments/environment-cache.ts'
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { RESULT_LOG_BYTES } from '#contract/agent/attempt-report.ts';
 import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
-import { INLINE_LIMIT, fenceText, type Body } from '#contract/primitives.ts';
+import { INLINE_LIMIT, fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { defineActor, type Timer } from '#runtime/actor/actor.ts';
+import { messageOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
@@ -24,6 +26,7 @@ import { DriverFailure, failureOf } from './attempt-failure.ts';
 import { createAttemptReporter } from './attempt-reporter.ts';
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt, type OnlyReport } from './attempt.protocol.ts';
 import { createCheckpointUploader } from './checkpoint-uploader.ts';
+import { FailedFilesUpload } from './failed-files-upload.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
 import { withPreparedProcess } from './prepare-process.ts';
 import type { VoteSigner } from './vote-signer.ts';
@@ -80,6 +83,7 @@ export const attemptActor = defineActor({
     const folder = path.join(args.workFolder, fenceText(fence));
     const isPiped = needsNoFiles(command);
     const outputPath = isPiped ? `${folder}.output` : path.join(folder, 'output');
+    const failedPath = command.failedFiles === true ? path.join(folder, 'failed') : undefined;
     const turn = Promise.withResolvers<void>();
     if (args.isQueued !== true) turn.resolve();
     const abort = new AbortController();
@@ -96,6 +100,7 @@ export const attemptActor = defineActor({
       pipe: (work, then) => context.pipe(work, then),
       warn: (error) => args.log.warn({ job, shard, error }, 'a checkpoint could not be stored'),
     });
+    const failedFiles = new FailedFilesUpload(fence, transfer, (offer) => owner.report(offer));
     const reporter = createAttemptReporter({
       fence,
       after: (ms, run) => context.after(ms, run),
@@ -127,7 +132,7 @@ export const attemptActor = defineActor({
         await writeInput(inputPath);
       }
       const { process: order, limits } = command;
-      const place = { folder, outputPath, limits, bundles: args.bundles, environments: args.environments, transfer };
+      const place = { folder, outputPath, failedPath, limits, bundles: args.bundles, environments: args.environments, transfer };
       return order === undefined ? run(inputPath) : withPreparedProcess(order, place, (request) => run(inputPath, request));
     }
 
@@ -232,12 +237,22 @@ export const attemptActor = defineActor({
       context.stop();
     }
 
+    /** The failure is reported whether or not this succeeds. */
+    async function storeFailedFiles(): Promise<ObjectRef | undefined> {
+      if (failedPath === undefined || !existsSync(failedPath)) return undefined;
+      return failedFiles.store(failedPath).catch((error: unknown) => {
+        reporter.log('stderr', Buffer.from(`\ncorpgrid: the declared outputs could not be uploaded: ${messageOf(error)}\n`));
+        return undefined;
+      });
+    }
+
     async function finish(): Promise<FinishedAttempt> {
       const result = await execute();
+      const stored = result.ok ? undefined : await storeFailedFiles();
       finished = true;
       hasFiles ||= result.ok && result.bytes === undefined;
       owner.vacated(fence);
-      report = reporter.end(result);
+      report = reporter.end(result, stored);
       if (!result.ok) throw new DriverFailure(result);
       const made = await describeOutput(outputPath, result.bytes);
       const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output: made.output };
@@ -274,9 +289,11 @@ export const attemptActor = defineActor({
       },
       uploadCheckpoint({ sha256, put }) {
         uploader.upload(sha256, put);
+        failedFiles.permitted(sha256, put);
       },
       offerAgain() {
         uploader.offerAgain();
+        failedFiles.offer();
         reporter.resume();
       },
     };

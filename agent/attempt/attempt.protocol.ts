@@ -1,4 +1,4 @@
-import type { CheckpointMessage, VoteMessage } from '#contract/agent/agent-link.ts';
+import type { CheckpointMessage, FailedFilesOffer, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import type { Fence, SignedRequest } from '#contract/primitives.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
@@ -17,7 +17,7 @@ export const AttemptProtocol = protocol('attempt', {
   /** Suspends the attempt after a short delay, in which it may make a checkpoint. */
   suspend: tell(),
   resume: tell(),
-  /** The grid's reply to the offer of a checkpoint. */
+  /** The grid's reply to the offer of a checkpoint, or of the files of a failure. */
   uploadCheckpoint: tell<{ sha256: string; put: SignedRequest | null }>(),
   /** A new session has started, so a pending checkpoint offer or report must be sent again. */
   offerAgain: tell(),
@@ -51,5 +51,5 @@ export interface AttemptOwner {
   finished(result: FinishedAttempt): void;
   failed(failure: FailedAttempt): void;
   /** May be called after the attempt was stopped. `taken` is called when the link has room for the report. */
-  report(message: AttemptReportMessage, taken?: () => void): void;
+  report(message: AttemptReportMessage | FailedFilesOffer, taken?: () => void): void;
 }

@@ -1,4 +1,4 @@
-import { lstat, writeFile } from 'node:fs/promises';
+import { lstat, rename, writeFile } from 'node:fs/promises';
 
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -14,6 +14,8 @@ export interface Collection extends Search {
   readonly outputPath: string;
   /** Tells the user of matches that are left out. */
   readonly note?: ((text: string) => void) | undefined;
+  /** The program has failed, so outputs may be missing, and those beyond the limit are left out. */
+  readonly isPartial?: boolean;
 }
 
 const MAX_NOTES = 10;
@@ -32,6 +34,7 @@ export async function collectOutputs(collection: Collection): Promise<string | n
   try {
     const { entries, locations } = await describeOutputs(collection, leaveOut);
     if (leftOut > MAX_NOTES) collection.note?.(`warning: ${leftOut - MAX_NOTES} more outputs are left out`);
+    if (collection.isPartial === true && entries.length === 0) return 'there are no outputs';
     await writeFile(
       collection.outputPath,
       fileSetBytes(entries, (entry) => locations.get(entry.path) ?? ''),
@@ -44,13 +47,19 @@ export async function collectOutputs(collection: Collection): Promise<string | n
   }
 }
 
+/** Writes what a failed program has left of its declared outputs. The file appears only if there are any, and only when it is complete. */
+export async function collectFailedOutputs(collection: Collection): Promise<void> {
+  const outputPath = `${collection.outputPath}.partial`;
+  if ((await collectOutputs({ ...collection, outputPath, isPartial: true })) === null) await rename(outputPath, collection.outputPath);
+}
+
 async function describeOutputs(
   collection: Collection,
   leaveOut: (name: string, reason: string) => void,
 ): Promise<{ entries: FileEntry[]; locations: ReadonlyMap<string, string> }> {
-  const { maxBytes } = collection;
+  const { maxBytes, isPartial = false } = collection;
   const { files, missing } = await new OutputFinder(collection, leaveOut).find();
-  for (const name of missing) {
+  for (const name of isPartial ? [] : missing) {
     throw new BadOutput(
       `the program did not write the declared output ${quoted(name)}: check its path, or use a wildcard if it is optional`,
     );
@@ -65,8 +74,9 @@ async function describeOutputs(
     const { size, mtimeMs } = await readable(name, lstat(location));
     const mayBeUnchanged = original?.type === 'file' && original.size === size && mtimeMs === FILE_TIME * 1000;
     const listed = LISTING_BYTES + Buffer.byteLength(JSON.stringify(name));
-    if (isOptional && (bytes + size + listingBytes + listed > maxBytes || entries.length >= MAX_FILE_SET_ENTRIES)) {
-      if (!mayBeUnchanged) leaveOut(name, 'is the copy of a linked file, and would exceed the limit of the outputs (--max-output)');
+    if ((isOptional || isPartial) && (bytes + size + listingBytes + listed > maxBytes || entries.length >= MAX_FILE_SET_ENTRIES)) {
+      if (!mayBeUnchanged)
+        leaveOut(name, `${isOptional ? 'is the copy of a linked file, and ' : ''}would exceed the limit of the outputs (--max-output)`);
       continue;
     }
     // Before hashing: a sparse file can claim any size.

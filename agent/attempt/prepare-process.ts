@@ -14,12 +14,14 @@ import { MIB } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
-import { collectOutputs } from './collect-outputs.ts';
+import { collectFailedOutputs, collectOutputs } from './collect-outputs.ts';
 
 export interface ProcessPlace {
   /** The attempt's own folder. */
   readonly folder: string;
   readonly outputPath: string;
+  /** Where the declared outputs of a failed program go, if they are wanted. */
+  readonly failedPath?: string | undefined;
   readonly limits: Limits;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
@@ -50,12 +52,16 @@ export async function withPreparedProcess<T>(
 export function preparedProcessOf(
   { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
   layers: readonly Layer[],
-  { outputPath, limits }: Pick<ProcessPlace, 'outputPath' | 'limits'>,
+  { outputPath, failedPath, limits }: Pick<ProcessPlace, 'outputPath' | 'failedPath' | 'limits'>,
 ): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
   const collect: PreparedProcess['collect'] =
     patterns && ((workdir, note) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath, note }));
-  return { argv, env, layers, okExitCodes, cores, gpus, build, collect };
+  const collectFailed: PreparedProcess['collectFailed'] =
+    patterns === undefined || failedPath === undefined
+      ? undefined
+      : (workdir, note) => collectFailedOutputs({ workdir, layers, patterns, maxBytes, outputPath: failedPath, note });
+  return { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed };
 }
 
 async function ownTree({ file, fileSet }: ProcessSpec, { folder, transfer }: ProcessPlace): Promise<Tree | null> {

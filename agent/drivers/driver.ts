@@ -124,6 +124,8 @@ export interface PreparedProcess {
    * `note` adds a line to the attempt's stderr.
    */
   readonly collect?: ((workdir: string, note: (text: string) => void) => Promise<string | null>) | undefined;
+  /** Like `collect`, after a failure of the program or of `collect`. Its outcome does not change that of the attempt. */
+  readonly collectFailed?: ((workdir: string, note: (text: string) => void) => Promise<void>) | undefined;
 }
 
 /**

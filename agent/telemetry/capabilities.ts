@@ -5,7 +5,7 @@ import { STAGES } from '#contract/agent/stage-link.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS, QUEUES } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
+import { ATTEMPT_REPORTS, FAILED_FILES, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
 import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
 import {
@@ -114,6 +114,7 @@ export function readCapabilities(options: {
       INPUT_LISTS,
       ATTEMPT_REPORTS,
       FAILURE_CODES,
+      FAILED_FILES,
       VOTE_REPORTS,
       QUEUES,
       PROCESS_TREE,

@@ -1,6 +1,7 @@
 import path from 'node:path';
 
-import { exitFor, failureLines, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
+import { failureSummary } from '#bin/terminal/failure-summary.ts';
+import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -8,7 +9,7 @@ import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
 import { fileNameOf, foldedName } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
-import { type FetchedResults, shardReportsOf } from '#sdk/client/results/fetch-results.ts';
+import { type FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
 import { download } from './finish-run.ts';
 import { outlivesTerminal } from './hangup.ts';
@@ -81,7 +82,7 @@ async function outcomeLines(client: GridClient, steps: readonly JobSummary[], { 
   for (const step of steps) {
     if (step.state === 'done' && step.warning !== undefined) lines.push(onOneLine(`warning: ${step.name}: ${step.warning}`));
     if (step.state === 'done' || blockerOf(step, steps) !== undefined) continue;
-    lines.push(...jobLines(step), ...(await failureLines(step, shardReportsOf(client, step))));
+    lines.push(...jobLines(step), ...(await failureSummary(client, step)).lines);
   }
   if (steps.length === 1 || steps.every(({ state }) => state === 'done')) return lines;
   const again = `corpgrid submit ${shellWord(file)}${out === undefined ? '' : ` --out ${shellWord(out)}`} --cache`;

@@ -1,7 +1,8 @@
 import path from 'node:path';
 
+import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, failureLines, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
+import { exitFor, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
 import { LogPrinter } from '#bin/terminal/log-printer.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, print, printError, printJson } from '#bin/terminal/print.ts';
@@ -23,6 +24,8 @@ export const DEFAULT_OUT = 'results';
 
 export interface RunDelivery extends Destinations {
   readonly json?: boolean | undefined;
+  /** The command that runs a shard of the job on this machine. */
+  readonly localCommand?: (shard: number) => string | undefined;
 }
 
 /** Follows a job of `corpgrid run` to its end and delivers its results. Ctrl-C cancels the job. */
@@ -57,10 +60,10 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
     try {
       const followed = await followToEnd(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
       const job = followed instanceof ResultsChanged ? followed.job : followed;
-      const saves = staging !== undefined && (job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
+      const failures = await failureSummary(client, job, options.localCommand);
+      const saves = staging !== undefined && (failures.hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
-      const failures = await failureLines(job, shardReportsOf(client, job));
-      for (const line of [...jobLines(job), ...failures, ...(results === undefined ? [] : resultsLines(results))]) note(line);
+      for (const line of [...jobLines(job), ...failures.lines, ...(results === undefined ? [] : resultsLines(results))]) note(line);
       const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
       for (const line of table === undefined ? [] : tableLines(table)) note(line);
       if (options.json === true) printJson({ ...job, results, table });

@@ -1,18 +1,16 @@
 import type { Command } from 'commander';
 
-import { showJobProgress } from '#bin/terminal/job-progress.ts';
-import { exitFor, failureLines, printJob } from '#bin/terminal/job-summary.ts';
+import { printJob } from '#bin/terminal/job-summary.ts';
 import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
-import type { JobSummary } from '#contract/api/live.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
-import { CONTROLLED, findJob, newest, newestCutShort } from '#sdk/client/find-one.ts';
+import { CONTROLLED, findJob, newest } from '#sdk/client/find-one.ts';
 import { isOver, whyWaiting } from '#sdk/client/follow-job.ts';
-import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { ignoreHangupUnderNohup } from './hangup.ts';
 import type { ResultsOptions } from './results-command.ts';
+import type { RetryOptions } from './retry-command.ts';
 import { clientOf, parseWhole, type GridOptions } from './settings.ts';
 
 export function withGrid(command: Command): Command {
@@ -28,16 +26,6 @@ function printWhy({ pending, text, reasons, eligible, devices }: WhyPending, sha
   print(shard === undefined ? `${pending} shard${pending === 1 ? '' : 's'} pending: ${text}` : `shard ${shard}: ${text}`);
   if (reasons.length === 0) return;
   printTable(['DEVICES', 'REASON', ''], [...reasons.map((r) => [r.devices, r.reason, r.text]), [eligible, 'eligible', `of ${devices}`]]);
-}
-
-/** Describes a job that a command has submitted or followed, with its failed shards and the way to its results. */
-export async function printOutcome(client: GridClient, job: JobSummary): Promise<void> {
-  const { shardReportsOf } = await import('#sdk/client/results/fetch-results.ts');
-  printJob(job);
-  for (const line of await failureLines(job, shardReportsOf(client, job))) print(line);
-  const hasSome = job.state === 'failed' && job.counts.provisional > 0;
-  if (!isOver(job)) print(`  results: corpgrid results ${job.id} --wait`);
-  if (job.state === 'done' || hasSome) print(`  results: corpgrid results ${job.id} --out ./results${hasSome ? ' --partial' : ''}`);
 }
 
 export function jobCommands(program: Command): void {
@@ -98,17 +86,18 @@ export function jobCommands(program: Command): void {
 
   withGrid(program.command('retry').argument('<id>').description('run a job that failed or was cancelled again, as a new job'))
     .option('--failed', 'run only the shards that have no result; the new job inherits the others')
+    .option('--update', 'use the present files of the working directory, the shared inputs and the shards')
+    .option('--workdir <dir>', 'with --update: the job’s working directory, if it is not this folder')
+    .option('--cpus <n>', 'cores to reserve for each shard')
+    .option('--memory <size>', 'another memory limit, such as 4G')
+    .option('--time <duration>', 'another time limit, such as 2h')
+    .option('--processes <n>', 'another limit of processes and threads')
+    .option('--scratch <size>', 'another limit of what a shard writes')
+    .option('--max-output <size>', 'another limit of a shard’s outputs')
     .option('--out <dir>', 'download the results to this folder when it ends')
+    .option('--table <file.csv>', 'write the table of all shards when it ends; - for stdout')
     .option('--no-wait', 'return as soon as the job is submitted')
-    .action(async (id: string, options: GridOptions & { wait: boolean; failed?: boolean; out?: string }) => {
-      const client = clientOf(options);
-      const submitted = await client.retry(await findJob(client, id, newestCutShort, note), crypto.randomUUID(), options.failed);
-      if (options.out !== undefined) return (await import('./finish-run.ts')).finishRun(client, submitted, options);
-      const job = options.wait ? await showJobProgress(client, submitted.id) : submitted;
-      if (options.json) printJson(job);
-      else await printOutcome(client, job);
-      exitFor(job);
-    });
+    .action(async (id: string, options: RetryOptions) => (await import('./retry-command.ts')).retryCommand(id, options));
 
   for (const action of ['cancel', 'pause', 'resume'] as const) {
     withGrid(program.command(action).argument('<id>').description(`${action} a job`)).action(async (id: string, options: GridOptions) => {

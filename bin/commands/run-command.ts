@@ -85,7 +85,8 @@ export function runCommand(program: Command): void {
     .option('--priority <n>', 'from -100 to 100, among the jobs of your tenant (default: 0)')
     .option('--no-wait', 'return as soon as the grid has the job')
     .option('--print', 'write the equivalent job file to stdout instead of submitting')
-    .option('--local', 'run the first shard on this machine, in the same sandbox, without a grid')
+    .option('--local', 'run one shard on this machine, in the same sandbox; only an environment needs a grid')
+    .option('--shard <n>', 'with --local: the shard to run (default: 0)', once)
     .optionsGroup('Options:');
   withGrid(command).action(async (operands: string[], options: RunOptions) => {
     const { runJob } = await import('./run/run-job.ts');

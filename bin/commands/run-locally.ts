@@ -1,19 +1,19 @@
-import { createReadStream } from 'node:fs';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { createReadStream, existsSync } from 'node:fs';
+import { mkdir, mkdtemp, stat, writeFile } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
-import type { DriverResult, Layer } from '#agent/drivers/driver.ts';
+import type { DriverResult, Environment, Layer } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, printJson } from '#bin/terminal/print.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
-import { environmentName } from '#contract/environments/environment-request.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -21,6 +21,7 @@ import { GridError } from '#runtime/errors.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { realHost } from '#runtime/host.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
@@ -29,48 +30,67 @@ import { DEFAULT_OUT, type RunDelivery } from './finish-run.ts';
 import { installBubblewrap } from './install-bubblewrap.ts';
 import { interruptible } from './interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
-import type { GridOptions } from './settings.ts';
+import { type EnvironmentPlace, withLocalEnvironment } from './run/local-environment.ts';
+import { type GridOptions, parseWhole } from './settings.ts';
 import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
 
-/** Runs the first shard of a packed job on this machine, in the sandbox that agents use, and delivers its result. It needs no grid. */
-export async function runLocally(job: PackedJob, { out, table, json }: RunDelivery, grid: GridOptions): Promise<void> {
+export interface LocalRun extends RunDelivery {
+  /** As it was typed. */
+  readonly shard?: string | undefined;
+}
+
+/** One shard of a packed job. */
+interface Shard {
+  readonly index: number;
+  readonly row: TableRow | null;
+}
+
+/** Runs one shard of a packed job on this machine, in the sandbox that agents use, and delivers its result. Only an environment needs a grid. */
+export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOptions): Promise<void> {
+  const { out, table, json } = options;
+  const count = mapShardCount(job.spec);
+  const index = parseWhole(options.shard ?? '0', '--shard', 0, count - 1);
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-local-'));
   try {
-    refuseEnvironment(job);
     await interruptible(async (signal) => {
-      const row = await firstRow(job);
-      const label = inputLabel(shardInputOf(job.spec, 0, row));
-      note(`running shard 0 of ${mapShardCount(job.spec)}${label === '' ? '' : ` (${label})`} on this machine`);
-      const outputPath = path.join(folder, 'output');
-      const result = await runShard(job, row, { folder, outputPath, signal, grid });
+      const shard = { index, row: await rowAt(job, index) };
+      const label = inputLabel(shardInputOf(job.spec, index, shard.row));
+      const place = { folder, outputPath: path.join(folder, 'output'), failedPath: path.join(folder, 'failed'), signal, grid };
+      const result = await withLocalEnvironment(job, place, (environment) => {
+        note(`running shard ${index} of ${count}${label === '' ? '' : ` (${label})`} on this machine`);
+        return runShard(job, shard, { ...place, environment });
+      });
       signal.throwIfAborted();
-      const report = reportOf(job, row, result, result.ok ? { sha256: await hashFile(outputPath), size: result.size } : null);
-      const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(outputPath));
+      const file = result.ok ? place.outputPath : place.failedPath;
+      const made = existsSync(file) ? { sha256: await hashFile(file), size: (await stat(file)).size } : null;
+      const report = reportOf(job, shard, result, made);
+      const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(file));
       const prints = job.spec.outputs === undefined && json !== true;
       if (prints && table !== TO_STDOUT) await new OutputPrinter(open, signal).print([report]);
-      if (result.ok && (!prints || out !== undefined)) {
-        const target = path.resolve(out ?? DEFAULT_OUT);
+      if (made !== null && (!prints || out !== undefined)) {
+        const target = targetOf(options);
         await protectInputs(job.locations, [job.id]);
-        const { files } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
-        note(`${job.spec.outputs === undefined ? 'the output is' : `${files} output files are`} in ${target}; a local run has no receipts`);
+        const { files, failedFiles } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
+        if (failedFiles !== undefined) note(`the files that it left are in ${failedFiles.first}`);
+        else
+          note(
+            `${job.spec.outputs === undefined ? 'the output is' : `${files} output files are`} in ${target}; a local run has no receipts`,
+          );
       }
-      if (table !== undefined) for (const line of tableLines(await writeLocalTable(report, outputPath, table, signal))) note(line);
-      if (!result.ok) note(`shard 0 failed: ${result.reason}`);
+      if (table !== undefined) for (const line of tableLines(await writeLocalTable(report, place.outputPath, table, signal))) note(line);
+      if (!result.ok) note(`shard ${index} failed: ${result.reason}`);
       if (json === true) printJson(report);
       if (!result.ok) process.exitCode = EXIT.failed;
     });
   } finally {
-    await rm(folder, { recursive: true, force: true });
+    await removeTree(folder);
   }
 }
 
-/** Without its environment the command would run with this machine's programs, and its result would say nothing about the grid's. */
-function refuseEnvironment({ spec: { environment } }: PackedJob): void {
-  if (environment === undefined) return;
-  throw new GridError('BAD_CONFIGURATION', `only a grid can build the job’s environment (${environmentName(environment)})`, {
-    path: '--local',
-    fix: 'leave out --local. To use this machine’s programs instead, leave out the environment’s options, or ignore a script’s header with --no-environment',
-  });
+/** A shard that is run again must not replace the results of its job. */
+function targetOf({ out, shard }: LocalRun): string {
+  const hasJob = [RECORDS.receipts, RECORDS.partial].some((name) => existsSync(path.join(DEFAULT_OUT, name)));
+  return path.resolve(out ?? (shard !== undefined && hasJob ? path.join(DEFAULT_OUT, 'local') : DEFAULT_OUT));
 }
 
 function bytesOf({ objects }: PackedJob, { sha256 }: ObjectRef): AsyncIterable<Uint8Array> {
@@ -79,14 +99,19 @@ function bytesOf({ objects }: PackedJob, { sha256 }: ObjectRef): AsyncIterable<U
   return object.open();
 }
 
-async function firstRow(job: PackedJob): Promise<TableRow | null> {
+async function rowAt(job: PackedJob, index: number): Promise<TableRow | null> {
   const { shards } = job.spec;
   if (!('table' in shards)) return null;
   const parts: Uint8Array[] = [];
+  let line = 0;
   for await (const chunk of bytesOf(job, shards.table.object)) {
-    const end = chunk.indexOf(0x0a);
-    parts.push(Buffer.from(end < 0 ? chunk : chunk.subarray(0, end)));
-    if (end >= 0) break;
+    for (let start = 0; start < chunk.length && line <= index;) {
+      const end = chunk.indexOf(0x0a, start);
+      if (line === index) parts.push(Buffer.from(chunk.subarray(start, end < 0 ? undefined : end)));
+      if (end < 0) break;
+      [start, line] = [end + 1, line + 1];
+    }
+    if (line > index) break;
   }
   return TableRow.parse(JSON.parse(Buffer.concat(parts).toString('utf8')));
 }
@@ -124,14 +149,14 @@ async function layersOf(job: PackedJob, row: TableRow | null, folder: string): P
   return [...layers, { folder: own, entries: [await describeFile(file, row.path)], readOnly: false, isOwn: true }];
 }
 
-interface LocalPlace {
-  readonly folder: string;
+interface LocalPlace extends EnvironmentPlace {
   readonly outputPath: string;
-  readonly signal: AbortSignal;
-  readonly grid: GridOptions;
+  readonly failedPath: string;
+  readonly environment: Environment | undefined;
 }
 
-async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPath, signal, grid }: LocalPlace): Promise<DriverResult> {
+async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace): Promise<DriverResult> {
+  const { folder, outputPath, failedPath, environment, signal, grid } = place;
   const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
   const { sandbox, problem } = await findSandbox({ installBubblewrap });
   const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder }).find(
@@ -150,14 +175,14 @@ async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPa
     const inputPath = path.join(folder, 'input');
     const shared = job.spec.stdin && bytesOf(job, job.spec.stdin);
     await writeFile(inputPath, row?.text ?? shared ?? (layers.some(({ isOwn }) => isOwn) ? '' : rowData(job, row)));
-    const order = { ...shardCommandOf(job.spec, 0, row), okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
+    const order = { ...shardCommandOf(job.spec, index, row), okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
     return await driver.run({
       modulePath: '',
       args: [],
       inputPath,
       outputPath,
       limits,
-      process: withLocalAccess(preparedProcessOf(order, layers, { outputPath, limits }), job.spec, grid),
+      process: withLocalAccess({ ...preparedProcessOf(order, layers, { outputPath, failedPath, limits }), environment }, job.spec, grid),
       log: (stream, bytes) => void (stream === 'stderr' || outputs !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
       signal,
     });
@@ -166,12 +191,12 @@ async function runShard(job: PackedJob, row: TableRow | null, { folder, outputPa
   }
 }
 
-function reportOf({ spec }: PackedJob, row: TableRow | null, result: DriverResult, output: ObjectRef | null): ShardReport {
-  const outputPatterns = shardCommandOf(spec, 0, row).outputs;
+function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, made: ObjectRef | null): ShardReport {
+  const outputPatterns = shardCommandOf(spec, index, row).outputs;
   return {
-    shard: 0,
+    shard: index,
     state: result.ok ? 'provisional' : 'failed',
-    input: shardInputOf(spec, 0, row),
+    input: shardInputOf(spec, index, row),
     device: null,
     deviceName: hostname(),
     exitCode: result.exitCode ?? null,
@@ -179,7 +204,8 @@ function reportOf({ spec }: PackedJob, row: TableRow | null, result: DriverResul
     peakMemoryBytes: result.peakMemoryBytes ?? null,
     progress: null,
     reason: result.ok ? null : result.reason,
-    output,
+    output: result.ok ? made : null,
+    ...(!result.ok && made && { failedOutput: made }),
     ...(outputPatterns && { outputPatterns }),
   };
 }

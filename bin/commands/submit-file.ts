@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 
+import { printOutcome } from '#bin/terminal/job-outcome.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, printJob } from '#bin/terminal/job-summary.ts';
 import { note, printJson } from '#bin/terminal/print.ts';
@@ -10,7 +11,6 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
 
 import { finishPipeline } from './finish-pipeline.ts';
-import { printOutcome } from './job-commands.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
 import { standardInput } from './run/standard-input.ts';
 import { clientOf, type GridOptions, parseWhole } from './settings.ts';

@@ -16,7 +16,7 @@ import { submitPacked, type Uploaded } from '#sdk/client/submit-job.ts';
 const QUIET_MS = 300;
 
 /** Runs one step with a progress line. Ctrl-C ends the process at once: temporary files have no names, so none is left behind. */
-async function step<T>(work: (update: (text: string) => void, end: () => void) => Promise<T>): Promise<T> {
+export async function step<T>(work: (update: (text: string) => void, end: () => void) => Promise<T>): Promise<T> {
   const progress = createProgress();
   const startedAt = performance.now();
   const interrupt = (): never => {

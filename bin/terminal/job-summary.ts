@@ -1,6 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
-import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
@@ -11,6 +10,8 @@ import { EXIT, onOneLine, print } from './print.ts';
 export function exitFor(summary: JobSummary): void {
   if (summary.state === 'failed' || summary.state === 'cancelled') process.exitCode = EXIT.failed;
 }
+
+const BEFORE_CHANGE = '; shards.json and the receipts say which ran with earlier files or limits';
 
 /** The lines that describe a job. `waiting` says why no shard is running. */
 export function jobLines(job: JobSummary, waiting: string | null = null): string[] {
@@ -24,7 +25,9 @@ export function jobLines(job: JobSummary, waiting: string | null = null): string
       : `${job.waiting?.status ?? job.state}: ${accepted} of ${job.shards} shards accepted, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
     job.from === undefined ? [] : `from: ${job.from.join(', ')}`,
     progressNote(job) ?? [],
-    job.inherited === undefined ? [] : `${job.inherited.shards} results are inherited from job ${job.inherited.job}`,
+    job.inherited === undefined
+      ? []
+      : `${job.inherited.shards} results are inherited from job ${job.inherited.job}${job.inherited.beforeChange ? BEFORE_CHANGE : ''}`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
     environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
@@ -46,36 +49,11 @@ export function printJob(job: JobSummary, waiting: string | null = null): void {
   for (const line of jobLines(job, waiting)) print(line);
 }
 
-const MAX_NAMED_FAILURES = 20;
-
-/** Names the failed shards of a job by their inputs, and the commands that help. `pages` are the reports of all its shards. */
-export async function failureLines(job: JobSummary, pages: AsyncIterable<readonly ShardReport[]>): Promise<string[]> {
-  const count = job.counts.failed;
-  if (job.state !== 'failed' || count === 0) return [];
-  const failed: ShardReport[] = [];
-  for await (const page of pages) {
-    failed.push(...page.filter(({ state }) => state === 'failed'));
-    if (failed.length >= Math.min(count, MAX_NAMED_FAILURES)) break;
-  }
-  const named = failed.slice(0, MAX_NAMED_FAILURES).map(({ shard, input, deviceName, reason }) => {
-    const label = inputLabel(input);
-    return onOneLine(`  shard ${shard}${label === '' ? '' : ` (${label})`} on ${deviceName}: ${reason}`);
-  });
-  const [first] = failed;
-  return [
-    // The reason of the job already names a single one.
-    ...(count === 1 ? [] : [`${count} failed shards:`, ...named]),
-    ...(count > named.length && count > 1 ? [`  and ${count - named.length} more; shards.json in the results lists all`] : []),
-    ...(first === undefined ? [] : [`  logs:  corpgrid logs ${job.id} --stdout --stderr --shard ${first.shard}`]),
-    `  retry: corpgrid retry ${job.id} --failed`,
-  ];
-}
-
 const KEPT_BECAUSE = { inputs: 'took its inputs from there', 'no-files': 'has no files' } as const;
 
 /** The lines that describe a download. */
 export function resultsLines(results: FetchedResults): string[] {
-  const { folder, outputs, receipts, missing, files, relocated = 0, empty = 0, replaced, kept, edited } = results;
+  const { folder, outputs, receipts, missing, files, relocated = 0, empty = 0, replaced, kept, edited, failedFiles } = results;
   const what = files === undefined ? counted(outputs, 'output') : `${counted(files, 'output file')} of ${counted(outputs, 'shard')}`;
   const lines =
     missing === undefined || receipts > 0
@@ -89,6 +67,9 @@ export function resultsLines(results: FetchedResults): string[] {
         ];
   return [
     ...lines,
+    failedFiles === undefined
+      ? []
+      : `  ${counted(failedFiles.files, 'file')} of ${counted(failedFiles.shards, 'failed shard')} in ${failedFiles.first}${failedFiles.shards > 1 ? ' and beside it' : ''}`,
     relocated === 0
       ? []
       : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,

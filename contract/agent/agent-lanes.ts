@@ -47,6 +47,7 @@ const REPORTS: { readonly [T in FromAgent['type']]: Lane } = {
   drained: 'data',
   offer: 'data',
   checkpoint: 'data',
+  offerFailedFiles: 'data',
   modelState: 'control',
   updateState: 'control',
   tokens: 'control',

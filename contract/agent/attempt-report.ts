@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { Bytes, Fence, INLINE_LIMIT, Sha256 } from '../primitives.ts';
+import { Bytes, Fence, INLINE_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 
 /** What an agent reports about an attempt besides its result: logs, progress and resource usage. None of it is signed. */
 
@@ -41,6 +41,8 @@ export const AttemptReportMessage = z.strictObject({
   progress: z.number().min(0).max(1).optional(),
   /** Present in the last report of an attempt. */
   usage: AttemptUsage.optional(),
+  /** In the last report of a failed attempt whose command asked for it: the uploaded file set of the declared outputs that it left. */
+  failedFiles: ObjectRef.optional(),
 });
 export type AttemptReportMessage = z.infer<typeof AttemptReportMessage>;
 
@@ -55,6 +57,9 @@ export const VoteReport = z.strictObject({
   stdoutIsOutput: z.literal(true).optional(),
 });
 export type VoteReport = z.infer<typeof VoteReport>;
+
+/** The feature of an agent that uploads the declared outputs of a failed attempt, when a command asks for that. */
+export const FAILED_FILES = 'failed-files';
 
 /** Who caused a failure. A fault of the machine does not count toward the shard's attempts. */
 export const Fault = z.enum(['program', 'machine']);

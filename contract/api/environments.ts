@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
-import { BuiltEnvironment, EnvironmentPlatform } from '../environments/built-environment.ts';
+import { BuiltEnvironment, EnvironmentOrder, EnvironmentPlatform } from '../environments/built-environment.ts';
+import { EnvironmentRequest } from '../environments/environment-request.ts';
 import { DeviceId, JobId, Sha256 } from '../primitives.ts';
 
 /** An entry of a tenant's cache of environments. */
@@ -22,6 +23,14 @@ export const EnvironmentSummary = z.strictObject({
   usedAt: z.number(),
 });
 export type EnvironmentSummary = z.infer<typeof EnvironmentSummary>;
+
+/** The body of `POST /api/environments`. */
+export const WantedEnvironment = z.strictObject({ environment: EnvironmentRequest, platform: EnvironmentPlatform });
+export type WantedEnvironment = z.infer<typeof WantedEnvironment>;
+
+/** `order` has the address of the archive. It is absent until the job `build` is done. */
+export const ProvidedEnvironment = z.strictObject({ build: JobId, order: EnvironmentOrder.optional() });
+export type ProvidedEnvironment = z.infer<typeof ProvidedEnvironment>;
 
 /** The environment of a job. `id` and `build` are absent until the coordinator has looked it up, and `hash` until it is ready. */
 export const JobEnvironment = z.strictObject({ name: z.string(), id: Sha256.optional(), build: JobId.optional(), hash: Sha256.optional() });

@@ -40,7 +40,14 @@ export const JobSummary = z.strictObject({
   /** Present if each shard's result is a set of declared files instead of its standard output. */
   hasOutputs: z.literal(true).optional(),
   /** The job that this one retries, and the number of shards whose results it kept. Their votes are not in `votes`. */
-  inherited: z.strictObject({ job: JobId, shards: z.number().int() }).optional(),
+  inherited: z
+    .strictObject({
+      job: JobId,
+      shards: z.number().int(),
+      /** Some or all of them were computed before a retry changed the files or the limits. */
+      beforeChange: z.literal(true).optional(),
+    })
+    .optional(),
   /** With `cache`, once the job has started: the number of shards whose results come from earlier jobs. Their votes are not in `votes`. */
   reused: z.number().int().optional(),
   /** The jobs whose output files it starts with. */

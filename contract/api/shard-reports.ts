@@ -34,8 +34,12 @@ export interface ShardReport {
   readonly outputBase64?: string;
   /** The shard's declared outputs as globs. Its output is then a file set. */
   readonly outputPatterns?: readonly string[];
+  /** The file set of the declared outputs that the last attempt of a shard without a result left. It is not signed. */
+  readonly failedOutput?: ObjectRef | undefined;
   /** The job that computed this result, if a retry inherited it. */
   readonly inheritedFrom?: string | undefined;
+  /** The inherited result was computed before a retry changed the files or the limits. */
+  readonly beforeChange?: true | undefined;
   /** The shard that computed this result, if a job with `cache` reused it. */
   readonly reusedFrom?: { readonly job: string; readonly shard: number } | undefined;
 }

@@ -343,6 +343,7 @@ export type JobSpec = z.infer<typeof Fields> & {
   /** Only the coordinator sets these: the job from which this one inherited accepted shards, and their number. */
   readonly retryOf?: string | undefined;
   readonly inheritedShards?: number | undefined;
+  readonly earlierRuns?: readonly EarlierRun[] | undefined;
   /** With `cache`, the coordinator sets this when the job starts. */
   readonly reusedShards?: number | undefined;
   /** With `environment`, the coordinator sets this when it has found or started the build. `builder` comes with `builtEnvironment`. */
@@ -352,6 +353,13 @@ export type JobSpec = z.infer<typeof Fields> & {
   /** Only the coordinator creates such jobs. The one shard builds this environment instead of running a command. */
   readonly build?: BuildOrder | undefined;
 };
+
+/** A job that computed some inherited results of a retry with other files or limits, and the files that its votes sign. */
+export interface EarlierRun {
+  readonly job: string;
+  readonly bundles?: Bundle[] | undefined;
+  readonly table?: ObjectRef | undefined;
+}
 
 function cacheProblem(spec: z.infer<typeof Fields>): string | null {
   if (spec.cache !== true) return null;

@@ -8,6 +8,7 @@ import type { ShardReport } from '../api/shard-reports.ts';
  *
  *   shard-000123     a shard's standard output; `result` for a merge shard
  *   small/a.mp4      a declared output, at its own path, or below `shard-000123/` if that path is taken
+ *   shard-000123.failed/   the declared outputs that a failed shard left; no receipt covers them
  *   shards.json      each shard's input, outcome, usage and files
  *   receipts.json    the receipts of the shards that have a result, if the job was sealed
  *   partial.json     in place of the receipts, for a job that was stopped: which outputs are there and which are missing
@@ -29,6 +30,15 @@ export function isClientRecord(name: string): boolean {
 
 export function shardName(shard: number): string {
   return `shard-${String(shard).padStart(6, '0')}`;
+}
+
+/** The place of a declared output of a failed shard. */
+export function failedName(shard: number, path: string): string {
+  return `${shardName(shard)}.failed/${path}`;
+}
+
+export function isFailedName(name: string): boolean {
+  return /^shard-\d{6,}\.failed\//.test(name);
 }
 
 export function stdoutName(shard: number, isMerge: boolean): string {
@@ -54,7 +64,7 @@ export function shardEntryOf({ outputBase64: _bytes, outputPatterns: _patterns, 
 /** The element of shards.json for a shard and what was written for it. */
 export function shardElement(job: string, entry: ShardEntry, stdout: string | undefined, files: readonly SavedFile[] | undefined): object {
   const saved = files?.map(({ path, savedAs, size, sha256, executable }) => ({ path, savedAs, size, sha256, executable }));
-  return { ...entry, stdout, files: saved, job };
+  return { ...entry, stdout, [entry.output === null ? 'failedFiles' : 'files']: saved, job };
 }
 
 /** The contents of partial.json. `outputs` are the names of the standard outputs, and `missing` the shards without a result. */
@@ -92,7 +102,7 @@ export function foldedName(name: string): string {
 
 function isReserved(name: string): boolean {
   const [top = ''] = name.toLowerCase().split('/');
-  return Object.values<string>(RECORDS).includes(top) || /^shard-\d{6,}$/.test(top) || isClientRecord(top);
+  return Object.values<string>(RECORDS).includes(top) || /^shard-\d{6,}(\.failed)?$/.test(top) || isClientRecord(top);
 }
 
 /**

@@ -114,6 +114,14 @@ const MANIFEST = {
   environment: Sha256.optional(),
   /** The jobs whose output files this one started with. The votes cover those files as part of their input. */
   sources: z.array(SealedSource).min(1).max(64).optional(),
+  /**
+   * In a retry with other files or limits: the jobs that computed its inherited results, each with the module that its votes sign. `module`
+   * and `spec` do not describe those shards.
+   */
+  earlierRuns: z
+    .array(z.strictObject({ job: z.uuid(), module: Sha256 }))
+    .min(1)
+    .optional(),
   /** Computed by `specDigestOf`. */
   spec: Sha256,
   /** The number of shards including the merge shard, which is the size of the tree. */
@@ -224,7 +232,13 @@ export function makeReceipt(
   return { version: 1, manifest, manifestSignature, leaf, proof: tree.proof(leaf.shard).map(toHex) };
 }
 
-/** The module that a shard of this job ran. */
+/** The job that computed the shard with other files or limits than those of the manifest, if there is one. */
+export function earlierRunIn({ manifest, leaf }: Pick<Receipt, 'manifest' | 'leaf'>): { job: string; module: string } | undefined {
+  const castIn = leaf.reusedFrom?.job ?? leaf.inheritedFrom;
+  return manifest.earlierRuns?.find(({ job }) => job === castIn);
+}
+
+/** The module that a shard of this job ran, unless it is from an earlier run. */
 export function moduleOf(manifest: Manifest, shard: number): string {
   return manifest.mergeModule !== null && shard === manifest.shards - 1 ? manifest.mergeModule : manifest.module;
 }
@@ -314,6 +328,11 @@ function warningsFor(receipt: Receipt, { gridKey }: ReceiptChecks): string[] {
     warnings.push('unverified: one device computed this and nobody checked it');
   if (leaf.by === 'core' && manifest.version === 2 && manifest.maxError === null && leaf.votes.length < manifest.quorum)
     warnings.push(`fewer devices agreed than the quorum of ${manifest.quorum}: a trusted device decided`);
+  const earlier = earlierRunIn(receipt);
+  if (earlier !== undefined)
+    warnings.push(
+      `job ${earlier.job} computed results of this retry before its ${earlier.module === manifest.module ? 'limits or shard inputs' : 'files'} were changed`,
+    );
   if (hasSameOwnerNote(outputs)) warnings.push(SAME_OWNER_WARNING);
   if (gridKey === undefined) warnings.push(`the grid's key was not pinned: compare ${manifest.gridKey} with the public key of your grid`);
   return warnings;
@@ -359,7 +378,7 @@ function checkGridKey({ manifest }: Receipt, pinned: string): ReceiptCheck {
 }
 
 function checkVoteSignatures({ manifest, leaf }: Receipt, { verify, sha256 }: ReceiptChecks): ReceiptCheck {
-  const module = moduleOf(manifest, leaf.shard);
+  const module = earlierRunIn({ manifest, leaf })?.module ?? moduleOf(manifest, leaf.shard);
   const origin = leaf.reusedFrom ?? { job: leaf.inheritedFrom ?? manifest.job, shard: leaf.shard };
   const reused = leaf.reusedFrom === undefined ? '' : `, which is reused from shard ${origin.shard} of job ${origin.job}`;
   const wrong = leaf.votes.filter(({ fence, inputDigest, signature, publicKey, batch, output = leaf.output }) => {

@@ -101,8 +101,11 @@ export class ResultsArchive {
       for (const report of page) {
         let stdout: string | undefined;
         let files: layout.SavedFile[] | undefined;
-        if (!isAccepted(report)) this.#missing.push(report.shard);
-        else if (report.outputPatterns !== undefined) files = await this.#addDeclared(report, collides);
+        if (!isAccepted(report)) {
+          this.#missing.push(report.shard);
+          files = await this.#addFailed(report);
+        } else if (report.outputPatterns !== undefined)
+          files = await this.#addDeclared(report, (path) => (collides(path) ? `${layout.shardName(report.shard)}/${path}` : path));
         else {
           stdout = layout.stdoutName(report.shard, hasMerge && report.shard === shards - 1);
           this.#stdouts.push(stdout);
@@ -114,11 +117,22 @@ export class ResultsArchive {
     }
   }
 
-  #addDeclared(report: Accepted, collides: (name: string) => boolean): Promise<layout.SavedFile[]> {
+  /** Files of a failed shard that are lost or invalid are left out, so that they do not cost the accepted results. */
+  async #addFailed(report: ShardReport): Promise<layout.SavedFile[] | undefined> {
+    if (report.failedOutput === undefined) return undefined;
+    const failed = { ...report, output: report.failedOutput };
+    const isUsable = await this.#readFiles(failed, async (files, reader) => {
+      for (const file of files) for await (const chunk of reader.contents(file)) void chunk;
+      return true;
+    }).catch((error: unknown) => (error instanceof GridError ? false : Promise.reject(error)));
+    return isUsable ? this.#addDeclared(failed, (path) => layout.failedName(report.shard, path)) : undefined;
+  }
+
+  #addDeclared(report: Accepted, placeOf: (path: string) => string): Promise<layout.SavedFile[]> {
     return this.#readFiles(report, async (files, reader) => {
       const saved: layout.SavedFile[] = [];
       for (const file of files) {
-        const savedAs = collides(file.path) ? `${layout.shardName(report.shard)}/${file.path}` : file.path;
+        const savedAs = placeOf(file.path);
         await this.#add({ ...file, path: savedAs }, reader.contents(file));
         saved.push({ ...file, savedAs });
       }

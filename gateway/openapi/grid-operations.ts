@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { EnrolReply, EnrolRequest } from '#contract/agent/enrolment.ts';
 import { EngineRequest } from '#contract/agent/engine-request.ts';
 import { ClusterReport } from '#contract/api/cluster-report.ts';
-import { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
+import { Builder, EnvironmentSummary, ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import { DeviceActivity, DeviceAvailability, GridHistory } from '#contract/api/history.ts';
 import { DeviceSummary, DeviceTrust, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import { DeletedPool, DeviceChange, NewPool, PoolChange, PoolDevices, PoolSummary } from '#contract/api/pools.ts';
@@ -77,6 +77,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /api/jobs/:id/resume': { id: 'resumeJob', summary: 'Resume a paused job', ...job, response: JobSummary },
     'POST /api/jobs/:id/cancel': { id: 'cancelJob', summary: 'Cancel a job', ...job, response: JobSummary },
     'POST /api/jobs/:id/retry': { id: 'retryJob', summary: 'Run a failed or cancelled job again, as a new job', ...job, body: jobs.Again, status: 201, response: JobSummary },
+    'GET /api/jobs/:id/files': { id: 'listJobFiles', summary: 'List the files that a job was submitted with', ...job },
     'GET /api/jobs/:id/outputs': { id: 'listOutputs', summary: 'List the shard index, hash and size of each output', ...job },
     'GET /api/jobs/:id/result': { id: 'getResult', summary: 'Download the output of the merge step', ...job, response: [BINARY] },
     'GET /api/jobs/:id/archive': { id: 'createArchiveLink', summary: 'Get a link to all results of a finished job', description: 'Returns `{ url }`, which is valid for one minute and needs no key.', ...job },
@@ -90,10 +91,12 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/jobs/:id/shards': { id: 'listShards', summary: 'List the input, state and outcome of shards', ...job, query: jobs.ShardPage },
     'GET /api/jobs/:id/shards/:index': { id: 'getShard', summary: 'Get the attempts and votes of a shard', ...shard, response: ShardDetail },
     'GET /api/jobs/:id/shards/:index/why': { id: 'explainShard', summary: 'Explain why a shard is waiting', ...shard, response: WhyPending },
+    'GET /api/jobs/:id/shards/:index/failed-files': { id: 'getFailedFiles', summary: 'Download the declared outputs that a failed shard left, as a file set', ...shard, response: [BINARY] },
     'GET /api/jobs/:id/shards/:index/output': { id: 'getOutput', summary: 'Download the output of a shard', ...shard, response: [BINARY] },
   },
   Environments: {
     'GET /api/environments': { id: 'listEnvironments', summary: 'List environments, the most recently used first', response: z.array(EnvironmentSummary) },
+    'POST /api/environments': { id: 'provideEnvironment', summary: 'Get the download address of an environment, or start its build', body: WantedEnvironment, response: ProvidedEnvironment },
     'GET /api/environments/:id': { id: 'getEnvironment', summary: 'Get an environment', params: environments.ById, response: EnvironmentSummary },
     'GET /api/environments/:id/lock': { id: 'getEnvironmentLock', summary: 'Get the exact packages of an environment', params: environments.ById, response: EnvironmentLock },
     'GET /api/jobs/:id/lock': { id: 'getJobLock', summary: 'Get the exact packages of the environment that a job got', ...job, response: EnvironmentLock },

@@ -2,7 +2,7 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import { createEnvironmentService } from '#actors/environments/environment-service.ts';
-import type { Builder } from '#contract/api/environments.ts';
+import { type Builder, WantedEnvironment } from '#contract/api/environments.ts';
 import { Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -14,7 +14,10 @@ import { ById as ByJob } from './job-routes.ts';
 export const ById = z.object({ id: Sha256 });
 
 /** The cache of environments, and the devices that build them. */
-export function environmentRoutes(app: FastifyInstance, { tenants, services, jobs, deviceService, placement, host }: GatewayArgs): void {
+export function environmentRoutes(
+  app: FastifyInstance,
+  { tenants, services, jobs, deviceService, placement, host, randomId }: GatewayArgs,
+): void {
   const { store } = services;
   const environments = createEnvironmentService(services, jobs, host.clock);
 
@@ -35,6 +38,11 @@ export function environmentRoutes(app: FastifyInstance, { tenants, services, job
   }
 
   app.get('/api/environments', async (request) => environments.list(tenantScope(await authenticate(tenants, bearerOf(request)))));
+
+  app.post('/api/environments', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    return jobs.environment(parse(WantedEnvironment, request.body, 'BAD_SPEC'), randomId(), by);
+  });
 
   app.get('/api/environments/:id', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));

@@ -7,6 +7,7 @@ import { whyNotReused } from '#actors/job/explain-reuse.ts';
 import { pipelineOf } from '#actors/job/pipeline-of.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
 import { MAX_UPDATE_WAIT_MS } from '#contract/api/job-update.ts';
+import { RetryChanges } from '#contract/api/retry.ts';
 import type { ReuseReport } from '#contract/api/reuse-report.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
@@ -21,7 +22,7 @@ import type { JobUpdates } from './job-updates.ts';
 export const ById = z.object({ id: JobId });
 export const ByShard = z.object({ id: JobId, index: z.coerce.number().int().min(0).max(MAX_SHARDS) });
 /** A client-chosen id for the new job makes the request idempotent. */
-export const Again = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional() });
+export const Again = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional(), ...RetryChanges.shape });
 export const Listing = z.object({ limit: z.coerce.number().int().min(1).max(1_000).default(100) });
 
 export const History = z.object({
@@ -97,8 +98,13 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, host,
 
   app.post('/api/jobs/:id/retry', async (request, reply) => {
     const by = await authenticate(tenants, bearerOf(request));
-    const { id = randomId(), failed } = parse(Again, request.body ?? {});
-    return reply.code(201).send(await jobs.retry(parse(ById, request.params).id, id, by, failed));
+    const { id = randomId(), failed, ...changes } = parse(Again, request.body ?? {});
+    return reply.code(201).send(await jobs.retry(parse(ById, request.params).id, id, by, failed, changes));
+  });
+
+  app.get('/api/jobs/:id/files', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    return jobs.files(parse(ById, request.params).id, tenantScope(by));
   });
 
   app.get('/api/jobs/:id/outputs', async (request) => {
@@ -176,6 +182,15 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, host,
     const by = await authenticate(tenants, bearerOf(request));
     const { id, index } = parse(ByShard, request.params);
     return sendOutput(reply, await jobs.output(id, index, tenantScope(by)));
+  });
+
+  app.get('/api/jobs/:id/shards/:index/failed-files', async (request, reply) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    const { id, index } = parse(ByShard, request.params);
+    const [report] = await jobs.shardReports(id, { from: index, to: index + 1 }, tenantScope(by));
+    if (report?.failedOutput === undefined)
+      throw new GridError('NOT_FOUND', `shard ${index} of job ${id} has no files of a failed attempt`);
+    return sendOutput(reply, { ref: report.failedOutput, bytes: null });
   });
 
   app.get('/api/jobs/:id/shards/:index/receipt', async (request) => {

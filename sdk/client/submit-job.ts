@@ -85,7 +85,7 @@ function sizeOf(objects: readonly PackedObject[]): number {
 }
 
 /** Returns the hashes of the objects that had to be sent. */
-async function uploadAll(
+export async function uploadAll(
   client: SubmitClient,
   objects: readonly PackedObject[],
   { onUpload, onBytes, onUnreachable }: SubmitListener,

@@ -31,5 +31,7 @@ export const AttemptReport = defineEntity({
     exitCode: p.smallint().nullable(),
     seconds: p.double().nullable(),
     peakMemoryBytes: p.bigint('number').nullable(),
+    /** The hash and size of the file set of the declared outputs that a failed attempt left. */
+    failedFiles: p.json().nullable(),
   },
 });

@@ -5,11 +5,12 @@ import type { Connection } from './transaction.ts';
 
 function usersOf(tables: Tables, sha256: string): string[] {
   const users = new Set<string>();
-  for (const { row, votes, reused } of tables.jobs.values()) {
+  for (const { row, votes, reused, reports } of tables.jobs.values()) {
     const isOutput = [...votes, ...reused].some(
       ({ output, bytes, refusal }) => output.sha256 === sha256 && bytes === null && refusal === null,
     );
-    if (isOutput || JSON.stringify(row.spec).includes(`"${sha256}"`)) users.add(`job ${row.id}`);
+    const isFailedOutput = [...reports.values()].some(({ failedFiles }) => failedFiles?.sha256 === sha256);
+    if (isOutput || isFailedOutput || JSON.stringify(row.spec).includes(`"${sha256}"`)) users.add(`job ${row.id}`);
   }
   for (const checkpoint of tables.checkpoints.values()) if (checkpoint?.object.sha256 === sha256) users.add(`job ${checkpoint.job}`);
   for (const { name, adapter, projector, ...model } of tables.storedModels.values()) {

@@ -23,9 +23,10 @@ type Objects = Pick<
 
 export function wanted(tables: Tables): ReadonlySet<string> {
   const all = new Set<string>();
-  for (const { row, votes, reused } of tables.jobs.values()) {
+  for (const { row, votes, reused, reports } of tables.jobs.values()) {
     for (const hash of JSON.stringify(row.spec).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
     for (const { output, bytes, refusal } of [...votes, ...reused]) if (bytes === null && refusal === null) all.add(output.sha256);
+    for (const { failedFiles } of reports.values()) if (failedFiles !== undefined) all.add(failedFiles.sha256);
   }
   for (const checkpoint of tables.checkpoints.values())
     if (checkpoint !== null && isOpen(tables, checkpoint.job)) all.add(checkpoint.object.sha256);

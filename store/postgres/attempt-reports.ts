@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 
 import {
   type AttemptReportMethods,
@@ -21,12 +22,13 @@ export function attemptReportMethods(db: Database): AttemptReportMethods {
     recordAttemptReports: (reports) => inTransaction(db, (tx) => writeReports(tx, reports)),
     async attemptReports(job, { from, to }) {
       if (!isJobId(job)) return [];
-      const { rows } = await sql<AttemptReportRow>`
-        select shard_index as index, attempt, device, progress, exit_code as "exitCode", seconds, peak_memory_bytes as "peakMemoryBytes"
+      const { rows } = await sql<Omit<AttemptReportRow, 'failedFiles'> & { failedFiles: ObjectRef | null }>`
+        select shard_index as index, attempt, device, progress, exit_code as "exitCode", seconds, peak_memory_bytes as "peakMemoryBytes",
+          failed_files as "failedFiles"
         from attempt_reports where job_id = ${job} and shard_index >= ${from}::bigint and shard_index < ${to}::bigint
         order by shard_index, attempt
       `.execute(db);
-      return rows;
+      return rows.map(({ failedFiles, ...row }) => ({ ...row, ...(failedFiles && { failedFiles }) }));
     },
     readLogs: async (job, query) => (isJobId(job) ? readLogs(db, job, query) : []),
   };
@@ -61,12 +63,14 @@ function writeUsage(tx: Tx, reports: readonly NewAttemptReport[]): void {
   }
   if (latest.size === 0) return;
   tx.send(sql`
-    insert into attempt_reports as r (job_id, shard_index, attempt, device, progress, exit_code, seconds, peak_memory_bytes)
+    insert into attempt_reports as r (job_id, shard_index, attempt, device, progress, exit_code, seconds, peak_memory_bytes, failed_files)
     select * from json_to_recordset(${JSON.stringify([...latest.values()])}::json)
-      n (job uuid, index int, attempt bigint, device text, progress float8, "exitCode" smallint, seconds float8, "peakMemoryBytes" bigint)
+      n (job uuid, index int, attempt bigint, device text, progress float8, "exitCode" smallint, seconds float8, "peakMemoryBytes" bigint,
+        "failedFiles" jsonb)
     on conflict (job_id, shard_index, attempt) do update set
       progress = coalesce(excluded.progress, r.progress), exit_code = coalesce(excluded.exit_code, r.exit_code),
-      seconds = coalesce(excluded.seconds, r.seconds), peak_memory_bytes = coalesce(excluded.peak_memory_bytes, r.peak_memory_bytes)
+      seconds = coalesce(excluded.seconds, r.seconds), peak_memory_bytes = coalesce(excluded.peak_memory_bytes, r.peak_memory_bytes),
+      failed_files = coalesce(excluded.failed_files, r.failed_files)
   `);
 }
 

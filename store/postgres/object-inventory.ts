@@ -14,6 +14,7 @@ const USERS = sql`
   union all select sha256, 'job ' || job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256, 'job ' || job_id from (${REUSED_OBJECTS}) r
   union all select sha256, 'job ' || job_id from checkpoints
+  union all select failed_files->>'sha256', 'job ' || job_id from attempt_reports where failed_files is not null
   union all select unnest(array[sha256, chunks, range_table, adapter->>'sha256', adapter->>'chunks', projector->>'sha256', projector->>'chunks']),
     'model ' || name from stored_models
   union all select sha256, 'file ' || id from api_files

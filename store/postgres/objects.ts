@@ -37,6 +37,7 @@ export const WANTED = sql`
   union all select sha256 from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256 from (${REUSED_OBJECTS}) r
   union all select c.sha256 from checkpoints c join jobs j on j.id = c.job_id where j.state not in ${FINISHED}
+  union all select failed_files->>'sha256' from attempt_reports where failed_files is not null
   union all select sha256 from stored_models
   union all select chunks from stored_models
   union all select range_table from stored_models where range_table is not null

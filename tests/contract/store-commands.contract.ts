@@ -16,6 +16,24 @@ function report(index: number, attempt: number, stream: LogStream, offset: numbe
 /** The contract for command jobs: logs, usage, a limit on parallel attempts, and failed and inherited shards. */
 export function storeCommandsContract(open: OpenStore): void {
   describe('command jobs', () => {
+    it('keeps the files of a failed attempt from the sweep until the job is deleted', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      await scene.runningJob({ shards: { count: 1 } });
+      const failedFiles = { sha256: 'f1'.repeat(32), size: 2 ** 31 + 1 };
+      const last = { ...report(0, 7, 'stderr', 0, 'e'), usage: { exitCode: 3, seconds: 1, peakMemoryBytes: 1 } };
+      await store.recordObjects([failedFiles], 1);
+      await store.recordAttemptReports([{ ...last, failedFiles }]);
+      await store.recordAttemptReports([last]);
+      expect(await store.attemptReports(JOB, { from: 0, to: 1 })).toMatchObject([{ failedFiles }]);
+      await scene.move(['running'], 'failed');
+      expect(await store.findUnwanted(2, 10)).not.toContain(failedFiles.sha256);
+      expect((await store.objectUsers([failedFiles.sha256])).get(failedFiles.sha256)).toEqual([`job ${JOB}`]);
+      await store.deleteJobs({ ids: [JOB] });
+      while (await store.clearDeleted(1));
+      expect(await store.findUnwanted(2, 10)).toContain(failedFiles.sha256);
+    });
+
     it('keeps logs by arrival and by position, and usage, until the job is deleted', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

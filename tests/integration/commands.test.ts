@@ -46,7 +46,11 @@ it('runs a script on each file, delivers the good shards of a failed job with re
     stderr: expect.stringMatching(/1 of 3 shards failed.*no rows in.*input: in\/empty\.txt/),
   });
   const results = path.join(folder, 'results');
-  expect(await readFiles(results)).toEqual({ 'top/a': '2pear\n', "top/it's $(here); too": '1kiwi\n' });
+  expect(await readFiles(results)).toEqual({
+    'shard-000001.failed/top/empty': 'partial row\n',
+    'top/a': '2pear\n',
+    "top/it's $(here); too": '1kiwi\n',
+  });
   expect(JSON.parse(await readFile(path.join(results, 'shards.json'), 'utf8'))).toMatchObject([
     { shard: 0, input: { file: 'in/a.txt' }, exitCode: 0, deviceName: 'desk', seconds: expect.any(Number) },
     { shard: 1, input: { file: 'in/empty.txt' }, exitCode: 3, state: 'failed' },

@@ -61,12 +61,22 @@ export function startReason(errno: string, command: string | undefined, surround
   return `the command ${name} was not found: it must be in the working directory or be installed on the machine, in /usr, and so must the interpreter in its first line`;
 }
 
+function lastLines(text: string): string {
+  const lines = text.split(/[\r\n]+/).filter((line) => line.trim() !== '' && !line.startsWith(JAVA_NOTICE));
+  return oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
+}
+
+/** Continues `exitReason` for a program that wrote text to stdout and nothing to stderr. */
+export function stdoutNote(stdout: string, stderr: string): string {
+  const last = stdout.includes('\0') || lastLines(stderr) !== '' ? '' : lastLines(stdout);
+  return last === '' ? '' : `; its stdout ends: ${last}`;
+}
+
 /** For a program that ended by itself without success. */
 export function exitReason({ code, signal }: CommandExit, stderr: string, limits: ProgramLimits, surroundings: Surroundings = {}): string {
   const layout = surroundings.environment?.layout;
   const cause = causeOf(code, stderr, surroundings);
-  const lines = stderr.split(/[\r\n]+/).filter((line) => line.trim() !== '' && !line.startsWith(JAVA_NOTICE));
-  const last = oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
+  const last = lastLines(stderr);
   const hint = cause === null ? hintFor(code, last, limits, layout === undefined ? INSTALL : IN_ENVIRONMENT[layout]) : ` (${cause})`;
   const ending = `the program ended with ${signal ?? `exit code ${code}`}${hint}`;
   return last === '' ? ending : `${ending}; its stderr ends: ${last}`;

@@ -17,7 +17,7 @@ import type { ProgramLimits } from './program-limits.ts';
  * - `log`: a pipe, if the result consists of files.
  */
 
-const STDERR_TAIL_BYTES = 4096;
+const TAIL_BYTES = 4096;
 const READ_BYTES = 256 * 1024;
 
 export interface ProgramOutput {
@@ -32,7 +32,8 @@ export interface ProgramOutput {
   /** Passes on the bytes that were held back as the possible start of a secret. For the end of the program. */
   flush(): Promise<void>;
   resultBytes(): number;
-  stderrTail(): string;
+  /** The last bytes of a stream, with secrets masked. */
+  tail(stream: LogStream): string;
   /** The result, if it has no file. */
   bytes(): Uint8Array | undefined;
   /** @throws the error of a failed write to the result */
@@ -50,7 +51,7 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
   let resultBytes = 0;
   let followedBytes = 0;
   let logBytes = 0;
-  let tail: Buffer = Buffer.alloc(0);
+  const tails: Record<LogStream, Buffer> = { stdout: Buffer.alloc(0), stderr: Buffer.alloc(0) };
   const maskers = { stdout: createMasker(process?.secrets ?? []), stderr: createMasker(process?.secrets ?? []) };
 
   const result = new OutputWriter(request, (error) => {
@@ -61,13 +62,13 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
   /** Takes bytes that are masked already. */
   function pass(stream: LogStream, bytes: Uint8Array): Promise<void> | undefined {
     if (bytes.length === 0) return undefined;
-    if (stream === 'stderr') tail = Buffer.concat([tail, bytes.subarray(-STDERR_TAIL_BYTES)]).subarray(-STDERR_TAIL_BYTES);
+    tails[stream] = Buffer.concat([tails[stream], bytes.subarray(-TAIL_BYTES)]).subarray(-TAIL_BYTES);
     log?.(stream, bytes);
     return stream === 'stdout' && mode === 'result' ? result.write(bytes) : undefined;
   }
 
   function note(text: string): void {
-    const lineBreak = tail.length === 0 || tail.at(-1) === 0x0a ? '' : '\n';
+    const lineBreak = tails.stderr.length === 0 || tails.stderr.at(-1) === 0x0a ? '' : '\n';
     log?.('stderr', Buffer.from(`${lineBreak}corpgrid: ${maskText(text, process?.secrets ?? [])}\n`));
   }
 
@@ -103,7 +104,7 @@ export function createProgramOutput(request: PreparedAttempt, limits: ProgramLim
       if (mode === 'result' && maskers.stdout.hasMasked) note('the standard output contained a secret, which was replaced by ***');
     },
     resultBytes: () => resultBytes,
-    stderrTail: () => tail.toString('utf8'),
+    tail: (stream) => tails[stream].toString('utf8'),
     bytes: () => result.bytes,
     async close() {
       const [handle] = await Promise.all([file, result.close()]);

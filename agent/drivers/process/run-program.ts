@@ -12,7 +12,7 @@ import { createTimeLimit } from '../time-limit.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
-import { type Cause, exitReason, reasonFor, startReason } from './failure-reasons.ts';
+import { type Cause, exitReason, reasonFor, startReason, stdoutNote } from './failure-reasons.ts';
 import { maskText } from './mask-secrets.ts';
 import { createProgramOutput } from './program-output.ts';
 import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
@@ -33,6 +33,7 @@ interface Ran {
   readonly seconds: number;
   readonly sampledBytes: number;
   readonly stderr: string;
+  readonly stdout: string;
   /** The result, if it has no file. */
   readonly bytes?: Uint8Array | undefined;
 }
@@ -44,11 +45,16 @@ interface Ran {
  * @throws for a fault of the machine
  */
 export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxNeeds, store?: CheckpointStore): Promise<Outcome | null> {
-  const { request, limits } = needs;
-  const { end, cause, hasStarted, seconds, sampledBytes, stderr, bytes } = await supervise(host, lease, needs, store);
-  if (cause === 'stopped') return { ok: false, reason: 'stopped', seconds };
-  if (!hasStarted && lease.isWarm) return null;
+  const ran = await supervise(host, lease, needs, store);
+  if (ran.cause === 'stopped') return { ok: false, reason: 'stopped', seconds: ran.seconds };
+  if (!ran.hasStarted && lease.isWarm) return null;
+  const outcome = await outcomeOf(ran, lease, needs);
+  if (!outcome.ok && outcome.machineFailed !== true && ran.hasStarted) await collectFailed(lease, needs.request);
+  return outcome;
+}
 
+async function outcomeOf(ran: Ran, lease: Lease, { request, limits }: SandboxNeeds): Promise<Outcome> {
+  const { end, cause, seconds, sampledBytes, stderr, stdout, bytes } = ran;
   const exit = end.kind === 'exit' ? end : undefined;
   // A cgroup kills at the limit, which is then the best figure.
   const killedAt = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
@@ -70,7 +76,7 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
     const isOomVictim = (end.signal === 'SIGKILL' || end.code === 128 + 9) && lease.oomKills?.areRecent() === true;
     return isOomVictim
       ? failed('this machine ran out of memory and killed the program', true)
-      : { ...failed(exitReason(end, stderr, limits, request.process)), programFailed: true };
+      : { ...failed(exitReason(end, stderr, limits, request.process) + stdoutNote(stdout, stderr)), programFailed: true };
   }
   const problem = await collect(lease, request);
   return problem === null ? { ok: true, ...measured, ...(bytes && { bytes }) } : failed(problem);
@@ -85,7 +91,7 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
   const { signal, checkpoints: order } = request;
   if (signal.aborted) {
     const end = { kind: 'lost', reason: 'stopped', exceeded: null } as const;
-    return { end, cause: 'stopped', hasStarted: false, seconds: 0, sampledBytes: 0, stderr: '' };
+    return { end, cause: 'stopped', hasStarted: false, seconds: 0, sampledBytes: 0, stderr: '', stdout: '' };
   }
   let cause = null as Cause | null;
   function endFor(why: Cause): void {
@@ -138,20 +144,42 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
       const what = end.leftovers === 1 ? '1 background process' : `${end.leftovers} background processes`;
       output.note(`killed ${what} that the program left running; use "wait" if it should finish`);
     }
-    return { end, cause, hasStarted, seconds: time.seconds(), sampledBytes, stderr: output.stderrTail(), bytes: output.bytes() };
+    return {
+      end,
+      cause,
+      hasStarted,
+      seconds: time.seconds(),
+      sampledBytes,
+      stderr: output.tail('stderr'),
+      stdout: output.tail('stdout'),
+      bytes: output.bytes(),
+    };
   } finally {
     signal.removeEventListener('abort', stop);
     await output.close();
   }
 }
 
+function noteOf({ process, log }: PreparedAttempt): (text: string) => void {
+  return (text) => log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, process?.secrets ?? []))}\n`));
+}
+
+async function collectFailed({ tree, shared }: Lease, request: PreparedAttempt): Promise<void> {
+  const { process } = request;
+  try {
+    await process?.collectFailed?.(await tree.results(mountedOnlyForSize(shared, process.layers)), noteOf(request));
+  } catch {
+    // The attempt has failed for another reason, which is the one to report.
+  }
+}
+
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree, shared }: Lease, { process, outputPath, log }: PreparedAttempt): Promise<string | null> {
+async function collect({ tree, shared }: Lease, request: PreparedAttempt): Promise<string | null> {
+  const { process, outputPath } = request;
   if (process?.collect === undefined) return null;
-  const note = (text: string): void => log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, process.secrets ?? []))}\n`));
   await rm(outputPath);
   try {
-    return await process.collect(await tree.results(mountedOnlyForSize(shared, process.layers)), note);
+    return await process.collect(await tree.results(mountedOnlyForSize(shared, process.layers)), noteOf(request));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

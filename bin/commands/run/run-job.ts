@@ -14,6 +14,7 @@ import { badFlag } from '#sdk/client/run-flags/units.ts';
 
 import { findSources } from './find-sources.ts';
 import { checkWritable, writtenPaths } from './destinations.ts';
+import { localCommand } from './local-command.ts';
 import type { RunOptions } from './run-options.ts';
 import { standardInput, warnOfUnreadInput } from './standard-input.ts';
 
@@ -30,6 +31,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
   }
   const wait = options.wait !== false;
   if (options.local === true && !wait) throw badFlag('--no-wait', 'cannot be combined with --local', 'leave one of the two out');
+  if (options.local !== true && options.shard !== undefined) throw badFlag('--shard', 'it selects the shard of a local run', 'add --local');
   if (wait) checkWritable(options, options.output !== undefined);
   noteExpansion(options.each ?? [], typed);
   warnOfUnreadInput(options);
@@ -42,11 +44,19 @@ export async function runJob(operands: readonly string[], typed: readonly string
     if (options.local === true) {
       const { runLocally } = await import('#bin/commands/run-locally.ts');
       const [packed] = await pack();
-      return await runLocally(packed, { out: options.out, table: options.table, json }, options).finally(() => packed.close());
+      return await runLocally(packed, { out: options.out, table: options.table, json, shard: options.shard }, options).finally(() =>
+        packed.close(),
+      );
     }
     const client = clientOf(options);
     for (const submitted of await showSubmission(client, await pack()))
-      await finishRun(client, submitted, { out: options.out, table: options.table, json, wait });
+      await finishRun(client, submitted, {
+        out: options.out,
+        table: options.table,
+        json,
+        wait,
+        localCommand: (shard) => localCommand(typed, shard),
+      });
   } catch (error) {
     throw namingFlags(error);
   }

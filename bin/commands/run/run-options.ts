@@ -8,4 +8,5 @@ export interface RunOptions extends GridOptions, JobFlags {
   readonly wait?: boolean;
   readonly print?: boolean;
   readonly local?: boolean;
+  readonly shard?: string;
 }

@@ -93,6 +93,8 @@ export const AttemptSpec = z.strictObject({
   reports: z.literal(true).optional(),
   /** The coordinator accepts `cause` in `attemptFailed`. For agents with the feature `failure-codes`. */
   codes: z.literal(true).optional(),
+  /** The coordinator accepts the declared outputs of a failed attempt. For agents with the feature `failed-files`. */
+  failedFiles: z.literal(true).optional(),
   /** The coordinator accepts `report` in a vote. For agents with the feature `vote-reports`. */
   voteReports: z.literal(true).optional(),
   /**
@@ -218,7 +220,7 @@ export const ToAgent = z.discriminatedUnion('type', [
    */
   z.strictObject({ type: z.literal('recall'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
   z.strictObject({ type: z.literal('upload'), fence: Fence, put: SignedRequest.optional() }),
-  /** Permission to upload an offered checkpoint. Without `put`, the store already has it. */
+  /** Permission to upload an offered checkpoint, or the files of a failed attempt. Without `put`, the store already has it. */
   z.strictObject({ type: z.literal('uploadCheckpoint'), fence: Fence, sha256: Sha256, put: SignedRequest.optional() }),
   /**
    * `sha256` is the result of `modelIdentityOf`. With `file`, an agent that lacks the model's files downloads them first. `gpus` is sent to

@@ -67,6 +67,10 @@ export const CheckpointMessage = z.strictObject({
 });
 export type CheckpointMessage = z.infer<typeof CheckpointMessage>;
 
+/** Asks for permission to upload the declared outputs of an attempt that is about to fail. The reply is `uploadCheckpoint`. */
+export const FailedFilesOffer = z.strictObject({ type: z.literal('offerFailedFiles'), fence: Fence, files: ObjectRef });
+export type FailedFilesOffer = z.infer<typeof FailedFilesOffer>;
+
 /** Agent to coordinator. */
 export const FromAgent = z.discriminatedUnion('type', [
   z.strictObject({
@@ -109,6 +113,7 @@ export const FromAgent = z.discriminatedUnion('type', [
   /** Asks for permission to upload a large output. The reply is `upload`, without `put` if the store already has it. */
   z.strictObject({ type: z.literal('offer'), fence: Fence, job: JobId, shard: z.number().int().nonnegative(), output: ObjectRef }),
   CheckpointMessage,
+  FailedFilesOffer,
   z.strictObject({
     type: z.literal('modelState'),
     model: Label,

@@ -1,7 +1,8 @@
-import type { EnvironmentSummary } from '#contract/api/environments.ts';
+import type { EnvironmentSummary, ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import type { JobUpdate, UpdateQuery } from '#contract/api/job-update.ts';
 import type { HistoryEntry, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
+import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import type { ReuseReport } from '#contract/api/reuse-report.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
@@ -20,11 +21,9 @@ export function jobRoutes({ get, post, remove, open }: Verbs) {
   return {
     submit: (submission: Submission) => post<JobSummary>('/api/jobs', submission),
     /** Runs a job that failed or was cancelled again, with the id `again` or a new one. With `failedOnly` it keeps the accepted shards. */
-    retry: (id: string, again?: string, failedOnly = false) =>
-      post<JobSummary>(
-        `${job(id)}/retry`,
-        again === undefined && !failedOnly ? undefined : { id: again, ...(failedOnly && { failed: true }) },
-      ),
+    retry: (id: string, again?: string, failedOnly = false, changes: RetryChanges = {}) =>
+      post<JobSummary>(`${job(id)}/retry`, { id: again, ...(failedOnly && { failed: true }), ...changes }),
+    jobFiles: (id: string) => get<JobFiles>(`${job(id)}/files`),
     jobs: (limit = 100) => get<JobSummary[]>('/api/jobs', { limit }),
     job: (id: string) => get<JobSummary>(job(id)),
     /** Waits for a change if the query has `seen`. A released coordinator answers NOT_FOUND. */
@@ -44,6 +43,8 @@ export function jobRoutes({ get, post, remove, open }: Verbs) {
     /** One page of reports, starting at the shard `from`. */
     shardReports: (id: string, from: number, limit?: number) => get<ShardReport[]>(`${job(id)}/shards`, { from, limit }),
     output: (id: string, index: number, signal?: AbortSignal) => open({ path: `${job(id)}/shards/${index}/output`, signal }),
+    /** The file set of the declared outputs that a failed shard left. */
+    failedFiles: (id: string, index: number, signal?: AbortSignal) => open({ path: `${job(id)}/shards/${index}/failed-files`, signal }),
     /** The parameters, outcomes and results of the first shards. */
     table: (id: string, limit: number) => get<ResultTable>(`${job(id)}/table`, { limit }),
     /** The same for all shards: a `ResultTable`, or a CSV file. */
@@ -60,6 +61,7 @@ export function jobRoutes({ get, post, remove, open }: Verbs) {
 
     environments: () => get<EnvironmentSummary[]>('/api/environments'),
     environment: (id: string) => get<EnvironmentSummary>(environment(id)),
+    provideEnvironment: (wanted: WantedEnvironment) => post<ProvidedEnvironment>('/api/environments', wanted),
     environmentLock: (id: string) => get<EnvironmentLock>(`${environment(id)}/lock`),
     deleteEnvironment: (id: string) => remove<unknown>(environment(id)),
     /** Of the environment that the job got, which may have left the cache. */

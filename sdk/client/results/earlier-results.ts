@@ -1,6 +1,7 @@
 import { lstat, rm, rmdir } from 'node:fs/promises';
 import path from 'node:path';
 
+import { isFailedName } from '#contract/jobs/results-layout.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
@@ -33,7 +34,7 @@ export interface NewResults {
 
 /**
  * A job that read outputs from the folder is a later step: it keeps those outputs and the steps before them. A job without files keeps
- * everything. Any other job replaces all that is unedited.
+ * everything but the files of failed shards. Any other job replaces all that is unedited.
  *
  * @throws GridError BAD_REQUEST if a file with the name of a record is not one
  */
@@ -48,11 +49,11 @@ export async function readEarlierResults(folder: string, { job, users, hasFiles 
     await mapBounded([...download.files], CONCURRENT_READS, async ([savedAs, sha256]) => {
       const file = path.join(folder, savedAs);
       if (!(await isFolder(parentsOf(savedAs))) || (await lstat(file).catch(() => null))?.isFile() !== true) return;
-      if (n <= keptUpTo && download.job !== job) kept.push({ job: download.job, savedAs, sha256 });
+      if (n <= keptUpTo && download.job !== job && !isFailedName(savedAs)) kept.push({ job: download.job, savedAs, sha256 });
       else if (sha256 !== null && (await describeFile(file, savedAs).catch(() => null))?.sha256 !== sha256) edited.add(savedAs);
       else {
         files.add(savedAs);
-        if (download.job !== job) replaced = download.job;
+        if (download.job !== job && n > keptUpTo) replaced = download.job;
       }
     });
   }

@@ -15,7 +15,7 @@ import type { OpenOutput } from './shard-output.ts';
 import { saveSourceReceipts } from './source-receipts.ts';
 import type { Staging } from './staging.ts';
 
-export interface FetchedResults extends Partial<Pick<SavedResults, 'files' | 'relocated' | 'empty' | 'kept' | 'edited'>> {
+export interface FetchedResults extends Partial<Pick<SavedResults, 'files' | 'relocated' | 'empty' | 'kept' | 'edited' | 'failedFiles'>> {
   readonly folder: string;
   /** Shards with a result. */
   readonly outputs: number;
@@ -77,6 +77,10 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     mergeShard: job.hasMerge ? job.shards - 1 : null,
     pages: shardReportsOf(client, job, signal),
     open: resumingOpener(outputOpener(client, job.id, signal), { untilOver: () => followJob(client, job.id, {}, signal), signal }),
+    openFailed: resumingOpener(async (shard) => bytesOf(await client.failedFiles(job.id, shard), signal), {
+      untilOver: () => Promise.resolve(),
+      signal,
+    }),
     record(outputs, missing) {
       if (hasReceipts) return { name: 'receipts', write: writeReceipts };
       return { name: 'partial', write: (file) => writeFile(file, partialRecord(job, outputs, missing)) };

@@ -61,10 +61,10 @@ export async function downloadsIn(folder: string): Promise<Download[]> {
   });
   let hasShards = false;
   await read(RECORDS.shards, async () => {
-    for await (const { job, stdout, output, files = [] } of savedShardsIn(folder)) {
+    for await (const { job, stdout, output, files = [], failedFiles = [] } of savedShardsIn(folder)) {
       hasShards = true;
       if (stdout !== undefined) filesOf(job).set(stdout, output?.sha256 ?? null);
-      for (const { savedAs, sha256 } of files) filesOf(job).set(savedAs, sha256);
+      for (const { savedAs, sha256 } of [...files, ...failedFiles]) filesOf(job).set(savedAs, sha256);
     }
   });
   // Released clients wrote no shards.json, so the other two records name their outputs.

@@ -25,7 +25,7 @@ export function stdoutNameOf({ leaf, manifest }: Receipt): string {
 const SafePath = z.string().refine((name) => outputPathProblem(name) === null);
 
 /** The folder of a shard does not count toward the limits of a path. */
-export const SavedPath = z.string().refine((name) => outputPathProblem(name.replace(/^shard-\d{6,}\//, '')) === null);
+export const SavedPath = z.string().refine((name) => outputPathProblem(name.replace(/^shard-\d{6,}(\.failed)?\//, '')) === null);
 
 const SavedFile = z.object({
   path: SafePath,
@@ -42,6 +42,7 @@ const SavedShard = z.object({
   output: z.object({ sha256: Sha256 }).nullish(),
   stdout: z.string().regex(STDOUT_NAME).optional(),
   files: z.array(SavedFile).optional(),
+  failedFiles: z.array(SavedFile).optional(),
 });
 export type SavedShard = z.infer<typeof SavedShard>;
 

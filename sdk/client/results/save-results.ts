@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import {
+  failedName,
   KEPT_RECORD,
   RECORDS,
   type SavedFile,
@@ -33,6 +34,8 @@ export interface ResultSource {
   /** All shards in their order, a page at a time. */
   readonly pages: AsyncIterable<readonly ShardReport[]> | Iterable<readonly ShardReport[]>;
   readonly open: OpenOutput;
+  /** Opens the `failedOutput` of a shard. Default: `open`. */
+  readonly openFailed?: OpenOutput;
   /** Writes receipts.json or partial.json, once the names of the standard outputs and the shards without a result are known. */
   readonly record?: (
     stdouts: readonly string[],
@@ -62,12 +65,15 @@ export interface SavedResults {
   readonly kept?: { readonly job: string; readonly files: number; readonly reason: 'inputs' | 'no-files' };
   /** Outputs of earlier downloads that stay because they were edited. */
   readonly edited?: number;
+  /** The declared files that failed shards left, and the folder of the first such shard. */
+  readonly failedFiles?: { readonly files: number; readonly shards: number; readonly first: string };
 }
 
 interface Staged {
   readonly entry: ShardEntry;
   readonly stdout?: { readonly name: string; readonly staged: string };
   readonly files?: (Omit<SavedFile, 'savedAs'> & { readonly staged: string; savedAs?: string })[];
+  readonly failedFiles?: readonly (SavedFile & { readonly staged: string })[];
 }
 
 /**
@@ -105,17 +111,24 @@ function usersOf({ job, aliases = [] }: ResultSource): string[] {
   return [job, ...aliases];
 }
 
-async function download(staging: Staging, { pages, open, mergeShard }: ResultSource, { onOutput, signal }: SaveOptions): Promise<Staged[]> {
+async function download(
+  staging: Staging,
+  { pages, open, openFailed = open, mergeShard }: ResultSource,
+  { onOutput, signal }: SaveOptions,
+): Promise<Staged[]> {
   const shards: Staged[] = [];
   let started = 0;
   for await (const page of pages) {
     const outputs = await staging.add(page, open, { signal, onOutput: () => onOutput?.((started += 1)) });
+    const failed = await staging.addFailed(page, openFailed);
     for (const [n, report] of page.entries()) {
+      const failedFiles = failed[n]?.map((file) => ({ ...file, savedAs: failedName(report.shard, file.path) }));
       const { stdout, files } = outputs[n] ?? {};
       shards.push({
         entry: shardEntryOf(report),
         ...(stdout !== undefined && { stdout: { name: stdoutName(report.shard, report.shard === mergeShard), staged: stdout } }),
         ...(files && { files: [...files] }),
+        ...(failedFiles && { failedFiles }),
       });
     }
   }
@@ -156,7 +169,9 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
 
   const files = shards.flatMap((shard) => shard.files ?? []);
   const lastKept = earlier.kept.at(-1);
-  const reason = moves.length === 0 ? 'no-files' : 'inputs';
+  const failed = shards.filter(({ failedFiles }) => failedFiles !== undefined);
+  const failedCount = failed.reduce((total, { failedFiles = [] }) => total + failedFiles.length, 0);
+  const reason = moves.length === failedCount ? 'no-files' : 'inputs';
   return {
     outputs: shards.length - missing.length,
     missing: missing.length,
@@ -166,6 +181,9 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
     replaced: earlier.job,
     ...(lastKept && { kept: { job: lastKept.job, files: earlier.kept.length, reason } }),
     ...(earlier.edited.size > 0 && { edited: earlier.edited.size }),
+    ...(failed[0] && {
+      failedFiles: { files: failedCount, shards: failed.length, first: path.join(folder, failedName(failed[0].entry.shard, '')) },
+    }),
   };
 }
 
@@ -196,7 +214,11 @@ async function planMoves(
     free,
   );
   const moves: { staged: string; name: string }[] = [];
-  for (const { entry, stdout, files = [] } of shards) {
+  for (const { entry, stdout, files = [], failedFiles = [] } of shards) {
+    for (const { staged, savedAs: name } of failedFiles) {
+      if (!(await free.has(name))) throw taken(name);
+      moves.push({ staged, name });
+    }
     if (stdout !== undefined && !(await free.has(stdout.name))) throw taken(stdout.name);
     if (stdout !== undefined) moves.push(stdout);
     for (const file of files) {
@@ -209,7 +231,7 @@ async function planMoves(
 }
 
 function* elementsOf(job: string, shards: readonly Staged[]): Generator {
-  for (const { entry, stdout, files } of shards) {
+  for (const { entry, stdout, failedFiles, files = failedFiles } of shards) {
     const saved = files?.map(({ savedAs = '', ...file }) => ({ ...file, savedAs }));
     yield shardElement(job, entry, stdout?.name, saved);
   }

@@ -6,6 +6,7 @@ import path from 'node:path';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
+import { GridError } from '#runtime/errors.ts';
 import type { FileEntry } from '#runtime/files/file-set.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { isAlive } from '#runtime/os/processes.ts';
@@ -13,6 +14,7 @@ import { isAlive } from '#runtime/os/processes.ts';
 import { type AcceptedShard, isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
 
 const PARALLEL_DOWNLOADS = 8;
+const UNUSABLE: ReadonlySet<string> = new Set(['NOT_FOUND', 'OBJECT_MISSING', 'HASH_MISMATCH', 'BAD_BUNDLE']);
 /** Whether a process of another machine still runs is unknown, so its folder counts as abandoned after this long without a new file. */
 const ABANDONED_AFTER_MS = 24 * 3_600_000;
 
@@ -96,6 +98,19 @@ export class Staging {
   /** Like `add`, for a job that still runs. It never rejects: the download after the job's end tries again and reports the error. */
   async addEarly(reports: readonly ShardReport[], open: OpenOutput, signal?: AbortSignal): Promise<void> {
     await this.add(reports, open, { signal }).catch(() => {});
+  }
+
+  /** Downloads the declared files that failed shards left. Those that are lost or invalid must not cost the accepted results. */
+  addFailed(reports: readonly ShardReport[], open: OpenOutput): Promise<(StagedOutput['files'] | undefined)[]> {
+    return mapBounded(reports, PARALLEL_DOWNLOADS, async (report) => {
+      if (report.failedOutput === undefined) return undefined;
+      const folder = await this.folder();
+      const newFile = (): string => path.join(folder, String((this.#names += 1)));
+      return stageFiles({ ...report, output: report.failedOutput }, open, newFile).catch((error: unknown) => {
+        if (error instanceof GridError && UNUSABLE.has(error.code)) return undefined;
+        throw error;
+      });
+    });
   }
 
   async remove(): Promise<void> {

@@ -1,3 +1,4 @@
+import type { RetryChanges } from '#contract/api/retry.ts';
 import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
 import { splitPackages } from '#contract/environments/environment-fields.ts';
 import { explainIssues } from '#contract/explain.ts';
@@ -99,13 +100,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     network: pruned({ allow: given(options.allowHost, itemsOf), grid: options.gridModels === true ? true : undefined }),
     mounts: given(options.mount, itemsOf),
     secrets: given(options.secret, itemsOf),
-    limits: pruned({
-      memoryMiB: given(options.memory, (text) => parseMiB(text, '--memory', 1024 * 1024)),
-      timeoutSeconds: given(options.time, (text) => parseSeconds(text, '--time', 14)),
-      outputMiB: given(options.maxOutput, (text) => parseMiB(text, '--max-output', OBJECT_LIMIT / MIB)),
-      processes: given(options.processes, (text) => parseWhole(text, '--processes', 1, 32_768)),
-      scratchMiB: given(options.scratch, (text) => parseMiB(text, '--scratch', 16 * 1024 * 1024)),
-    }),
+    limits: limitsOf(options),
     resources: pruned({
       cores: given(options.cpus, coresOf),
       gpu: given(options.gpus, (text) => pruned({ count: parseWhole(text, '--gpus', 0, 64) || undefined })),
@@ -126,6 +121,17 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
   if (result.success) return { written: written ?? {}, job: result.data };
   const { path: field, message } = explainIssues(result.error);
   throw badFlag(flagOf(field) ?? field, message, '`corpgrid run --help` says what each option takes');
+}
+
+/** Undefined if no flag sets a limit. */
+export function limitsOf(options: JobFlags): RetryChanges['limits'] {
+  return pruned({
+    memoryMiB: given(options.memory, (text) => parseMiB(text, '--memory', 1024 * 1024)),
+    timeoutSeconds: given(options.time, (text) => parseSeconds(text, '--time', 14)),
+    outputMiB: given(options.maxOutput, (text) => parseMiB(text, '--max-output', OBJECT_LIMIT / MIB)),
+    processes: given(options.processes, (text) => parseWhole(text, '--processes', 1, 32_768)),
+    scratchMiB: given(options.scratch, (text) => parseMiB(text, '--scratch', 16 * 1024 * 1024)),
+  });
 }
 
 function given<T, R>(value: T | undefined, parse: (value: T) => R): R | undefined {
@@ -201,7 +207,7 @@ function envOf(texts: readonly string[]): object {
   return Object.fromEntries(assignments);
 }
 
-function coresOf(text: string): number {
+export function coresOf(text: string): number {
   const cores = /^\d*\.?\d+$/.test(text) ? Number(text) : 0;
   if (cores > 0 && cores <= 4096) return cores;
   throw badFlag('--cpus', `${JSON.stringify(text)} is not a number of cores`, 'give a number above 0 and up to 4096, such as 4 or 0.5');

@@ -94,6 +94,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/jobs/:id/resume': { ...job, status: 409 },
   'POST /api/jobs/:id/cancel': { ...job, of: the.openJob },
   'POST /api/jobs/:id/retry': { ...job, of: the.cancelledJob, body: () => ({ id: randomUUID() }) },
+  'GET /api/jobs/:id/files': job,
   'GET /api/jobs/:id/outputs': job,
   'GET /api/jobs/:id/receipts': job,
   'GET /api/jobs/:id/result': job,
@@ -111,6 +112,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs/:id/shards/:index': job,
   'GET /api/jobs/:id/shards/:index/why': job,
   'GET /api/jobs/:id/shards/:index/output': job,
+  'GET /api/jobs/:id/shards/:index/failed-files': { ...job, status: 404 },
   'GET /api/jobs/:id/shards/:index/receipt': job,
   'GET /api/log': { access: 'anyKey' },
   'GET /api/log/growth': { access: 'anyKey', query: { from: '1' } },
@@ -138,6 +140,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/pools/:name/remove': { access: 'admin', of: the.pool, body: async (scene) => ({ devices: [await the.spareDevice(scene)] }) },
 
   'GET /api/environments': { access: 'anyKey' },
+  'POST /api/environments': { access: 'anyKey', body: { environment: { conda: ['zlib'] }, platform: 'linux-x64' } },
   'GET /api/environments/:id': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment },
   'GET /api/environments/:id/lock': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment, status: 409 },
   'DELETE /api/environments/:id': { access: 'tenantOrAdmin', of: the.unbuiltEnvironment },

@@ -1,10 +1,11 @@
 import { expect, it, vi } from 'vitest';
 
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, type Fault } from '#contract/agent/attempt-report.ts';
+import { ATTEMPT_REPORTS, FAILED_FILES, type Fault } from '#contract/agent/attempt-report.ts';
+import type { RetryChanges } from '#contract/api/retry.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { earlierRunIn, verifyReceipt } from '#contract/receipts/receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
@@ -92,6 +93,87 @@ scenario('a command continues past failed shards, and retries inherit results wh
   const reports = await grid.jobService.shardReports(THIRD, { from: 0, to: 6 }, null);
   expect(reports.map(({ outputBase64 = '' }) => atob(outputBase64))).toEqual([10, 11, 12, 13, 14, 15].map((n) => `ok ${n}`));
   await expect(grid.jobService.remove(JOB, null)).rejects.toMatchObject({ code: 'CONFLICT', fix: `delete job ${RETRY} first` });
+});
+
+/** Runs three shards with old files, of which the second fails. `ran` has the shard and the files of each later attempt. */
+async function failedWithOldFiles(grid: Awaited<ReturnType<typeof sceneOf>>, fields: Record<string, unknown> = {}) {
+  const [old, fixed] = ['old', 'fixed'].map((text) => [{ object: grid.objects.keep(Buffer.from(text)) }]);
+  const ran: string[] = [];
+  await grid.addDevice(
+    'only',
+    (command, device) => {
+      const files = command.process?.bundles[0]?.body.sha256 === old?.[0]?.object.sha256 ? 'old' : 'fixed';
+      ran.push(`${command.shard} ${files}`);
+      return command.shard === 1 && (files === 'old' || command.limits.memoryMiB < 2) ? fails(command, device) : says(files);
+    },
+    CURRENT,
+  );
+  const job = { run: ['work', '{index}'], shards: { array: '0-2' }, ...fields };
+  await grid.run({ ...job, bundles: old });
+  ran.splice(0);
+  return { job, fixed, ran };
+}
+
+scenario('a retry with other files or limits never seals inherited results as its own', async (grid, stage) => {
+  const { fixed, ran } = await failedWithOldFiles(grid);
+  await grid.jobService.retry(JOB, RETRY, BY, true, { bundles: fixed });
+  await stage.host.advance(10_000);
+  await grid.jobService.retry(RETRY, THIRD, BY, true, { limits: { memoryMiB: 2 } });
+  await stage.host.advance(10_000);
+  expect(ran).toEqual(['1 fixed', '1 fixed']);
+  const [first] = await grid.receiptsOf(JOB);
+  const receipts = await grid.receiptsOf(THIRD);
+  const earlier = { job: JOB, module: first?.manifest.module };
+  expect(receipts.map(earlierRunIn)).toEqual([earlier, undefined, earlier]);
+  const { earlierRuns: _earlierRuns, ...manifest } = receipts[0]?.manifest ?? expect.unreachable();
+  expect(manifest.module).not.toBe(earlier.module);
+  const { checks } = verifyReceipt({ ...receipts[0], manifest }, { sha256, verify });
+  expect(checks).toContainEqual(expect.objectContaining({ name: 'vote-signatures', ok: false }));
+});
+
+scenario('a retry that changes nothing has a manifest in the released form', async (grid, stage) => {
+  await failedWithOldFiles(grid);
+  await grid.jobService.retry(JOB, RETRY, BY, true, { limits: { memoryMiB: 1 }, resources: { cores: 1 } });
+  await stage.host.advance(10_000);
+  const [[before], [after]] = [await grid.receiptsOf(JOB), await grid.receiptsOf(RETRY)];
+  expect(Object.keys(after?.manifest ?? {})).toEqual(Object.keys(before?.manifest ?? { none: 0 }));
+});
+
+scenario('a job with cache takes no result that a retry inherited from other files', async (grid, stage) => {
+  const { job, fixed, ran } = await failedWithOldFiles(grid, { cache: true });
+  await grid.jobService.retry(JOB, RETRY, BY, true, { bundles: fixed, limits: { memoryMiB: 2 } });
+  await stage.host.advance(10_000);
+  await grid.jobService.submit(
+    { id: THIRD, spec: JobSpec.parse({ version: 1, name: 'again', ...job, bundles: fixed, limits: { memoryMiB: 2 } }) },
+    BY,
+  );
+  await stage.host.advance(10_000);
+  expect(ran.sort()).toEqual(['0 fixed', '1 fixed', '2 fixed']);
+  expect((await grid.receiptsOf(THIRD)).map(({ leaf }) => leaf.reusedFrom?.job)).toEqual([undefined, RETRY, undefined]);
+});
+
+scenario('a retry refuses files that its tenant has not uploaded, and a table for a job without one', async (grid) => {
+  await failedWithOldFiles(grid);
+  const object = { sha256: 'ab'.repeat(32), size: 1 };
+  const retry = (changes: RetryChanges) => grid.jobService.retry(JOB, RETRY, BY, true, changes);
+  await expect(retry({ bundles: [{ object }] })).rejects.toMatchObject({ code: 'OBJECT_MISSING' });
+  await expect(retry({ table: { object, count: 3, columns: [], packs: [] } })).rejects.toMatchObject({ code: 'BAD_SPEC', path: 'table' });
+});
+
+scenario('a failed attempt may upload one object within the output limit', async (grid, stage) => {
+  const recorded = vi.spyOn(grid.objects, 'presignPut');
+  const offers = [2 ** 20 + 1, 5, 6].map((size, n) => ({ sha256: String(n).repeat(64), size }));
+  await grid.addDevice(
+    'only',
+    ({ fence, failedFiles }, device) => {
+      for (const files of failedFiles === true ? offers : []) device.send({ type: 'offerFailedFiles', fence, files });
+      return null;
+    },
+    { ...CURRENT, features: [...CURRENT.features, FAILED_FILES] },
+  );
+  await grid.run({ run: ['work'], outputs: ['*.log'], limits: { memoryMiB: 1, outputMiB: 1 } }, 1_000);
+  await stage.host.settle();
+  expect(recorded.mock.calls.map(([object]) => object)).toEqual([offers[1]]);
 });
 
 scenario('a retry does not seal an inherited result whose device was revoked while it ran', async (grid, stage) => {

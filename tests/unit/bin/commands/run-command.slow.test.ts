@@ -90,15 +90,13 @@ describe('`run`', () => {
     ['unexpected before --: b.txt', ['--output', 'a.txt', 'b.txt', '--', 'ls']],
     ['can be given only once', ['--csv', 'a.csv', '--csv', 'b.csv', '--', 'ls']],
     ['--no-wait: cannot be combined with --local', ['--local', '--no-wait', '--', 'ls']],
-    ['--local: only a grid can build the job’s environment (conda: numpy)', ['--local', '--conda', 'numpy', '--', 'ls']],
-    ['--local: only a grid can build the job’s environment (pip: rich)', ['--local', '--', 'python3', 'a.py']],
     ['--out: ', ['--out', 'a.txt/sub', '--', 'ls']],
     ['a.txt is not a folder', ['--out', 'a.txt', '--', 'ls']],
     ['--input: gone does not exist\n  fix: check the path', ['--input', 'gone', '--', 'ls']],
     ['--csv: line 2 of a.csv has 3 fields', ['--csv', 'a.csv', '--', 'echo', '{a}']],
   ])('exits with 2 and sends nothing: %s', async (message, args) => {
     const { env, requests } = await uploadSink();
-    const files = { 'a.txt': '', 'a.csv': 'a,b\n1,2,3\n', 'a.py': '# /// script\n# dependencies = ["rich"]\n# ///\n' };
+    const files = { 'a.txt': '', 'a.csv': 'a,b\n1,2,3\n' };
     const ended = await runCorpgrid(['run', ...args], env, await folderWith(files));
     expect([ended, requests]).toEqual([{ code: 2, stdout: '', stderr: expect.stringContaining(message) as string }, []]);
   });

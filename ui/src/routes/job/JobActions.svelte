@@ -2,6 +2,7 @@
   import { tick } from 'svelte';
 
   import type { JobSummary } from '#contract/api/live.ts';
+  import type { RetryChanges } from '#contract/api/retry.ts';
   import { fileNameOf } from '#contract/jobs/results-layout.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
@@ -13,6 +14,7 @@
   import Dialog from '../../parts/Dialog.svelte';
   import { counted } from '../../parts/format.ts';
   import { saveFile } from '../../parts/save-file.ts';
+  import RetryDialog from './RetryDialog.svelte';
 
   /** The actions that the job's state and the user's role allow. The parent shows the error of `action`. */
   const { summary, action }: { summary: JobSummary; action: Action } = $props();
@@ -20,13 +22,14 @@
   const router = useRouter();
   const may = useMay();
   let cancelDialog: Dialog;
+  let retryDialog: RetryDialog;
 
   const isOpen = $derived(['queued', 'running', 'paused'].includes(summary.state));
   const toggle = $derived(summary.state === 'paused' ? 'resume' : 'pause');
   const stopped = $derived(isStopped(summary.state));
   const accepted = $derived(acceptedOf(summary.counts));
   const remaining = $derived(summary.shards - accepted);
-  const hasResults = $derived(summary.state === 'done' || (stopped && accepted > 0));
+  const hasResults = $derived(summary.state === 'done' || (stopped && (accepted > 0 || (summary.hasOutputs === true && summary.counts.failed > 0))));
 
   let buttons: HTMLElement | undefined;
   // If the focused button disappears with a change of state, the heading takes the focus.
@@ -38,8 +41,8 @@
       });
   });
 
-  async function retry(failed: boolean): Promise<void> {
-    const { id } = await http.request<JobSummary>('POST', `/api/jobs/${summary.id}/retry`, { failed });
+  async function retry(failed: boolean, changes: RetryChanges = {}): Promise<void> {
+    const { id } = await http.request<JobSummary>('POST', `/api/jobs/${summary.id}/retry`, { failed, ...changes });
     router.go(jobHref(id));
   }
 
@@ -64,6 +67,7 @@
     {#if accepted > 0 && remaining > 0}
       <Button busy={action.busy} title="A new job runs only the shards without a result." onclick={() => action.run(() => retry(true))}>Retry failed shards</Button>
     {/if}
+    <Button busy={action.busy} onclick={() => retryDialog.open()}>Retry with changes</Button>
     <Button busy={action.busy} onclick={() => action.run(() => retry(false))}>Run again</Button>
   {/if}
   {#if summary.hasMerge && summary.state === 'done'}<Button busy={action.busy} onclick={() => action.run(saveMerged)}>Save merged result</Button>{/if}
@@ -71,6 +75,8 @@
     Download results
   </Button>
 </div>
+
+<RetryDialog bind:this={retryDialog} {summary} onretry={(changes) => void action.run(() => retry(true, changes))} />
 
 <!-- It closes before the request, so that the focus is back on the button when the state changes. -->
 <Dialog bind:this={cancelDialog} title="Cancel {summary.name}?">

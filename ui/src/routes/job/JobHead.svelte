@@ -42,7 +42,7 @@
             </span>
           {/if}
           {#if summary.reused}<span>{counted(summary.reused, 'result')} reused from earlier jobs</span>{/if}
-          {#if summary.inherited}<span>{counted(summary.inherited.shards, 'result')} inherited from <a href={jobHref(summary.inherited.job)}>the earlier run</a></span>{/if}
+          {#if summary.inherited}<span>{counted(summary.inherited.shards, 'result')} inherited from <a href={jobHref(summary.inherited.job)}>the earlier run</a>{summary.inherited.beforeChange ? ', from before a change of files or limits' : ''}</span>{/if}
           {#if !summary.verified}<Badge>Unverified: one device</Badge>{/if}
         </p>
       {/if}

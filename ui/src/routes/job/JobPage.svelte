@@ -113,6 +113,9 @@
           <JobTimeline {summary} {selected} onchoose={choose} />
         {:else if report?.output}
           {#key `${report.shard} ${report.output.sha256}`}<OutputPreview job={id} {report} />{/key}
+        {:else if report?.failedOutput}
+          <p class="quiet">The failed shard left these files. They are not a result, and no receipt covers them.</p>
+          {#key `${report.shard} ${report.failedOutput.sha256}`}<OutputPreview job={id} {report} />{/key}
         {:else if report}
           <p class="quiet">This shard has no accepted output.</p>
         {:else if reports.problem}

@@ -54,10 +54,11 @@
         {#if detail.output}<span class="output" title={detail.output.sha256}>output <code>{shortHash(detail.output.sha256)}</code> · {bytes(detail.output.size)}</span>{/if}
       </p>
       {#if detail.state === 'failed' && report?.reason}<p class="failure">{report.reason}</p>{/if}
+      {#if report?.failedOutput}<p class="quiet">The Output tab has the declared files that it left.</p>{/if}
       {#if report?.reusedFrom}
         <p class="quiet">This result was reused from <a href={jobHref(report.reusedFrom.job, report.reusedFrom.shard)}>an earlier job</a>.</p>
       {:else if report?.inheritedFrom}
-        <p class="quiet">This result was inherited from <a href={jobHref(report.inheritedFrom, detail.index)}>an earlier run</a>.</p>
+        <p class="quiet">This result was inherited from <a href={jobHref(report.inheritedFrom, detail.index)}>an earlier run</a>{report.beforeChange ? ', which had other files or limits' : ''}.</p>
       {:else if detail.votes.length === 0}
         <p class="quiet">{detail.state === 'failed' || stopped ? 'No device returned a result.' : detail.attempts.some((attempt) => attempt.endedAt === null) ? 'No votes yet; a device is running the shard.' : 'No votes yet.'}</p>
       {:else}

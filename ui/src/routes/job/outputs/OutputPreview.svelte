@@ -12,7 +12,7 @@
   import Skeleton from '../../../parts/Skeleton.svelte';
   import { loaded } from '../loaded.svelte.ts';
 
-  /** The accepted output of one shard. The parent creates a new instance for each shard. */
+  /** The accepted output of one shard, or the files that it left when it failed. The parent creates a new instance for each shard. */
   const { job, report }: { job: string; report: ShardReport } = $props();
   const { http } = useSession();
   const query = useQuery({ file: param.text() });

@@ -17,9 +17,13 @@ export interface ShardOutput {
   readonly path: string | null;
 }
 
-async function* chunksOf(http: Pick<GridHttp, 'open'>, job: string, { shard, outputBase64 }: ShardReport): AsyncGenerator<Uint8Array> {
+async function* chunksOf(
+  http: Pick<GridHttp, 'open'>,
+  job: string,
+  { shard, outputBase64, failedOutput }: ShardReport,
+): AsyncGenerator<Uint8Array> {
   if (outputBase64 !== undefined) return yield fromBase64(outputBase64);
-  const reader = (await http.open(`/api/jobs/${job}/shards/${shard}/output`)).body?.getReader();
+  const reader = (await http.open(`/api/jobs/${job}/shards/${shard}/${failedOutput ? 'failed-files' : 'output'}`)).body?.getReader();
   try {
     for (let next = await reader?.read(); next?.done === false; next = await reader?.read()) yield next.value;
   } finally {

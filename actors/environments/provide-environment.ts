@@ -1,0 +1,25 @@
+import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
+import { archOf } from '#contract/environments/built-environment.ts';
+import { explainIssues } from '#contract/explain.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { type Asker, resolveEnvironment, type Resolver } from './resolve-environment.ts';
+
+const URL_TTL_SECONDS = 24 * 3600;
+
+/** Finds or starts the build of an environment that a client wants to mount itself, as a job with default settings would. */
+export async function provideEnvironment(
+  resolver: Resolver,
+  asker: Omit<Asker, 'spec'>,
+  { environment, platform }: WantedEnvironment,
+): Promise<ProvidedEnvironment> {
+  const job = { version: 1, name: 'local', run: ['true'], shards: { count: 1 }, environment, constraints: { arch: [archOf(platform)] } };
+  const parsed = JobSpec.safeParse(job);
+  if (!parsed.success) throw new GridError('BAD_SPEC', explainIssues(parsed.error).message, { path: 'environment' });
+  const { builtEnvironment: built, environmentBuild } = (await resolveEnvironment(resolver, { ...asker, spec: parsed.data })).spec;
+  if (environmentBuild === undefined) throw new Error('an environment was resolved without its build');
+  if (built === undefined) return { build: environmentBuild.job };
+  const archive = { ...built.archive, get: await resolver.services.objects.presignGet(built.archive, URL_TTL_SECONDS) };
+  return { build: environmentBuild.job, order: { id: built.id, archive, tenant: asker.tenant } };
+}

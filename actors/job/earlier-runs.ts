@@ -1,0 +1,25 @@
+import type { EarlierRun, JobSpec } from '#contract/jobs/job-spec.ts';
+
+/** The inherited results of a retry that were computed with other files or limits than its own. */
+
+/** Undefined if the votes of the job `castIn` are about the files and limits of `spec`. */
+export function earlierRunOf({ earlierRuns }: JobSpec, castIn: string): EarlierRun | undefined {
+  return earlierRuns?.find(({ job }) => job === castIn);
+}
+
+/** The hash of a spec's settings is cached by the identity of the spec. */
+const signedSpecs = new WeakMap<EarlierRun, JobSpec>();
+
+/** The spec from which the module and the input digest of a vote of the job `castIn` follow. It serves no other purpose. */
+export function signedSpecOf(spec: JobSpec, castIn: string): JobSpec {
+  const run = earlierRunOf(spec, castIn);
+  if (run === undefined) return spec;
+  const { shards } = spec;
+  const signed = signedSpecs.get(run) ?? {
+    ...spec,
+    bundles: run.bundles,
+    shards: run.table !== undefined && 'table' in shards ? { table: { ...shards.table, object: run.table } } : shards,
+  };
+  signedSpecs.set(run, signed);
+  return signed;
+}

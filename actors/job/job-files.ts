@@ -1,0 +1,26 @@
+import type { JobFiles } from '#contract/api/retry.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { GridError } from '#runtime/errors.ts';
+import { FileSetError, readFileSet } from '#runtime/files/file-set.ts';
+import type { ObjectReader } from '#runtime/objects/objects.ts';
+
+/** Lists the files of a job. Only the listing at the start of each bundle is read. @throws GridError OBJECT_MISSING, BAD_BUNDLE */
+export async function readJobFiles(
+  objects: Pick<ObjectReader, 'open'>,
+  { bundles = [], shards, run, outputs, from }: JobSpec,
+): Promise<JobFiles> {
+  const listed: JobFiles['bundles'][number][] = [];
+  for (const bundle of bundles) {
+    const { sha256 } = bundle.object;
+    const opened = await objects.open(sha256);
+    if (opened === null) throw new GridError('OBJECT_MISSING', `the bundle ${sha256} is missing from the store`);
+    try {
+      listed.push({ ...bundle, entries: await readFileSet(opened.stream, ({ entries }) => entries) });
+    } catch (cause) {
+      throw cause instanceof FileSetError ? new GridError('BAD_BUNDLE', `the bundle ${sha256} is invalid: ${cause.message}`) : cause;
+    }
+  }
+  // With `from`, a table of files was made from the outputs of other jobs.
+  const isReceived = from !== undefined && 'table' in shards && shards.table.placeFiles === true;
+  return { bundles: listed, ...('table' in shards && !isReceived && { table: shards.table }), run, outputs };
+}

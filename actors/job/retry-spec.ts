@@ -1,0 +1,80 @@
+import { isDeepStrictEqual } from 'node:util';
+
+import { z } from 'zod';
+
+import type { Services } from '#actors/services.ts';
+import type { RetryChanges } from '#contract/api/retry.ts';
+import { explainIssues } from '#contract/explain.ts';
+import { type EarlierRun, fitsKind, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { InheritedShard, JobRow } from '#store/rows.ts';
+
+import { earlierRunOf } from './earlier-runs.ts';
+import { inheritableResults } from './inheritance.ts';
+import { inputKeys } from './reuse.ts';
+
+/** The spec of a retry: what it changes, and which results it inherits. */
+
+const FitsKind = z.custom<JobSpec>().superRefine(fitsKind);
+
+/** @throws GridError BAD_SPEC */
+export function withChanges(spec: JobSpec, { limits = {}, resources, bundles = spec.bundles, table }: RetryChanges): JobSpec {
+  const { bundles: _bundles, ...rest } = spec;
+  const given = Object.fromEntries(Object.entries(limits).filter(([, value]) => value !== undefined));
+  const changed: JobSpec = {
+    ...rest,
+    limits: { ...spec.limits, ...given },
+    ...(resources?.cores !== undefined && { resources: { ...spec.resources, cores: resources.cores } }),
+    ...(bundles !== undefined && bundles.length > 0 && { bundles }),
+    ...(table && { shards: { table } }),
+  };
+  const shapeOf = ({ shards }: JobSpec): unknown =>
+    'table' in shards && [shards.table.count, shards.table.columns, shards.table.placeFiles === true];
+  if (!isDeepStrictEqual(shapeOf(spec), shapeOf(changed))) {
+    throw new GridError('BAD_SPEC', 'table: a retry has the number of shards and the columns of its job', {
+      path: 'table',
+      fix: 'submit a new job for other shards',
+    });
+  }
+  const { error } = FitsKind.safeParse(changed);
+  if (error === undefined) return changed;
+  const { path, message } = explainIssues(error);
+  throw new GridError('BAD_SPEC', `${path}: ${message}`, { path });
+}
+
+export interface Inheritance {
+  readonly spec: JobSpec;
+  readonly inherited?: readonly InheritedShard[];
+}
+
+function tableOf({ shards }: JobSpec): EarlierRun['table'] {
+  return 'table' in shards ? shards.table.object : undefined;
+}
+
+/** Adds the results of `job` that stand under `spec`, and records each job that computed some of them with other files or limits. */
+export async function withInheritance(services: Services, job: JobRow, spec: JobSpec): Promise<Inheritance> {
+  const before = job.spec;
+  // Results are inherited only together with the environment that computed them.
+  if (spec.builtEnvironment?.id !== before.builtEnvironment?.id) return { spec };
+  const table = tableOf(before);
+  const hasOtherRows = table?.sha256 !== tableOf(spec)?.sha256;
+  const conditionsOf = ({ bundles, limits, resources }: JobSpec): unknown => [bundles, limits, resources?.cores ?? 1];
+  const isChanged = hasOtherRows || !isDeepStrictEqual(conditionsOf(before), conditionsOf(spec));
+  const [keyBefore, keyNow] = [inputKeys(before, services.objects), inputKeys(spec, services.objects)];
+  const inherited: InheritedShard[] = [];
+  const computedBy = new Set<string>();
+  for await (const results of inheritableResults(services, job)) {
+    for (const { votes, ...shard } of results) {
+      if (hasOtherRows && (await keyBefore(shard.index)) !== (await keyNow(shard.index))) continue;
+      inherited.push(shard);
+      for (const vote of votes) computedBy.add(vote.job);
+    }
+  }
+  if (inherited.length === 0) return { spec };
+  const files = { ...(before.bundles && { bundles: before.bundles }), ...(table && { table }) };
+  const earlierRuns = [...computedBy].sort().flatMap((id) => earlierRunOf(before, id) ?? (isChanged ? { job: id, ...files } : []));
+  return {
+    spec: { ...spec, retryOf: job.id, inheritedShards: inherited.length, ...(earlierRuns.length > 0 && { earlierRuns }) },
+    inherited,
+  };
+}

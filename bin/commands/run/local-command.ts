@@ -1,0 +1,19 @@
+import { shellWord } from '#bin/commands/way-back.ts';
+
+const MAX_LENGTH = 300;
+/** A local run of one shard must not replace what the job has delivered. */
+const DESTINATION = /^--(out|table)(=|$)/;
+
+/**
+ * The `run` command that reproduces one shard of the job of the words `typed` on this machine. Undefined if that is too long to show, or
+ * if it would not work as typed.
+ */
+export function localCommand(typed: readonly string[], shard: number): string | undefined {
+  const end = typed.includes('--') ? typed.indexOf('--') : typed.length;
+  const flags = typed.slice(typed.indexOf('run') + 1, end);
+  // Standard input is gone, only the grid has shared folders and the files of other jobs, and a key is not printed.
+  if (flags.some((word) => /^--(stdin|mount|from|secret|key)(=|$)/.test(word))) return undefined;
+  const kept = flags.filter((word, n) => !DESTINATION.test(word) && !['--out', '--table'].includes(flags[n - 1] ?? ''));
+  const command = ['corpgrid run --local --shard', shard, ...[...kept, ...typed.slice(end)].map(shellWord)].join(' ');
+  return command.length > MAX_LENGTH || /\p{Cc}/u.test(command) ? undefined : command;
+}

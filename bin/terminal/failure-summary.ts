@@ -1,0 +1,106 @@
+import type { LogStream } from '#contract/agent/attempt-report.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { readLogs } from '#sdk/client/read-logs.ts';
+import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
+
+import { onOneLine } from './print.ts';
+
+/** What a user needs after a job has failed: which shards, what their programs said, and the commands that help. */
+
+const MAX_NAMED_FAILURES = 20;
+const TAIL = { lines: 5, bytes: 4_096, lineLength: 300 };
+
+/** The reason of an exceeded limit names its value and its flag. The other groups are the unit and the maximum of that flag. */
+const EXCEEDED = /limit of (\d+) (?:MiB|s|processes)[^;]*? raise it with (--[a-z-]+)/;
+const RAISABLE: Readonly<Record<string, readonly [unit: string, max: number]>> = {
+  '--memory': ['M', 1024 * 1024],
+  '--time': ['s', 14 * 86_400],
+  '--processes': ['', 32_768],
+  '--scratch': ['M', 16 * 1024 * 1024],
+  '--max-output': ['M', 4096],
+};
+
+/** The flags of `retry` that double each limit that these failures have exceeded. Without them the retry would fail in the same way. */
+export function raisedLimits(reasons: readonly string[]): string {
+  const raised = new Map<string, string>();
+  for (const reason of reasons) {
+    // What follows a semicolon is the program's own text.
+    const [, value, flag = ''] = EXCEEDED.exec(reason.split(';', 1)[0] ?? '') ?? [];
+    const [unit, max] = RAISABLE[flag] ?? [];
+    if (max !== undefined && Number(value) < max) raised.set(flag, ` ${flag} ${Math.min(2 * Number(value), max)}${unit}`);
+  }
+  return [...raised.values()].join('');
+}
+
+/** The last lines of each stream of the shard's last attempt, unless its reason quotes them already. */
+async function lastWords(client: GridClient, job: string, { shard, reason }: ShardReport): Promise<string[]> {
+  let last = -1;
+  const tails = new Map<LogStream, Buffer>();
+  await readLogs(client, job, { shard }, ({ attempt, stream, base64 }) => {
+    if (attempt !== last) tails.clear();
+    last = attempt;
+    tails.set(stream, Buffer.concat([tails.get(stream) ?? Buffer.alloc(0), Buffer.from(base64, 'base64')]).subarray(-TAIL.bytes));
+  });
+  return [...tails].flatMap(([stream, bytes]) => {
+    const lines = bytes
+      .toString()
+      .split(/[\r\n]+/)
+      .filter((line) => line.trim() !== '');
+    if (lines.length === 0 || bytes.includes(0) || reason?.includes(`its ${stream} ends: `) === true) return [];
+    return [
+      `  the ${stream} of shard ${shard} ends:`,
+      ...lines.slice(-TAIL.lines).map((line) => `    ${onOneLine(line.slice(-TAIL.lineLength))}`),
+    ];
+  });
+}
+
+async function firstFailures(client: GridClient, job: JobSummary): Promise<ShardReport[]> {
+  const count = job.counts.failed;
+  if (count === 0) {
+    // A job that stops at its first failure leaves that shard open, and names it in its reason.
+    const [, shard] = /^shard (\d+): /.exec(job.reasons[0]?.reason ?? '') ?? [];
+    const page = shard === undefined ? [] : await client.shardReports(job.id, Number(shard), 1);
+    return page.filter(({ reason }) => reason !== null);
+  }
+  const failed: ShardReport[] = [];
+  for await (const page of shardReportsOf(client, job)) {
+    failed.push(...page.filter(({ state }) => state === 'failed'));
+    if (failed.length >= Math.min(count, MAX_NAMED_FAILURES)) break;
+  }
+  return failed;
+}
+
+export interface FailureSummary {
+  readonly lines: readonly string[];
+  /** Whether one of the first failed shards left declared files. */
+  readonly hasFiles: boolean;
+}
+
+/** `localCommand` gives the command that runs a shard on this machine, if the caller knows one. */
+export async function failureSummary(
+  client: GridClient,
+  job: JobSummary,
+  localCommand?: (shard: number) => string | undefined,
+): Promise<FailureSummary> {
+  const failed = job.state === 'failed' ? await firstFailures(client, job) : [];
+  const [first] = failed;
+  if (first === undefined) return { lines: [], hasFiles: false };
+  const count = Math.max(job.counts.failed, 1);
+  const named = failed.slice(0, MAX_NAMED_FAILURES).map(({ shard, input, deviceName, reason }) => {
+    const label = inputLabel(input);
+    return onOneLine(`  shard ${shard}${label === '' ? '' : ` (${label})`} on ${deviceName}: ${reason}`);
+  });
+  const local = localCommand?.(first.shard);
+  const lines = [
+    // The reason of the job already names a single one.
+    count === 1 ? [] : [`${count} failed shards:`, ...named],
+    count > named.length && count > 1 ? `  and ${count - named.length} more; all: corpgrid results ${job.id} --partial --table -` : [],
+    await lastWords(client, job.id, first),
+    `  logs:  corpgrid logs ${job.id} --stdout --stderr --shard ${first.shard}`,
+    local === undefined ? [] : `  here:  ${local}`,
+    `  retry: corpgrid retry ${job.id} --failed${raisedLimits(failed.map(({ reason }) => reason ?? ''))}`,
+  ];
+  return { lines: lines.flat(), hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined) };
+}

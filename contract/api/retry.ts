@@ -1,0 +1,38 @@
+import { z } from 'zod';
+
+import type { Entry } from '#runtime/files/file-set.ts';
+
+import { Limits } from '../jobs/job-spec.ts';
+import { Bundle, MAX_BUNDLES, type Run } from '../jobs/process-fields.ts';
+import { Resources } from '../jobs/requirements.ts';
+import { ShardTable } from '../jobs/shard-table.ts';
+
+/** What a retry does differently from its job. */
+export const RetryChanges = z.strictObject({
+  /** The limits that are left out stay. */
+  limits: z
+    .strictObject({
+      memoryMiB: Limits.shape.memoryMiB.unwrap().optional(),
+      timeoutSeconds: Limits.shape.timeoutSeconds.unwrap().optional(),
+      outputMiB: Limits.shape.outputMiB.unwrap().optional(),
+      processes: Limits.shape.processes,
+      scratchMiB: Limits.shape.scratchMiB,
+    })
+    .optional(),
+  resources: z.strictObject({ cores: Resources.shape.cores }).optional(),
+  /** Replaces the working directory and the shared inputs. */
+  bundles: z.array(Bundle).max(MAX_BUNDLES).optional(),
+  /** Replaces the table of a job that has one, with as many rows. A shard whose row has changed runs again. */
+  table: ShardTable.optional(),
+});
+export type RetryChanges = z.infer<typeof RetryChanges>;
+
+/** What `GET /api/jobs/ID/files` returns: the files that a job was submitted with. */
+export interface JobFiles {
+  readonly bundles: readonly (Bundle & { readonly entries: readonly Entry[] })[];
+  /** Present if the shards come from files, folders or rows. */
+  readonly table?: ShardTable;
+  /** Absent if the job runs a module. */
+  readonly run?: Run | undefined;
+  readonly outputs?: readonly string[] | undefined;
+}

@@ -1,0 +1,164 @@
+import { existsSync, readdirSync, realpathSync } from 'node:fs';
+import path from 'node:path';
+
+import type { JobSummary } from '#contract/api/live.ts';
+import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
+import { JobFile } from '#contract/jobs/job-file.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { RECORDS } from '#contract/jobs/results-layout.ts';
+import { MIB } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { type Entry, readFileSet } from '#runtime/files/file-set.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+
+import type { GridClient } from '../grid-client.ts';
+import { listed } from '../pack/amounts.ts';
+import { packFileTable } from '../pack/file-shards.ts';
+import { findEach, withRealParent } from '../pack/find-inputs.ts';
+import { packBundles } from '../pack/pack-bundles.ts';
+import { Packing, type PackOptions } from '../pack/packing.ts';
+import { listShardFolders } from '../pack/shard-folders.ts';
+import { isFolder } from '../pack/walk-files.ts';
+import { shardReportsOf } from '../results/fetch-results.ts';
+
+/**
+ * Packs the files of an earlier job again, as they are now. The grid knows the path of each file in a shard's working directory, and that
+ * is its path below the folder from which the job was submitted. So this needs no record of the submission, and works on any machine.
+ */
+
+export interface Place extends PackOptions {
+  /** The folder from which the job was submitted. */
+  readonly folder: string;
+  /** The job's working directory, if that is not `folder`. */
+  readonly workdir?: string | undefined;
+}
+
+export interface PresentFiles {
+  readonly changes: Pick<RetryChanges, 'bundles' | 'table'>;
+  /** Phrases such as `step.sh changed`. Empty if the files are those of the job. */
+  readonly differences: readonly string[];
+  /** The parts of the job that are not here, and therefore stay as they were submitted. */
+  readonly absent: readonly string[];
+  /** Holds the objects to upload. The caller closes it. */
+  readonly packing: Packing;
+}
+
+type Listed = JobFiles['bundles'][number];
+
+/** A working directory that was this large at the submission is not held to the limit of a default one. */
+const LARGE = { bytes: 50 * MIB, entries: 5_000 };
+
+/** @throws GridError BAD_REQUEST if the place is not that of the job; what packing a job throws */
+export async function packPresentFiles(client: GridClient, job: JobSummary, files: JobFiles, place: Place): Promise<PresentFiles> {
+  if (!isFolder(place.folder)) throw new GridError('NOT_FOUND', `${place.folder} is not a folder`, { path: 'cwd', fix: 'check the path' });
+  const folder = realpathSync(place.folder);
+  const isHere = (name: string): boolean => existsSync(path.join(folder, name));
+  // The submission generated bundles such as `.corpgrid-python`. They stay as they are.
+  const own = files.bundles.filter((bundle) => !rootOf(bundle).startsWith('.corpgrid-'));
+  const workdir = own.find(({ readOnly }) => readOnly !== true);
+  if (place.workdir === undefined && workdir !== undefined) checkFolder(folder, workdir, isHere);
+  const inputs = new Map(own.flatMap((bundle) => (bundle.readOnly === true ? [[bundle, rootOf(bundle)] as const] : [])));
+  const presentInputs = [...inputs].filter(([, name]) => name !== '' && isHere(name));
+  const shardFiles = files.table?.placeFiles === true ? await shardFilesOf(client, job) : [];
+  const presentShards = shardFiles.filter(isHere).map((name) => (isFolder(path.join(folder, name)) ? `${name}/` : name));
+
+  const outFolders = [...(place.outFolders ?? []), ...resultsFoldersIn(folder)].map(withRealParent);
+  const known = new Set(workdir?.entries.flatMap((entry) => [entry.path, ...parentsOf(entry.path)].map((name) => path.join(folder, name))));
+  const packing = new Packing(folder, { ...place, outFolders: outFolders.filter((location) => !known.has(location)) });
+  try {
+    const matches = await findEach(packing, presentShards);
+    const work = { workdir: place.workdir ?? defaultWorkdir(workdir), inputs: presentInputs.map(([, name]) => name) };
+    const file = JobFile.parse({ version: 1, name: 'retry', run: files.run ?? 'true', outputs: files.outputs, workdir: work.workdir });
+    const items = await listShardFolders(packing, matches);
+    const packed = await packBundles(packing, { ...file, inputs: work.inputs }, items);
+    for (const { location } of items) packing.locations.push(location);
+    const hasAllShards = shardFiles.length > 0 && items.length === shardFiles.length;
+    const table = hasAllShards ? await packFileTable(packing, items, true) : undefined;
+
+    const packedInputs = packed.filter(({ readOnly }) => readOnly === true);
+    const replaced = new Map(presentInputs.map(([bundle], n) => [bundle, packedInputs[n]]));
+    const others = files.bundles.filter((bundle) => bundle !== workdir).map((bundle) => replaced.get(bundle) ?? bundle);
+    const bundles = [...packed.filter(({ readOnly }) => readOnly !== true), ...others];
+    const entries = await Promise.all(bundles.map((bundle) => entriesOf(bundle, packing)));
+    const hasOtherTable = table !== undefined && table.object.sha256 !== files.table?.object.sha256;
+    return {
+      changes: {
+        bundles: bundles.map(({ object, readOnly }) => ({ object, ...(readOnly && { readOnly }) })),
+        ...(hasOtherTable && { table }),
+      },
+      differences: [
+        ...differencesOf(
+          files.bundles.flatMap((bundle) => bundle.entries),
+          entries.flat(),
+        ),
+        ...(hasOtherTable ? ['input files of the shards changed'] : []),
+      ],
+      absent: [
+        ...[...inputs].flatMap(([bundle, name]) => (replaced.has(bundle) ? [] : `the input ${name}`)),
+        ...(shardFiles.length > 0 && !hasAllShards ? ['the input files of the shards'] : []),
+      ],
+      packing,
+    };
+  } catch (error) {
+    packing.close();
+    throw error;
+  }
+}
+
+function checkFolder(folder: string, { entries }: Listed, isHere: (name: string) => boolean): void {
+  const names = entries.flatMap((entry) => (entry.type === 'file' ? entry.path : []));
+  const missing = names.filter((name) => !isHere(name));
+  if (missing.length <= names.length / 2) return;
+  throw new GridError('BAD_REQUEST', `${folder} lacks most files of the job’s working directory: ${listed(missing)}`, {
+    fix: 'retry from the folder where the job was submitted, and name the working directory if that was another folder: --workdir DIR',
+  });
+}
+
+function defaultWorkdir(workdir: Listed | undefined): string | false | undefined {
+  if (workdir === undefined) return false;
+  return workdir.object.size > LARGE.bytes || workdir.entries.length > LARGE.entries ? '.' : undefined;
+}
+
+/** The file or folder of a shared input: the longest path that all its entries start with. */
+function rootOf({ entries }: Listed): string {
+  const first = entries[0]?.path ?? '';
+  const holdsAll = (root: string): boolean => entries.every((entry) => `${entry.path}/`.startsWith(`${root}/`));
+  return [...parentsOf(first), first].findLast(holdsAll) ?? '';
+}
+
+async function shardFilesOf(client: GridClient, job: JobSummary): Promise<string[]> {
+  const names: string[] = [];
+  for await (const page of shardReportsOf(client, job)) for (const { input } of page) if (input.file !== undefined) names.push(input.file);
+  return names;
+}
+
+/** The job may have been downloaded to any of them. */
+function resultsFoldersIn(folder: string): string[] {
+  const has = (name: string, record: string): boolean => existsSync(path.join(folder, name, record));
+  return readdirSync(folder)
+    .filter((name) => has(name, RECORDS.shards) && (has(name, RECORDS.receipts) || has(name, RECORDS.partial)))
+    .map((name) => path.join(folder, name));
+}
+
+async function entriesOf(bundle: Bundle | Listed, { parts }: Packing): Promise<readonly Entry[]> {
+  if ('entries' in bundle) return bundle.entries;
+  const object = parts.flatMap(({ objects }) => objects).find(({ ref }) => ref.sha256 === bundle.object.sha256);
+  if (object === undefined) throw new Error(`the bundle ${bundle.object.sha256} was not packed`);
+  return readFileSet(object.open(), ({ entries }) => entries);
+}
+
+function differencesOf(submitted: readonly Entry[], present: readonly Entry[]): string[] {
+  const contentsOf = (entries: readonly Entry[]): Map<string, string> =>
+    new Map(
+      entries
+        .filter(({ type }) => type !== 'folder')
+        .map((entry) => [entry.path, entry.type === 'file' ? `${entry.sha256} ${entry.executable}` : JSON.stringify(entry)]),
+    );
+  const [before, now] = [contentsOf(submitted), contentsOf(present)];
+  const groups = {
+    changed: [...now].flatMap(([name, contents]) => ((before.get(name) ?? contents) === contents ? [] : name)),
+    added: [...now.keys()].filter((name) => !before.has(name)),
+    removed: [...before.keys()].filter((name) => !now.has(name)),
+  };
+  return Object.entries(groups).flatMap(([what, names]) => (names.length === 0 ? [] : `${listed(names)} ${what}`));
+}

@@ -1,0 +1,101 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
+import { MIB } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { GridClient } from '../grid-client.ts';
+import { protectInputs } from '../results/used-results.ts';
+import { type SubmitListener, uploadAll } from '../submit-job.ts';
+import { packPresentFiles, type Place } from './present-files.ts';
+
+export interface RetryOrder extends Place, Pick<RetryChanges, 'limits' | 'resources'>, Pick<SubmitListener, 'onBytes'> {
+  /** The id of the new job. */
+  readonly id: string;
+  readonly failed: boolean;
+  readonly update: boolean;
+}
+
+export interface Retried {
+  readonly job: JobSummary;
+  /** Sentences for the user about the files that the retry runs with. */
+  readonly notes: readonly string[];
+}
+
+/** A retry without `update` reads at most this much to tell whether the files have changed. */
+const MAX_COMPARED_BYTES = 256 * MIB;
+
+/** Runs a failed or cancelled job again, with its own files or the present ones. @throws GridError CONFLICT, BAD_REQUEST, BAD_SPEC */
+export async function retryJob(client: GridClient, id: string, order: RetryOrder): Promise<Retried> {
+  const { limits, resources } = order;
+  const retry = (changes?: RetryChanges): Promise<JobSummary> =>
+    client.retry(id, order.id, order.failed, { limits, resources, ...changes });
+  const job = await client.job(id);
+  // The grid explains why it refuses any other job.
+  if (job.state !== 'failed' && job.state !== 'cancelled') return { job: await retry(), notes: [] };
+  if (!order.update) return { notes: await staleFilesNotes(client, job, order), job: await retry() };
+
+  const files = await client.jobFiles(id);
+  if (!hasLocalFiles(files) && order.workdir === undefined) {
+    throw new GridError('BAD_REQUEST', `job ${id} has no working directory and no input files to update`, {
+      fix: files.run === undefined ? 'to run a changed module, submit the job’s file again' : 'to give it this folder, add --workdir .',
+    });
+  }
+  const { changes, differences, absent, packing } = await packPresentFiles(client, job, files, order);
+  try {
+    await uploadAll(
+      client,
+      [...new Map(packing.parts.flatMap(({ objects }) => objects).map((each) => [each.ref.sha256, each])).values()],
+      order,
+    );
+    const retried = await retry(changes);
+    await protectInputs(packing.locations, [retried.id, retried.module]);
+    const fixed = [...fixedParts(job, files), ...absent.map((name) => `${name} (not in this folder)`)];
+    const notes = [
+      differences.length === 0
+        ? 'the present files are the same as those of the job'
+        : `the retry uses the present files: ${differences.join('; ')}`,
+      ...(fixed.length === 0 ? [] : [`as submitted: ${fixed.join(', ')}; only a new job changes them`]),
+    ];
+    return { job: retried, notes };
+  } finally {
+    packing.close();
+  }
+}
+
+function hasLocalFiles({ bundles, table }: JobFiles): boolean {
+  return bundles.length > 0 || table?.placeFiles === true;
+}
+
+/** What was made from local files at the submission, and is not made again. */
+function fixedParts({ environment }: JobSummary, { table, run }: JobFiles): string[] {
+  return [
+    run === undefined ? 'the module' : [],
+    table === undefined || table.placeFiles === true ? [] : 'the rows of the shards',
+    environment === undefined ? [] : 'the packages of the environment',
+  ].flat();
+}
+
+/** Empty only if the job's files are known to be the present ones, or it has none. */
+async function staleFilesNotes(client: GridClient, job: JobSummary, order: RetryOrder): Promise<string[]> {
+  const advice = order.fromFlags === true ? 'add --update' : 'set `update`';
+  const notCompared = `the retry uses the files as they were submitted; for the present ones, ${advice}`;
+  try {
+    const files = await client.jobFiles(job.id);
+    const ofModule =
+      files.run === undefined ? ['the retry runs the module as it was submitted; for a changed one, submit the job’s file again'] : [];
+    if (!hasLocalFiles(files)) return ofModule;
+    const objects = [...files.bundles.map(({ object }) => object), ...(files.table?.packs ?? [])];
+    if (objects.reduce((total, { size }) => total + size, 0) > MAX_COMPARED_BYTES) return [notCompared, ...ofModule];
+    const { differences, packing } = await packPresentFiles(client, job, files, order);
+    packing.close();
+    if (differences.length === 0) return ofModule;
+    return [
+      `the retry uses the files as they were submitted (since then: ${differences.join('; ')}); for the present ones, ${advice}`,
+      ...ofModule,
+    ];
+  } catch (error) {
+    // This is another folder, or the coordinator is too old to list the files. Neither prevents the retry.
+    if (error instanceof GridError) return [notCompared];
+    throw error;
+  }
+}
