@@ -12,6 +12,8 @@ const common = {
 // Vitest's default leaves one core unused, which is half of a two-core machine.
 const parallel = { ...common, maxWorkers: availableParallelism() };
 const setUp = { setupFiles: ['tests/support/property-seed.ts', 'tests/support/signal-guard.ts'] };
+const withGrids = { ...setUp, testTimeout: 600_000, hookTimeout: 600_000 };
+const GRID_SUITES = 'tests/{integration,conformance,faults,e2e,architecture}';
 
 export default defineConfig({
   test: {
@@ -40,24 +42,9 @@ export default defineConfig({
           hookTimeout: 180_000,
         },
       },
-      {
-        test: {
-          ...common,
-          ...setUp,
-          name: 'integration',
-          include: [
-            'tests/integration/**/*.test.ts',
-            'tests/conformance/**/*.test.ts',
-            'tests/faults/**/*.test.ts',
-            'tests/e2e/**/*.test.ts',
-            'tests/architecture/**/*.test.ts',
-          ],
-          testTimeout: 600_000,
-          hookTimeout: 600_000,
-          // These start real grids, whose links and leases time out when another grid takes the cores.
-          fileParallelism: false,
-        },
-      },
+      { test: { ...parallel, ...withGrids, name: 'integration', include: [`${GRID_SUITES}/**/*.test.ts`, '!**/*.slow.test.ts'] } },
+      // These measure or inject faults under load, and their links and leases time out when another grid takes the cores.
+      { test: { ...common, ...withGrids, name: 'serial', include: [`${GRID_SUITES}/**/*.slow.test.ts`], fileParallelism: false } },
     ],
   },
 });

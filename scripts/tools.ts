@@ -118,7 +118,7 @@ const TOOLS: readonly Tool[] = [
     command: 'radosgw',
     args: ['--version'],
     without: 'objects on a real S3 (tests/contract, tests/integration)',
-    files: ['tests/contract/objects-s3.test.ts', GIVEN_SERVERS],
+    files: ['tests/contract/objects-s3.slow.test.ts', GIVEN_SERVERS],
   },
   {
     name: 'webgpu',
@@ -256,7 +256,7 @@ const TOOLS: readonly Tool[] = [
     command: process.env['CORPGRID_GARAGE'] ?? 'garage',
     args: ['--version'],
     without: 'objects on a real Garage, and the credential chain of the AWS SDK',
-    files: ['tests/contract/objects-garage.slow.test.ts', outside('http-proxy')],
+    files: ['tests/contract/objects-garage.test.ts', outside('http-proxy')],
   },
 ];
 

@@ -5,10 +5,16 @@ import { describe, expect, it } from 'vitest';
 
 const ROOT = path.join(import.meta.dirname, '../..');
 /** Three that need a server, and one that needs nothing. */
-const FILES = ['presence-redis.test', 'node-presence.test', 'objects-s3.test', 'guarantees.test'];
+const FILES = ['presence-redis.test', 'node-presence.test', 'objects-garage.test', 'guarantees.test'];
 
 function testWithoutTools(required: string) {
-  const env = { ...process.env, PATH: path.join(ROOT, 'nowhere'), CORPGRID_VULKAN: '', CORPGRID_REQUIRE: required };
+  const env = {
+    ...process.env,
+    PATH: path.join(ROOT, 'nowhere'),
+    CORPGRID_VULKAN: '',
+    CORPGRID_GARAGE: 'garage',
+    CORPGRID_REQUIRE: required,
+  };
   return spawnSync(process.execPath, [path.join(ROOT, 'scripts/test.ts'), ...FILES], { env, encoding: 'utf8' });
 }
 
