@@ -7,11 +7,13 @@ import type { Handler } from '#agent/network/proxy.ts';
 import { MIB } from '#contract/primitives.ts';
 import { proxyFor, type ProxySettings } from '#runtime/net/proxy.ts';
 
+import { pageLinks } from './page-links.ts';
 import { hasCredentials, type Source } from './sources/source.ts';
 
 /**
  * Serves a source under a made-up host name, and adds its credentials on the way. The credentials never enter the sandbox, where the code of
- * packages runs. That code can read packages through the relay, and nothing else.
+ * packages runs. That code can read what is below the source's path, and the files that its pages list. The same host and login may
+ * serve other teams' archives, which stay out of reach.
  */
 
 const MAX_REDIRECTS = 5;
@@ -30,22 +32,32 @@ export interface RelayOptions {
   readonly authorities: readonly string[];
 }
 
-/** An index keeps its files beside its pages. Below `/-/`, an npm registry has its API for accounts and tokens. */
-export function mayRelay({ url }: Source, pathname: string): boolean {
-  const decoded = pathname.replaceAll(/%([0-9a-f]{2})/gi, (_, hex: string) => String.fromCodePoint(Number.parseInt(hex, 16)));
+function decodedPath(pathname: string): string {
+  return pathname.replaceAll(/%([0-9a-f]{2})/gi, (_, hex: string) => String.fromCodePoint(Number.parseInt(hex, 16)));
+}
+
+/**
+ * Below `/-/`, an npm registry has its archives and its API for accounts and tokens.
+ *
+ * @param linked the decoded paths of the files that relayed pages have listed
+ */
+export function mayRelay({ url }: Source, pathname: string, linked: ReadonlySet<string> = new Set()): boolean {
+  const decoded = decodedPath(pathname);
   if (/(^|\/)\.\.|[;\\%]/.test(decoded)) return false;
-  if (PACKAGE_FILE.test(decoded)) return true;
   const base = url.pathname.replace(/\/$/, '');
-  return `${pathname}/`.startsWith(`${base}/`) && !decoded.slice(decodeURIComponent(base).length).includes('/-/');
+  const isBelow = `${pathname}/`.startsWith(`${base}/`);
+  if (PACKAGE_FILE.test(decoded)) return isBelow || linked.has(decoded.replace(/\.metadata$/, ''));
+  return isBelow && !decoded.slice(decodeURIComponent(base).length).includes('/-/');
 }
 
 export function createRelay(options: RelayOptions): Handler {
   const { source, alias, hasLinks } = options;
   const { url: base, token = '', tokenAt = 0 } = source;
+  const linked = new Set<string>();
   return async (request, response, { path, note }) => {
     const [pathname = ''] = path.split('?');
-    if ((request.method !== 'GET' && request.method !== 'HEAD') || !mayRelay(source, pathname)) {
-      note(`a request to ${base.host} was refused: a build may only download packages there`);
+    if ((request.method !== 'GET' && request.method !== 'HEAD') || !mayRelay(source, pathname, linked)) {
+      note(`a request to ${base.host} was refused: a build may only download the packages of its source there`);
       return void response.writeHead(403).end();
     }
     const left = new AbortController();
@@ -55,7 +67,13 @@ export function createRelay(options: RelayOptions): Handler {
       const url = new URL(base.origin + path.slice(0, tokenAt) + token + path.slice(tokenAt));
       const reply = await fetchSource(url, request, options, { signal: left.signal, dispatchers });
       if (reply.status === 401) note(`${base.host} refused the builder’s credentials`);
-      await (hasLinks && isPage(reply, request) ? sendPage(reply, response, base.origin, alias) : sendFile(reply, response, source));
+      if (!hasLinks || !isPage(reply, request)) return await sendFile(reply, response, source);
+      const [page, type] = [await readPage(reply, base.origin, alias), reply.headers.get('content-type') ?? ''];
+      for (const link of pageLinks(page, type)) {
+        const target = URL.parse(link, alias + pathname);
+        if (target?.origin === alias) linked.add(decodedPath(target.pathname));
+      }
+      response.writeHead(200, { 'content-type': type }).end(page);
     } catch (error) {
       const { cause, name } = error as Error & { cause?: NodeJS.ErrnoException };
       if (!left.signal.aborted) note(`cannot reach ${base.host}: ${cause?.code ?? name}`);
@@ -77,7 +95,7 @@ async function fetchSource(
   const { Agent, fetch, ProxyAgent } = await import('undici');
   const tls = { ca: [...authorities] };
   const headers = Object.fromEntries(REQUEST_HEADERS.flatMap((name) => (typeof given[name] === 'string' ? [[name, given[name]]] : [])));
-  // Never a range of a page: `sendPage` removes credentials only from a whole one.
+  // Never a range of a page: `readPage` removes credentials only from a whole one.
   if (PACKAGE_FILE.test(first.pathname)) Object.assign(headers, { 'accept-encoding': 'identity' }, given.range && { range: given.range });
   for (let [url, hops] = [first, 0]; ; hops++) {
     const proxy = settings && proxyFor(url, settings);
@@ -105,7 +123,7 @@ function isPage({ status, headers, url }: Response, { method }: IncomingMessage)
 }
 
 /** Makes the page's links to the source lead through the relay. Some indexes repeat the credentials in their links. */
-async function sendPage(reply: Response, response: ServerResponse, origin: string, alias: string): Promise<void> {
+async function readPage(reply: Response, origin: string, alias: string): Promise<string> {
   const chunks: Uint8Array[] = [];
   let size = 0;
   for await (const chunk of (reply.body ?? []) as AsyncIterable<Uint8Array>) {
@@ -117,8 +135,7 @@ async function sendPage(reply: Response, response: ServerResponse, origin: strin
     `https?://(?:[^/@"\\s]*@)?${host.replaceAll(/[.[\]]/g, '\\$&')}(?::${protocol === 'https:' ? 443 : 80})?(?=/)`,
     'g',
   );
-  response.writeHead(200, { 'content-type': reply.headers.get('content-type') ?? '' });
-  response.end(Buffer.concat(chunks).toString().replaceAll(links, alias));
+  return Buffer.concat(chunks).toString().replaceAll(links, alias);
 }
 
 async function sendFile({ status, ok, headers, body }: Response, response: ServerResponse, source: Source): Promise<void> {

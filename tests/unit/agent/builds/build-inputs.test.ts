@@ -70,6 +70,28 @@ test('a request for a range of a page does not reveal the credentials in its lin
   expect((await getRange('/a.whl')).status).toBe(206);
 });
 
+test.each([
+  ['an HTML index', 'text/html', '<a class="f" href="../../files/a&#43;1.whl#sha256=0">/private/backup.zip</a>'],
+  ['a JSON index', 'application/vnd.pypi.simple.v1+json', '{"files":[{"url":"/files/a%2B1.whl"}],"versions":["1"]}'],
+  ['an npm registry', 'application/json', '{"versions":{"1":{"dist":{"tarball":"ORIGIN/files/a+1.whl"}}},"url":"/private/backup.zip"}'],
+])('the login of %s reaches no archive that its pages do not list', async (_name, type, page) => {
+  const origin = await serve((_request, response) => response.writeHead(200, { 'content-type': type }).end(page.replace('ORIGIN', origin)));
+  const source = { url: new URL(`${origin}/simple`), authorization: 'Basic dTpw' };
+  const handler = createRelay({ source, alias: 'http://source-1.invalid', hasLinks: true, proxy: undefined, authorities: [] });
+  const relay = await serve((request, response) => void handler(request, response, { path: request.url ?? '', note: () => undefined }));
+  const statuses = [];
+  for (const path of [
+    '/files/a%2B1.whl',
+    '/simple/a/',
+    '/files/a%2B1.whl',
+    '/files/a+1.whl.metadata',
+    '/private/backup.zip',
+    '/simple2/b.conda',
+  ])
+    statuses.push((await fetch(relay + path)).status);
+  expect(statuses).toEqual([403, 200, 200, 200, 403, 403]);
+});
+
 describe('locks', () => {
   test('a Python package from a URL is not replaced by the index’s package of that name', () => {
     const output =
