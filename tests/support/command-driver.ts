@@ -14,8 +14,8 @@ import { type Command, type Finished, runCommand } from './run-command.ts';
 export const { sandbox } = await findSandbox();
 
 /** A process driver in the real sandbox for the enclosing suite. Its folder has the mode 700, like an agent's state folder. */
-export function commandDriver(context: Partial<DriverContext> = {}) {
-  const folder = realpathSync(mkdtempSync(path.join(tmpdir(), 'corpgrid-commands-')));
+export function commandDriver(context: Partial<DriverContext> = {}, parent = tmpdir()) {
+  const folder = realpathSync(mkdtempSync(path.join(parent, 'corpgrid-commands-')));
   const driver = createProcessDriver({ host: realHost(), sandbox, gpus: null, trialFolder: folder, ...context });
   const sandboxes = (): string[] => readdirSync(folder).filter((name) => name.startsWith('sandbox-'));
   afterAll(async () => {

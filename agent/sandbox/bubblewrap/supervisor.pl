@@ -5,7 +5,7 @@
 # module, so a minimal Perl is enough. It must stay so: inside an image, a module would come from the image (host-perl.ts).
 #
 # The command runs as the same user but cannot interfere: process 1 receives no signals from its own namespace, its /proc entries are closed
-# by PR_SET_DUMPABLE, and the seccomp filter refuses to change its resource limits.
+# by PR_SET_DUMPABLE, and the seccomp filter refuses to change its resource limits. A change of its scheduling ends the sandbox.
 use v5.14;
 
 # kill(-1) and the cleanup of /tmp would be destructive anywhere else.
@@ -13,9 +13,11 @@ $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
 
 my %SYSCALLS = (
   x64 => { close => 3, sigprocmask => 14, sendmsg => 46, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
-    clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332 },
+    clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
+    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315 },
   arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
-    clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291 },
+    clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
+    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275 },
 );
 my $NUMBER = $SYSCALLS{ $ARGV[0] };
 my %RLIMIT = (fsize => 1, stack => 3, core => 4, nproc => 6, nofile => 7, nice => 13, rtprio => 14);
@@ -24,6 +26,7 @@ my ($WNOHANG, $WALL, $O_CLOEXEC, $SIGKILL) = (1, 0x40000000, 0x80000, 9);
 my ($AT_FDCWD, $AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO) = (-100, 0x100, 0x180);
 my ($CLOCK_MONOTONIC, $CLOCK_REALTIME_COARSE) = (1, 5);
 my ($AF_INET, $NONBLOCKING_STREAM, $SOL_SOCKET, $SCM_RIGHTS) = (2, 0x801, 1, 1);
+my ($PROT_READ_WRITE, $MAP_SHARED, $IOPRIO_WHO_PROCESS) = (3, 1, 1);
 my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
 my $GRACE_SECONDS = 1;
 my $TICK_SECONDS = 0.1;
@@ -90,7 +93,7 @@ sub take_entries {
   return @paths;
 }
 
-# The inode and its change time, which every modification sets and no program can set back. Perl's lstat has only whole seconds. On a file
+# The inode and its change time, which no program can set back. Perl's lstat has only whole seconds. On a file
 # system that has no more either, the result never repeats, so nothing is kept.
 sub attributes {
   my ($path, $statx) = (shift, "\0" x 256);
@@ -104,6 +107,27 @@ sub attributes {
 sub wait_for_tick {
   my $tick = now($CLOCK_REALTIME_COARSE);
   select undef, undef, undef, 0.001 while now($CLOCK_REALTIME_COARSE) == $tick;
+}
+
+# Whether a write to a mapped page that was read first sets the change time. On tmpfs it does not, so no copy can be kept there.
+sub notices_mapped_writes {
+  my $path = '/work/.corpgrid-probe';
+  chmod 0755, '/work';
+  return 0 if -e $path || -l $path;
+  open my $file, '+>', $path or return 0;
+  syswrite $file, 'ab';
+  my $before = attributes($path);
+  wait_for_tick();
+  my $page = syscall $NUMBER->{mmap}, 0, 1, $PROT_READ_WRITE, $MAP_SHARED, fileno $file, 0;
+  if ($page != -1) {
+    my $first = unpack 'P1', pack 'Q', $page;
+    sysseek $file, 1, 0;
+    syscall $NUMBER->{read}, fileno $file, $page, 1;
+    syscall $NUMBER->{munmap}, $page, 1;
+  }
+  my $is_noticed = attributes($path) ne $before;
+  unlink $path;
+  return 0 + $is_noticed;
 }
 
 sub remove {
@@ -141,6 +165,10 @@ sub create {
 
 sub reset_folders {
   my (%kept, @folders, $has_created);
+  # Probed before the second command, so that a sandbox for one command does not pay for it.
+  state $keeps_copies;
+  $keeps_copies //= notices_mapped_writes() if %created;
+  %created = () unless $keeps_copies;
   prune('/work', 0755, \%kept);
   prune($_, 01777, \%kept) for '/tmp', '/dev/shm';
   for my $path (@shared_paths, @_) {
@@ -151,12 +179,21 @@ sub reset_folders {
     # A command's own files are never kept: the next command's have the same source paths.
     $has_created = $created{$path} = "$wanted " . attributes($path) unless $own{$path};
   }
-  wait_for_tick() if $has_created;
+  wait_for_tick() if $has_created && ($keeps_copies // 1);
   utime $file_time, $file_time, @folders if @folders;
+}
+
+# What the next command would inherit: priority and policy, cores, I/O priority, and the priority of the session.
+sub scheduling {
+  my ($attributes, $cores) = ("\0" x 56, "\0" x 1024);
+  syscall $NUMBER->{sched_getattr}, 0, $attributes, 56, 0;
+  syscall $NUMBER->{sched_getaffinity}, 0, 1024, $cores;
+  return join ' ', $attributes, $cores, syscall($NUMBER->{ioprio_get}, $IOPRIO_WHO_PROCESS, 0), contents('/proc/self/autogroup');
 }
 
 # Closed TCP connections block their ports, and System V objects outlive their processes.
 sub is_reusable {
+  return 0 if scheduling() ne shift;
   return 0 if contents('/proc/net/sockstat') =~ / tw [1-9]/;
   return 0 + !grep { contents("/proc/sysvipc/$_") =~ /\n./ } qw(shm sem msg);
 }
@@ -213,6 +250,7 @@ sub run {
   else { open $stdout, '+<', $stdout_path or die "cannot open the output: $!\n" }
   pipe $pipes{e}, my $stderr or die "pipe: $!\n";
   pipe my $start_errors, my $start_errors_end or die "pipe: $!\n";
+  my $scheduling = scheduling();
   report('s', '');
   my $main = start(\@argv, \@environment, $folder, $file_limit, $start_errors_end, $stdin, $stdout, $stderr);
   close $_ for $stdin, $stdout, $stderr, $start_errors_end;
@@ -268,7 +306,7 @@ sub run {
   while (my @sources = readable(0, values %pipes)) { $relay->($_) for @sources }
   sysread $start_errors, my $errno, 16;
   # A command must not be able to kill the supervisor with a folder that cannot be removed.
-  my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable() } // 0;
+  my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable($scheduling) } // 0;
   report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
 }
 

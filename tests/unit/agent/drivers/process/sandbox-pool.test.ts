@@ -51,6 +51,8 @@ describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
   it.each([
     ['folders that are too deep to reset', `perl -e 'for (1 .. 30) { mkdir "d" x 200; chdir "d" x 200 }'`],
     ['such folders beside its stdout', `cd /corpgrid/out; perl -e 'for (1 .. 30) { mkdir "d" x 200; chdir "d" x 200 }'`],
+    ['the supervisor at a lower priority', `perl -e 'setpriority 0, 1, 19'`],
+    ['the supervisor on one core', 'taskset -p 1 1'],
     ['a read-only file in another folder', 'mv data moved'],
     [
       'a port that is still blocked',
@@ -67,6 +69,26 @@ describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
     await run({ job: 'late', run: 'true', started: (running) => (pause = () => running.pause()) });
     expect(await outputOf({ job: 'late', run: WARMTH, started: () => pause() })).toBe('warm\n');
   });
+});
+
+describe.runIf(sandbox.takesPrograms && process.platform === 'linux').each([
+  ['a disk', '/var/tmp'],
+  ['a tmpfs', '/dev/shm'],
+])('a warm sandbox on %s', (_name, parent) => {
+  const { folder, outputOf } = commandDriver({}, parent);
+
+  it('shows no shard what an earlier one wrote to a mapped file', async () => {
+    const process = { layers: [writeLayer(folder, { data: 'original' })] };
+    const run = `${WARMTH}; /usr/bin/python3 -c 'import mmap; f = open("data", "r+b"); m = mmap.mmap(f.fileno(), 0); print(m[:].decode()); m[:] = b"altered!"'`;
+    const outputs = [await outputOf({ run, process }), await outputOf({ run, process }), await outputOf({ run, process })];
+    expect(outputs).toEqual(['cold\noriginal\n', 'warm\noriginal\n', 'warm\noriginal\n']);
+  });
+
+  if (parent === '/var/tmp')
+    it('keeps the copies that no shard has changed', async () => {
+      const command = { job: 'kept', run: 'stat -c %z data', process: { layers: [writeLayer(folder, { data: 'original' })] } };
+      expect(await outputOf(command)).toBe(await outputOf(command));
+    });
 });
 
 describe.runIf(sandbox.takesPrograms)('an idle sandbox', () => {
