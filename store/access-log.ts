@@ -25,6 +25,8 @@ export interface SignInCodeRow {
   readonly name: string;
   readonly role: Role;
   readonly expiresAt: number;
+  /** The key that asked for the link; null for the link that a coordinator prints at its start. */
+  readonly issuedBy: string | null;
 }
 
 /** The audit log, and sign-ins to the web UI. */

@@ -33,6 +33,7 @@ import { ListedJobs } from './migrations/2026-12-22-listed-jobs.ts';
 import { CommandJobs } from './migrations/2026-12-26-command-jobs.ts';
 import { RangeTables } from './migrations/2026-12-26-range-tables.ts';
 import { ReusedShards } from './migrations/2026-12-26-reused-shards.ts';
+import { SignInIssuers } from './migrations/2026-12-28-sign-in-issuers.ts';
 import { SealedAttempts } from './migrations/2026-12-26-sealed-attempts.ts';
 import { ObjectOwners } from './migrations/2026-12-26-object-owners.ts';
 import { Projectors } from './migrations/2026-12-26-projectors.ts';
@@ -83,4 +84,5 @@ export const migrations = [
   { name: '2026-12-27-environment-builders', class: EnvironmentBuilders },
   { name: '2026-12-28-device-pools', class: DevicePools },
   { name: '2026-12-28-failed-files', class: FailedFiles },
+  { name: '2026-12-28-sign-in-issuers', class: SignInIssuers },
 ];

@@ -14,11 +14,11 @@ export interface SignInLink {
 /** Creates a link that signs one browser in, once. */
 export async function createSignInLink(
   store: Pick<AccessLogMethods, 'createSignInCode'>,
-  { tenant, name, role }: Pick<SignInCodeRow, 'tenant' | 'name' | 'role'>,
+  { tenant, name, role, keyId }: Pick<SignInCodeRow, 'tenant' | 'name' | 'role'> & { readonly keyId?: string },
   { random, now }: { readonly random: RandomBytes; readonly now: number },
 ): Promise<SignInLink> {
   const { code, hash } = makeSignInCode(random, sha256);
   const expiresAt = now + CODE_VALID_MS;
-  await store.createSignInCode({ hash, tenant, name, role, expiresAt });
+  await store.createSignInCode({ hash, tenant, name, role, expiresAt, issuedBy: keyId ?? null });
   return { path: `/#code=${code}`, expiresAt };
 }

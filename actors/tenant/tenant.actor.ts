@@ -114,7 +114,7 @@ export const tenantActor = defineActor({
     return {
       authenticate: (key) => knownKeys.find(key, context.clock.now()) ?? reauthenticate(key),
       reauthenticate,
-      async createKey({ tenant, name, role, models, ttlSeconds, session }) {
+      async createKey({ tenant, name, role, models, ttlSeconds, session, issuedBy }) {
         const { id, key, hash } = makeApiKey(randomBytes, sha256);
         const createdAt = context.clock.wall();
         const row = {
@@ -127,6 +127,7 @@ export const tenantActor = defineActor({
           ...(ttlSeconds !== undefined && { expiresAt: createdAt + ttlSeconds * 1_000 }),
           ...(models !== undefined && { models }),
           ...(session === true && { session }),
+          ...(issuedBy !== undefined && { issuedBy }),
         };
         await refuseWhileUnavailable(() => store.createApiKey(row, hash));
         return { key, row };
@@ -135,7 +136,7 @@ export const tenantActor = defineActor({
         return refuseWhileUnavailable(() => store.listApiKeys());
       },
       async revokeKey(id) {
-        const revoked = await refuseWhileUnavailable(() => store.revokeApiKey(id, context.clock.wall()));
+        const revoked = await refuseWhileUnavailable(() => revokeWithSessions(store, id, context.clock.wall()));
         revocations += 1;
         knownKeys.forgetAll();
         return revoked;
@@ -160,6 +161,13 @@ export const tenantActor = defineActor({
     };
   },
 });
+
+async function revokeWithSessions(store: TenantArgs['services']['store'], id: string, at: number): Promise<boolean> {
+  const isRevoked = await store.revokeApiKey(id, at);
+  // Also if the key was revoked before: that attempt may have ended between the two steps.
+  for (const key of await store.listApiKeys()) if (key.issuedBy === id) await revokeWithSessions(store, key.id, at);
+  return isRevoked;
+}
 
 function principalOf(row: ApiKeyRow | undefined): Principal | null {
   if (row === undefined) return null;

@@ -21,6 +21,7 @@ export interface NewKey extends Omit<Principal, 'keyId' | 'job' | 'pools'> {
   /** Absent: the key does not expire. */
   readonly ttlSeconds?: number | undefined;
   readonly session?: true;
+  readonly issuedBy?: string;
 }
 
 export const TenantProtocol = protocol('tenant', {
@@ -31,6 +32,7 @@ export const TenantProtocol = protocol('tenant', {
   /** Returns the new key once. Only its hash is stored. */
   createKey: ask<NewKey, { key: string; row: ApiKeyRow }>(),
   listKeys: ask<void, readonly ApiKeyRow[]>(),
+  /** Also revokes the sessions from the key's sign-in links. */
   revokeKey: ask<string, boolean>(),
   /** Devices of one owner count as one voter, and trusted devices decide alone. */
   createToken: ask<

@@ -25,6 +25,8 @@ export interface KeySummary {
   readonly models?: readonly string[];
   /** The key was made by a sign-in to the web UI. */
   readonly session?: true;
+  /** The key that asked for this session's sign-in link. Revoking it ends the session. */
+  readonly issuedBy?: string;
 }
 
 /** A valid enrolment token without its secret. Times are milliseconds since 1970. */

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { ASK } from '#actors/ask-deadlines.ts';
 import { secretHash } from '#actors/tenant/key.ts';
 import { createSignInLink } from '#actors/tenant/sign-in-code.ts';
-import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import type { NewKey } from '#actors/tenant/tenant.protocol.ts';
 import type { SignInMethods } from '#contract/api/access.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -24,6 +24,12 @@ export const Callback = z.strictObject({
   verifier: z.string().regex(/^[\w-]{43}$/, 'expected the verifier from /api/sign-in/oidc/start'),
 });
 
+function linkEnded(): GridError {
+  return new GridError('UNAUTHENTICATED', 'the sign-in link has expired or was already used', {
+    fix: 'an administrator gets a new one with `corpgrid keys link`',
+  });
+}
+
 /** Sign-in to the web UI. Each way ends in a session: an API key that expires. No cookie is involved. */
 export function signInRoutes(app: FastifyInstance, { tenants, services, host, randomBytes, oidc: settings }: GatewayArgs): void {
   const provider = settings && createOidc(settings, services.log);
@@ -33,9 +39,21 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
     throw new GridError('NOT_FOUND', 'this grid has no OpenID provider', { fix: 'sign in with an API key, or see docs/security.md' });
   }
 
-  async function startSession(request: FastifyRequest, reply: FastifyReply, user: Omit<Principal, 'keyId'>): Promise<FastifyReply> {
+  /** How long a session from this key's link may last. */
+  async function secondsLeft(issuer: string): Promise<number> {
+    const key = await services.store.findApiKey(issuer);
+    if (key?.revokedAt !== null) return 0;
+    return Math.min(SESSION_SECONDS, Math.floor(((key.expiresAt ?? Infinity) - host.clock.wall()) / 1_000));
+  }
+
+  async function startSession(request: FastifyRequest, reply: FastifyReply, user: NewKey): Promise<FastifyReply> {
     const { tenant, name, role } = user;
-    const { key, row } = await tenants.createKey({ tenant, name, role, ttlSeconds: SESSION_SECONDS, session: true }, ASK);
+    const { key, row } = await tenants.createKey({ ttlSeconds: SESSION_SECONDS, ...user, session: true }, ASK);
+    // A revocation of the issuer at the same moment may not have seen this session.
+    if (user.issuedBy !== undefined && (await secondsLeft(user.issuedBy)) <= 0) {
+      await tenants.revokeKey(row.id, ASK);
+      throw linkEnded();
+    }
     identify(request, { by: { keyId: row.id, tenant, name, role } });
     return reply
       .code(201)
@@ -54,10 +72,11 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
   app.post('/api/sign-in', async (request, reply) => {
     const { code } = parse(Code, request.body);
     const user = await services.store.takeSignInCode(secretHash(code, sha256), host.clock.wall());
-    if (user !== null) return startSession(request, reply, { ...user, name: `${user.name.slice(0, 110)} (web UI)` });
-    throw new GridError('UNAUTHENTICATED', 'the sign-in link has expired or was already used', {
-      fix: 'an administrator gets a new one with `corpgrid keys link`',
-    });
+    if (user === null) throw linkEnded();
+    const { tenant, role, issuedBy } = user;
+    const issued = issuedBy === null ? undefined : { issuedBy, ttlSeconds: await secondsLeft(issuedBy) };
+    if (issued !== undefined && issued.ttlSeconds <= 0) throw linkEnded();
+    return startSession(request, reply, { tenant, role, name: `${user.name.slice(0, 110)} (web UI)`, ...issued });
   });
 
   app.post('/api/sign-in/oidc/start', async (_request, reply) => {

@@ -33,6 +33,7 @@ export const ApiKey = defineEntity({
     /** A JSON array of the models that the key may use; null: all. */
     models: p.text().nullable(),
     session: p.boolean().default(false),
+    issuedBy: p.text().nullable(),
   },
 });
 
@@ -91,6 +92,7 @@ export const SignInCode = defineEntity({
     name: p.text(),
     role: p.text(),
     expiresAt: p.bigint('number'),
+    issuedBy: p.text().nullable(),
   },
 });
 

@@ -53,16 +53,16 @@ export function accessLogMethods(db: Database): AccessLogMethods {
       await sql`delete from audit_events where at < ${before}`.execute(db);
       await sql`delete from audit_events where id <= (select max(id) from audit_events) - ${keep}`.execute(db);
     },
-    async createSignInCode({ hash, tenant, name, role, expiresAt }) {
+    async createSignInCode({ hash, tenant, name, role, expiresAt, issuedBy }) {
       await sql`
-        insert into sign_in_codes (hash, tenant, name, role, expires_at)
-        values (${hash}, ${tenant}, ${storableText(name)}, ${role}, ${expiresAt})
+        insert into sign_in_codes (hash, tenant, name, role, expires_at, issued_by)
+        values (${hash}, ${tenant}, ${storableText(name)}, ${role}, ${expiresAt}, ${issuedBy})
       `.execute(db);
     },
     async takeSignInCode(hash, at) {
       const { rows } = await sql<SignInCodeRow>`
         delete from sign_in_codes where hash = ${hash} and expires_at > ${at}
-        returning hash, tenant, name, role, expires_at as "expiresAt"
+        returning hash, tenant, name, role, expires_at as "expiresAt", issued_by as "issuedBy"
       `.execute(db);
       return rows[0] ?? null;
     },

@@ -35,7 +35,7 @@ export async function revokeApiKey(orm: MikroORM, id: string, at: number): Promi
 
 /** Leaves out the hash. */
 function apiKeyRow(key: InferEntity<typeof ApiKey>): ApiKeyRow {
-  const { id, tenant, name, role, createdAt, revokedAt = null, expiresAt = null, models = null, session } = key;
+  const { id, tenant, name, role, createdAt, revokedAt = null, expiresAt = null, models = null, session, issuedBy = null } = key;
   return {
     id,
     tenant,
@@ -44,6 +44,7 @@ function apiKeyRow(key: InferEntity<typeof ApiKey>): ApiKeyRow {
     createdAt,
     revokedAt,
     ...(expiresAt !== null && { expiresAt }),
+    ...(issuedBy !== null && { issuedBy }),
     ...(models !== null && { models: JSON.parse(models) as string[] }),
     ...(session && { session: true }),
   };

@@ -105,6 +105,21 @@ export function rolesSuite(sceneOf: () => Scene): void {
     expect(await admin.post('/api/sign-out')).toMatchObject({ revoked: false });
   });
 
+  it('sign-in links and their sessions end with the key that asked for them', async () => {
+    const { admin, url } = sceneOf();
+    const leaver = await newKey({ role: 'admin', ttlSeconds: 3_600 });
+    const linkOf = async (client: GridClient) => ({
+      code: ((await client.post('/api/sign-in/links')) as { path: string }).path.split('=')[1],
+    });
+    const session = (await admin.post('/api/sign-in', await linkOf(leaver.client))) as Holder;
+    expect(session.expiresAt - session.createdAt).toBeLessThanOrEqual(3_600_000);
+    const browser = createGridClient({ url, key: session.key });
+    const links = [await linkOf(leaver.client), await linkOf(browser)];
+    await admin.post(`/api/keys/${leaver.id}/revoke`);
+    await expect(browser.whoami()).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
+    for (const link of links) await expect(admin.post('/api/sign-in', link)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
+  });
+
   it('a tenant reads what was done to its jobs, also by an admin, and nothing of others', async () => {
     const scene = sceneOf();
     const job = await the.cancelledJob(scene);
