@@ -31,7 +31,7 @@ export interface Outputs {
   /** Measures and reads the outputs that these votes do not contain. */
   measured(votes: readonly Pick<VoteMessage, 'output' | 'bytes'>[]): Promise<Measured>;
   /** Returns an upload URL, unless another device has already uploaded the same output. */
-  leaveToUpload(output: ObjectRef): Promise<{ put?: SignedRequest }>;
+  leaveToUpload(output: ObjectRef): Promise<{ put?: SignedRequest; hasRoom: boolean }>;
 }
 
 /** Access to the outputs of votes, inline or in the object store. Without a `comparator`, outputs are compared byte by byte. */
@@ -84,7 +84,10 @@ export function createOutputs(
     async leaveToUpload(output) {
       await retrying(() => recordWanted([output]));
       const isThere = (await lookUp(output.sha256)) !== null;
-      return isThere ? {} : { put: await objects.presignPut(output, UPLOAD_TTL_SECONDS) };
+      if (isThere) return { hasRoom: true };
+      // The upload itself reports a store that cannot be read.
+      const hasRoom = await objects.hasRoom?.(output.size).catch(() => true);
+      return { put: await objects.presignPut(output, UPLOAD_TTL_SECONDS), hasRoom: hasRoom ?? true };
     },
   };
 }

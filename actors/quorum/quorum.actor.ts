@@ -8,6 +8,7 @@ import type { JobRow } from '#store/rows.ts';
 
 import { AUDIT_SHARE, auditCoin } from './audit-coin.ts';
 import { Ballots, type Rows } from './ballots.ts';
+import { OutputRoom } from './output-room.ts';
 import { createOutputs, NOTHING_MEASURED, type Measured } from './outputs.ts';
 import { QuorumProtocol } from './quorum.protocol.ts';
 import type { Rule } from './quorum.state.ts';
@@ -157,12 +158,16 @@ export const quorumActor = defineActor({
       return quarantine === null ? null : `the device is in quarantine for this app: ${quarantine}`;
     }
 
-    function offered({ fence, index, output, device, from }: OutputOffer): void {
+    const room = new OutputRoom(owner, services.log);
+
+    function offered(offer: OutputOffer): void {
+      const { fence, index, output, device, from } = offer;
       const reason = refusalOfOffer({ index, output, device }, leases.get(fenceText(fence)), job.spec.limits.outputMiB * MIB);
       if (reason !== null) return void from.voteSettled({ fence, outcome: 'refused', reason });
       context.pipe(outputs.leaveToUpload(output), (result) => {
         if (!result.ok) throw result.error;
-        from.upload({ fence, ...result.value });
+        const { hasRoom, ...leave } = result.value;
+        if (hasRoom || !room.lacking(offer, context.clock.now())) from.upload({ fence, ...leave });
       });
     }
 

@@ -43,8 +43,11 @@ export function jobCommands(program: Command): void {
       if (options.why === true || options.shard !== undefined) {
         if (id === undefined) throw new GridError('BAD_REQUEST', 'a job is required', { path: 'ID', fix: 'corpgrid jobs ID --why' });
         const index = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, 1_000_000);
-        const why = await client.why(await findJob(client, id, newest), index);
-        return options.json ? printJson(why) : printWhy(why, index);
+        const found = await findJob(client, id, newest);
+        const [why, { warning }] = await Promise.all([client.why(found, index), client.job(found)]);
+        if (options.json) return printJson(why);
+        if (warning !== undefined) print(`warning: ${warning}`);
+        return printWhy(why, index);
       }
       if (id !== undefined) {
         const job = await client.job(await findJob(client, id, newest));

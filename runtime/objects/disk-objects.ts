@@ -86,10 +86,14 @@ export async function openDiskObjects({
   const folderOf = (sha256: string): string => dirname(fileOf(sha256));
   const stagedFileOf = (area: string, sha256: string): string => join(staged, `${area}-${checkedName(sha256)}`);
 
+  async function hasRoom(bytes: number): Promise<boolean> {
+    const { bavail, blocks, bsize } = await statfs(uploads);
+    return bavail * bsize - bytes >= (reserveBytes ?? objectReserve(blocks * bsize));
+  }
+
   /** @throws GridError UNREACHABLE if writing this many bytes would use up the reserve */
   async function checkFreeSpace(bytes: number): Promise<void> {
-    const { bavail, blocks, bsize } = await statfs(uploads);
-    if (bavail * bsize - bytes < (reserveBytes ?? objectReserve(blocks * bsize))) throw noSpace(folder);
+    if (!(await hasRoom(bytes))) throw noSpace(folder);
   }
 
   async function store(
@@ -159,6 +163,7 @@ export async function openDiskObjects({
       }
     },
 
+    hasRoom,
     endUploads: async (before) => (await removeOlder(uploads, before)) + (await removeOlder(staged, before)),
 
     async headStaged(tenant, sha256) {
