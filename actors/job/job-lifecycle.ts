@@ -1,3 +1,4 @@
+import { revokedBuilder } from '#actors/environments/revoked-builder.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -7,6 +8,8 @@ import { createJobSealing } from './job-sealing.ts';
 import { createJobStart, needsPreparation } from './job-start.ts';
 import type { ShardFailure } from './job.protocol.ts';
 import { CONTROLS, type Control, isFinal } from './job.state.ts';
+
+const BUILDER_CHECK_MS = 5_000;
 
 /** Moves a job through the states of job.state.ts, and tells placement and the job's children what follows from each. */
 export class JobLifecycle {
@@ -62,6 +65,7 @@ export class JobLifecycle {
     const { job } = this.#parts;
     this.startIfReady();
     this.#watchDeadline();
+    if (job.row.spec.environment !== undefined) this.#watchBuilder();
     this.advance();
     // An earlier incarnation may have ended the job without publishing that, and this one stops at once.
     if (isFinal(job.state)) job.flush();
@@ -106,12 +110,26 @@ export class JobLifecycle {
     const { deadlineSeconds } = job.row.spec;
     if (deadlineSeconds === undefined || isFinal(job.state)) return;
     const left = job.row.submittedAt + deadlineSeconds * 1_000 - context.clock.wall();
-    context.after(Math.max(0, left), () => {
-      const reason = `its deadline passed, ${deadlineSeconds} s after it was submitted`;
-      context.pipe(job.move(['queued', 'running', 'paused'], 'failed', reason), (result) => {
-        if (!result.ok) throw result.error;
-        if (result.value) this.#finish();
-      });
+    context.after(Math.max(0, left), () => this.#fail(`its deadline passed, ${deadlineSeconds} s after it was submitted`));
+  }
+
+  /** Any coordinator may revoke a device, so the store is asked. */
+  #watchBuilder(): void {
+    const { context, job, args } = this.#parts;
+    context.after(BUILDER_CHECK_MS, () =>
+      context.pipe(revokedBuilder(args.services.store, job.row), (result) => {
+        // If the database is unavailable, the next check asks again.
+        if (result.ok && result.value !== null) this.#fail(result.value);
+        this.#watchBuilder();
+      }),
+    );
+  }
+
+  #fail(reason: string): void {
+    const { context, job } = this.#parts;
+    context.pipe(job.move(['queued', 'running', 'paused'], 'failed', reason), (result) => {
+      if (!result.ok) throw result.error;
+      if (result.value) this.#finish();
     });
   }
 

@@ -1,3 +1,4 @@
+import { revokedBuilder } from '#actors/environments/revoked-builder.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
@@ -90,6 +91,8 @@ export function createJobSealing(options: JobSealingOptions): () => void {
     const evidence = await review();
     if (evidence === null) return;
     if (job.state !== 'sealing' && !(await job.move(['running'], 'sealing'))) return;
+    const revoked = await revokedBuilder(store, job.row);
+    if (revoked !== null) return void (await job.move(['sealing'], 'failed', revoked));
     if (evidence.staleMerge)
       return void (await job.move(['sealing'], 'failed', 'a map result was corrected after the merge had run: submit the job again'));
     // A client that sees the job end must find its logs.

@@ -118,6 +118,22 @@ for (const source of ['its own build', 'the cache']) {
   });
 }
 
+for (const when of ['while it waits', 'just before its last result']) {
+  scenario(`an open job fails if the builder of its environment is revoked ${when}`, async (grid, stage) => {
+    const first = await grid.addMachine('first', true);
+    await grid.run();
+    const id = await grid.submit({ constraints: { excludeDevices: [first.id] } });
+    await grid.revoke(first.id);
+    if (when !== 'while it waits') await grid.addMachine('second', false);
+    await stage.host.advance(10_000);
+    expect(await grid.store.findJob(id)).toMatchObject({
+      state: 'failed',
+      reason: expect.stringContaining('was revoked since'),
+    });
+    expect(await grid.store.findManifest(id)).toBeNull();
+  });
+}
+
 scenario('the build of a revoked builder is not accepted later, when no job waited for it', async (grid, stage) => {
   const id = await grid.submit();
   await Promise.all([grid.jobService.control(id, 'cancel', null), stage.host.advance(1_000)]);
