@@ -1,5 +1,6 @@
 import type { FastifyInstance } from 'fastify';
 
+import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -7,18 +8,10 @@ import { GridError } from '#runtime/errors.ts';
 
 /** A JSON body or a socket.io message. A submission with 20,000 inputs fits. */
 export const MAX_JSON_BYTES = 8 * MIB;
-/** Levels of arrays and objects. Code that handles a request may recurse this deep. */
-export const MAX_JSON_DEPTH = 200;
 /** A larger body is read only after its key was checked. An enrolment, which has no key, is smaller. */
 export const MAX_UNAUTHENTICATED_BYTES = 64 * 1024;
 /** All large bodies that are in memory at once. */
 export const MAX_BUFFERED_BODY_BYTES = 1024 * MIB;
-
-export function isTooDeep(value: unknown, levels = MAX_JSON_DEPTH): boolean {
-  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return false;
-  if (levels === 0) return true;
-  return (Array.isArray(value) ? value : Object.values(value)).some((member) => isTooDeep(member, levels - 1));
-}
 
 export function tooDeep(): GridError {
   return new GridError('BAD_REQUEST', `the JSON is nested deeper than the limit of ${MAX_JSON_DEPTH} levels`, {

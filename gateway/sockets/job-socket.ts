@@ -8,13 +8,14 @@ import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { JOBS_AT_ONCE, JobsBefore, type Answer } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
+import { isTooDeep } from '#contract/json-depth.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
 
 import type { AuditLog } from '../access/audit-log.ts';
 import { changesState, denial } from '../access/permissions.ts';
 import type { GatewayArgs } from '../context.ts';
-import { isTooDeep, MAX_JSON_BYTES, tooDeep } from '../http/limits.ts';
+import { MAX_JSON_BYTES, tooDeep } from '../http/limits.ts';
 import { refreshKey } from '../http/recheck-key.ts';
 import { authenticate, bearerOf, parse, problemOf, tenantScope } from '../http/requests.ts';
 import { createClusterMap } from './cluster-map.ts';

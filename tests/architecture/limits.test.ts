@@ -27,10 +27,11 @@ import { MAX_BUNDLES, MAX_CACHED_SHARDS, MAX_RUN_ARGUMENTS } from '#contract/job
 import { MAX_COLUMNS, MAX_ROW_BYTES, MAX_TABLE_BYTES } from '#contract/jobs/shard-table.ts';
 import { MAX_INLINE_SHARDS, MAX_SHARDS, MODEL_LIMIT, OBJECT_LIMIT } from '#contract/primitives.ts';
 import { MAX_MODULE_BYTES } from '#contract/wasm/wasm-module.ts';
+import { MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#gateway/dialects/openai/batches/batch-object.ts';
 import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
 import { MAX_CHOICES_PER_REQUEST } from '#gateway/dialects/openai/schema-others.ts';
-import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_JSON_DEPTH, MAX_UNAUTHENTICATED_BYTES } from '#gateway/http/limits.ts';
+import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from '#gateway/http/limits.ts';
 import { MAX_BYTES } from '#gateway/inference/request/final-check.ts';
 import { MAX_STREAM_READERS } from '#gateway/inference/stream-routes.ts';
 import { MAX_ENTRIES, MAX_TREE_BYTES } from '#runtime/environments/manifest.ts';
@@ -49,6 +50,7 @@ const LIMITS = {
   'WebAssembly module': MAX_MODULE_BYTES,
   'native program': MAX_PROGRAM_BYTES,
   'GPU kernel': MAX_KERNEL_BYTES,
+  'levels of a job file, or of a file that lists packages': MAX_JSON_DEPTH,
   'job file': MAX_JOB_FILE_BYTES,
   'job file with its YAML aliases expanded': MAX_EXPANDED_SIZE,
   'uses of a YAML anchor': MAX_ALIASES,

@@ -74,6 +74,7 @@ function parseLine(text: string, keepsNumbers: boolean, name: string, line: numb
       ? SourceJson.parse(text, (_key, each, { source }) => (typeof each === 'number' ? SourceJson.rawJSON(source) : each))
       : JSON.parse(text);
   } catch (error) {
+    if (error instanceof RangeError) throw lineError(name, line, 'is nested too deeply', 'flatten it');
     const isDocument = /^\s*(\[|\{\s*$)/.test(text) || /\},\s*$/.test(text);
     const fix = isDocument
       ? "JSONL has one whole value per line: convert a JSON array with `jq -c '.[]'`"

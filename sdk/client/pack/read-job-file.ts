@@ -1,8 +1,9 @@
-import { type Document, isAlias, isCollection, isPair, isScalar, LineCounter, parseDocument, visit } from 'yaml';
+import { type Document, isAlias, isCollection, isPair, isScalar, LineCounter, visit } from 'yaml';
 
 import { MIB } from '#contract/primitives.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 
+import { parseYaml } from './parse-yaml.ts';
 import { lineError, readLines, type TextSource } from './read-lines.ts';
 
 export const MAX_ALIASES = 10_000;
@@ -42,7 +43,7 @@ export async function readJobFile(source: TextSource, { typedFields, ifEmpty }: 
   let text = '';
   for await (const lines of readLines(source)) text += `${lines.join('\n')}\n`;
   const lineCounter = new LineCounter();
-  const document = parseDocument(text, { merge: true, lineCounter, prettyErrors: false, logLevel: 'error' });
+  const document = parseYaml(text, source.name, lineCounter);
   const [problem] = document.errors;
   if (problem) {
     const pasted = /^ *\u00a0|^ *(?:-|[\w-]+:)\u00a0/m.exec(text);

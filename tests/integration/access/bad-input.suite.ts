@@ -1,7 +1,8 @@
 import fc from 'fast-check';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 
-import { MAX_JSON_BYTES, MAX_JSON_DEPTH } from '#gateway/http/limits.ts';
+import { MAX_JSON_DEPTH } from '#contract/json-depth.ts';
+import { MAX_JSON_BYTES } from '#gateway/http/limits.ts';
 import { corrupted, mutated, nested, oddText, toJson } from '#tests/support/fuzz.ts';
 
 import { EVENTS, ROUTES, type Row } from './matrix.ts';

@@ -15,7 +15,7 @@ import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { parseGgufHeader } from '#contract/gguf/gguf-header.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { validateModule } from '#contract/wasm/wasm-module.ts';
-import { isTooDeep } from '#gateway/http/limits.ts';
+import { isTooDeep } from '#contract/json-depth.ts';
 import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/answer-grammar.ts';
 import { GridError } from '#runtime/errors.ts';
 import { checkDump, parseLine, readDump } from '#store/dump/dump-file.ts';

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { isTooDeep, MAX_JSON_DEPTH } from '#gateway/http/limits.ts';
+import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { storableText } from '#store/storable-text.ts';
 import type { BatchRow } from '#store/rows.ts';
 

@@ -1,6 +1,7 @@
 import type { z } from 'zod';
 
 import { explainIssues } from '#contract/explain.ts';
+import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { existsSync, path, statSync } from '#runtime/files/file-platform.ts';
@@ -60,13 +61,16 @@ export class PackageFiles {
     const text = (await this.lines(name)).join('\n');
     // A shell creates the file of a redirection even if the command fails.
     if (text.trim() === '') throw new GridError('BAD_SPEC', `${name} is empty`, { fix: 'generate the file again' });
+    let value: unknown;
     try {
-      return JSON.parse(text) as unknown;
+      value = JSON.parse(text);
     } catch (cause) {
       const problem = (cause as Error).message.replaceAll(/\s+/g, ' ');
       const fix = 'correct the file (JSON allows no comments or trailing commas), or generate it again if it is a lock file';
       throw new GridError('BAD_SPEC', `${name} is not valid JSON: ${problem}`, { cause, fix });
     }
+    if (!isTooDeep(value)) return value;
+    throw new GridError('BAD_SPEC', `${name} is nested deeper than the limit of ${MAX_JSON_DEPTH} levels`, { fix: 'flatten it' });
   }
 }
 

@@ -4,10 +4,10 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { GenerationRequest } from '#contract/inference/generation.ts';
+import { isTooDeep } from '#contract/json-depth.ts';
 import { ThreadNotFound } from '#gateway/dialects/anthropic/errors.ts';
 import { parseCountRequest, parseMessageRequest } from '#gateway/dialects/anthropic/request.ts';
 import { MessageBody } from '#gateway/dialects/anthropic/schema.ts';
-import { isTooDeep } from '#gateway/http/limits.ts';
 import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import { GridError } from '#runtime/errors.ts';
 import { claudeCodeRequest } from '#tests/support/claude-code-request.ts';
