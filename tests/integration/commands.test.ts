@@ -72,7 +72,7 @@ it('runs a script on each file, delivers the good shards of a failed job with re
   await writeFile(path.join(results, '../again/top/added'), 'not an output\n');
   expect(await corpgrid('verify', 'again', '--grid-key', grid.gridKey)).toMatchObject({
     code: 0,
-    stdout: expect.stringContaining('no receipt covers 1 of the files in this folder: "top/added"'),
+    stdout: expect.stringContaining('no receipt covers 2 of the files in this folder: "shard-000001.failed/top/empty", "top/added"'),
   });
 });
 
