@@ -1,5 +1,5 @@
 import type { DeviceSummary } from '#contract/api/live.ts';
-import type { DeviceChange, PoolSummary } from '#contract/api/pools.ts';
+import type { DeviceChange, PoolChange, PoolSummary } from '#contract/api/pools.ts';
 import type { PolicyChange, TenantSummary } from '#contract/api/tenant-policy.ts';
 
 import { findDevice } from './client/find-one.ts';
@@ -13,8 +13,8 @@ export interface Fleet {
     list(): Promise<PoolSummary[]>;
     /** `*` in `tenants` stands for all. @throws GridError CONFLICT if the pool exists */
     create(name: string, options?: { readonly tenants?: readonly string[] }): Promise<PoolSummary>;
-    /** Replaces the tenants that the pool admits. */
-    set(name: string, change: { readonly tenants: readonly string[] }): Promise<PoolSummary>;
+    /** Replaces the tenants that the pool admits, or changes the `limits` of its devices; null removes a limit. */
+    set(name: string, change: { readonly tenants?: readonly string[] } & Pick<PoolChange, 'limits'>): Promise<PoolSummary>;
     add(name: string, devices: readonly string[]): Promise<void>;
     /** A device that is left in no pool gets the work of every tenant that is bound to none. */
     remove(name: string, devices: readonly string[]): Promise<void>;
@@ -43,7 +43,7 @@ export function fleetOf(client: GridClient): Fleet {
     pools: {
       list: () => client.pools(),
       create: (name, { tenants = [] } = {}) => client.createPool({ name, tenants: tenants as string[] }),
-      set: (name, { tenants }) => client.changePool(name, { tenants: tenants as string[] }),
+      set: (name, change) => client.changePool(name, change as PoolChange),
       add: (name, devices) => changeDevices(name, 'add', devices),
       remove: (name, devices) => changeDevices(name, 'remove', devices),
       delete: async (name) => void (await client.deletePool(name)),

@@ -40,6 +40,7 @@ import { Projectors } from './migrations/2026-12-26-projectors.ts';
 import { Environments } from './migrations/2026-12-26-environments.ts';
 import { GridHistory } from './migrations/2026-12-26-grid-history.ts';
 import { RolesAndAuditLog } from './migrations/2026-12-26-roles-and-audit-log.ts';
+import { PoolLimits } from './migrations/2026-12-28-pool-limits.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -85,4 +86,5 @@ export const migrations = [
   { name: '2026-12-28-device-pools', class: DevicePools },
   { name: '2026-12-28-failed-files', class: FailedFiles },
   { name: '2026-12-28-sign-in-issuers', class: SignInIssuers },
+  { name: '2026-12-28-pool-limits', class: PoolLimits },
 ];

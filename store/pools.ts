@@ -1,3 +1,4 @@
+import type { LimitsChange } from '#contract/agent/machine-limits.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 
 import type { DeviceRow } from './rows.ts';
@@ -34,6 +35,8 @@ export interface PoolMethods {
   createPool(name: string, tenants: readonly string[], at: number): Promise<boolean>;
   /** Returns false if the pool does not exist. */
   setPoolTenants(name: string, tenants: readonly string[]): Promise<boolean>;
+  /** Returns false if the pool does not exist. */
+  changePoolLimits(name: string, change: LimitsChange): Promise<boolean>;
   /** Devices, tokens and tenants keep the name. Returns false if the pool does not exist. */
   deletePool(name: string): Promise<boolean>;
   /** An empty list ends the binding. */

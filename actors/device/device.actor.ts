@@ -5,6 +5,7 @@ import type { ModelsRef, ServingDevice } from '#actors/model-pool/model-pool.pro
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
@@ -29,6 +30,7 @@ import { createDownlink } from './downlink.ts';
 import { Draining } from './draining.ts';
 import { generationHandlers } from './generation-commands.ts';
 import { OpenGenerations } from './open-generations.ts';
+import { PoolLimits } from './pool-limits.ts';
 import type { Assignment, PoolWatch } from './pool-watch.ts';
 import { featuresOf } from './shared-features.ts';
 import { takeBack } from './stray-leases.ts';
@@ -89,22 +91,24 @@ export const deviceActor = defineActor({
       after: (ms, run) => context.after(ms, run),
       now: () => context.clock.now(),
     });
+    const features = featuresOf(hello.capabilities);
+    const poolLimits = new PoolLimits(features.has(MACHINE_LIMITS), hello.vitals, gate.membership);
+    const firstVitals = poolLimits.vitals(context.clock.wall());
     const models = new DeviceModels({
       device,
       capabilities: hello.capabilities,
-      vitals: hello.vitals,
+      vitals: firstVitals,
       command,
       found: (model) => void args.models().found({ device, ref: context.self, model }),
       taken: (share) => void args.placement().taken({ device, sessionEpoch, share }),
       now: () => context.clock.now(),
     });
-    const features = featuresOf(hello.capabilities);
     const slots = hello.capabilities.kinds.some((kind) => kind !== 'inference') ? hello.capabilities.slots : 0;
     const update = new DeviceUpdate({ command, drainChanged });
     const mustDrain = (): boolean => row.state === 'draining' || update.drains || hello.capabilities.checkOnly === true;
     const draining = new Draining(features, mustDrain());
     let load: number | null = null;
-    const condition = new Condition(hello.vitals, draining, () => context.clock.now());
+    const condition = new Condition(firstVitals, draining, () => context.clock.now());
     const downlink = createDownlink({ link, after: (ms, run) => context.after(ms, run), isSuspended: () => condition.isDisconnected });
     const stages: DeviceStages = new DeviceStages({
       context,
@@ -147,13 +151,14 @@ export const deviceActor = defineActor({
     });
     const { held } = attempts;
 
+    poolLimits.tell(command);
     attempts.adopt(args.session.attempts);
     args.placement().session({
       device,
       sessionEpoch,
       ref: context.self,
       capabilities: { ...hello.capabilities, slots },
-      vitals: hello.vitals,
+      vitals: firstVitals,
       draining: draining.on,
       isBuilder: row.builder,
       trusted: row.trusted,
@@ -219,6 +224,10 @@ export const deviceActor = defineActor({
       row = withSettings(row, assignment);
       gate = new DeviceGate(row, assignment.rules);
       args.placement().assigned({ device, sessionEpoch, trusted: gate.trusted, membership: gate.membership });
+      poolLimits.assign(gate.membership);
+      poolLimits.tell(command);
+      updateVitals(poolLimits.vitals(context.clock.wall()));
+      args.placement().condition({ device, sessionEpoch, vitals: condition.vitals, load: load ?? 0, memoryFreeBytes: 0 });
       announceServing();
       const endsStages = gate.endsStagesOf(before) && stages.held.length > 0;
       const hasLostWork = [attempts.evict(), generations.evict(command), endsStages].includes(true);
@@ -284,19 +293,21 @@ export const deviceActor = defineActor({
       return downlink.send(message);
     }
 
+    function beat(message: Extract<FromAgent, { type: 'beat' }>): void {
+      const vitals = poolLimits.beat(message.vitals, context.clock.wall());
+      if (load !== message.load || (vitals && showsOtherVitals(condition.vitals, vitals))) changed();
+      load = message.load;
+      if (vitals !== undefined) updateVitals(vitals);
+      models.beat(message);
+      args.placement().condition({ device, sessionEpoch, vitals: vitals ?? null, load, memoryFreeBytes: message.memoryFreeBytes });
+      renewLease();
+      args.devices.beat({ device, sessionEpoch });
+    }
+
     function fromAgent(message: Exclude<FromAgent, StageMessage>): void {
       switch (message.type) {
         case 'beat':
-          if (load !== message.load || (message.vitals && showsOtherVitals(condition.vitals, message.vitals))) changed();
-          load = message.load;
-          if (message.vitals !== undefined) updateVitals(message.vitals);
-          models.beat(message);
-          args
-            .placement()
-            .condition({ device, sessionEpoch, vitals: message.vitals ?? null, load, memoryFreeBytes: message.memoryFreeBytes });
-          renewLease();
-          args.devices.beat({ device, sessionEpoch });
-          return;
+          return beat(message);
         case 'vote':
         case 'votes':
         case 'offer':
@@ -364,7 +375,7 @@ export const deviceActor = defineActor({
       onRecord(leased) {
         for (const stray of attempts.strays(leased)) void takeBack(services, stray, context.clock.wall());
       },
-      run: (commands) => attempts.run(commands),
+      run: (commands) => attempts.run(commands.map((one) => poolLimits.restrict(one))),
       stopAttempt: (order) => attempts.stop(order),
       turnEnded() {
         isTurnEndQueued = false;

@@ -48,8 +48,11 @@ export class PoolService {
     return this.#find(name);
   }
 
-  async change(name: string, { tenants }: PoolChange): Promise<PoolSummary> {
-    if (tenants !== undefined && (await this.#args.store.setPoolTenants(name, tenants))) await this.#apply();
+  async change(name: string, { tenants, limits }: PoolChange): Promise<PoolSummary> {
+    const { store } = this.#args;
+    const hasNewLimits = limits !== undefined && (await store.changePoolLimits(name, limits));
+    const hasNewTenants = tenants !== undefined && (await store.setPoolTenants(name, tenants));
+    if (hasNewLimits || hasNewTenants) await this.#apply();
     return this.#find(name);
   }
 

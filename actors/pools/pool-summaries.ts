@@ -12,6 +12,7 @@ export function poolSummaries(rules: PoolRules, devices: readonly DeviceRow[], t
   return [...rules.admitted].flatMap(([name, tenants]) => {
     if (tenant !== null && !admits(rules, name, tenant)) return [];
     const own = (members.get(name) ?? []).map(({ device }) => device);
+    const limits = rules.limits?.get(name);
     return {
       name,
       tenants: tenants.filter(isShown),
@@ -20,6 +21,7 @@ export function poolSummaries(rules: PoolRules, devices: readonly DeviceRow[], t
       connected: own.filter(({ state }) => state === 'present' || state === 'draining').length,
       trusted: own.filter(({ trusted }) => trusted).length,
       builders: own.filter(({ builder }) => builder).length,
+      ...(limits && { limits }),
     };
   });
 }

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { writeDurably } from '#agent/session/durable-file.ts';
-import { MachineLimits } from '#contract/agent/machine-limits.ts';
+import { limitsAfter, type LimitsChange, MachineLimits } from '#contract/agent/machine-limits.ts';
 
 const fileIn = (folder: string): string => path.join(folder, 'limits.json');
 
@@ -15,10 +15,9 @@ export async function readLimits(folder: string): Promise<MachineLimits | null> 
   }
 }
 
-/** Changes the limits that `change` has, and removes those that are undefined in it. They survive a restart and a power cut. */
-export async function changeLimits(folder: string, change: MachineLimits): Promise<MachineLimits> {
-  const text = JSON.stringify({ ...(await readLimits(folder)), ...change });
-  const limits = MachineLimits.parse(JSON.parse(text));
-  await writeDurably(fileIn(folder), text);
+/** The limits survive a restart and a power cut. */
+export async function changeLimits(folder: string, change: LimitsChange): Promise<MachineLimits> {
+  const limits = MachineLimits.parse(limitsAfter((await readLimits(folder)) ?? {}, change));
+  await writeDurably(fileIn(folder), JSON.stringify(limits));
   return limits;
 }

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { HOURS_EXAMPLE, hoursProblem } from '#contract/agent/hours.ts';
-import { type MachineLimits, MAX_LIMIT_CORES, MAX_LIMIT_MIB } from '#contract/agent/machine-limits.ts';
+import { type LimitsChange, MAX_LIMIT_CORES, MAX_LIMIT_MIB } from '#contract/agent/machine-limits.ts';
 import { badFlag, parseMiB } from '#sdk/client/run-flags/units.ts';
 
 /** The flags with which a machine's user and an admin set the same limits. */
@@ -45,13 +45,12 @@ export function parseOwnerAny(text: string): 'allow' | 'forbid' {
 }
 
 /**
- * The limits that the flags name; one that is to be removed is undefined.
+ * The limits that the flags name; one that is to be removed is null.
  *
  * @throws GridError BAD_CONFIGURATION
  */
-export function limitChangeOf({ cores, memory, disk, hours, ownerAny }: LimitOptions): MachineLimits {
-  const unlessNone = <T>(text: string, parse: (text: string) => T): T | undefined =>
-    text.toLowerCase() === NONE ? undefined : parse(text);
+export function limitChangeOf({ cores, memory, disk, hours, ownerAny }: LimitOptions): LimitsChange {
+  const unlessNone = <T>(text: string, parse: (text: string) => T): T | null => (text.toLowerCase() === NONE ? null : parse(text));
   return {
     ...(cores !== undefined && { cores: unlessNone(cores, parseCores) }),
     ...(memory !== undefined && { memoryMiB: unlessNone(memory, (text) => parseSize(text, '--memory')) }),

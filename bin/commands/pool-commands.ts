@@ -1,11 +1,13 @@
 import type { Command } from 'commander';
 
+import { limitLines } from '#bin/terminal/agent-status-lines.ts';
 import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { DeletedPool, PoolSummary } from '#contract/api/pools.ts';
 import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from './job-commands.ts';
+import { limitChangeOf, type LimitOptions, withLimitOptions } from './limit-options.ts';
 import { parseNames } from './name-lists.ts';
 import { clientOf, type GridOptions } from './settings.ts';
 
@@ -24,6 +26,7 @@ function printPools(pools: readonly PoolSummary[]): void {
       pool.builders,
     ]),
   );
+  for (const { name, limits } of pools) if (limits !== undefined) print(limitLines([{ ...limits, pool: name }]).join('\n'));
 }
 
 /** Admitting a tenant does not keep its work in the pool, and a mistyped tenant is no error, so the admin is told of both. */
@@ -77,12 +80,21 @@ export function poolCommands(program: Command): void {
       else await printAdmission(client, pool);
     });
 
-  withGrid(pools.command('set').argument('<name>').description('change a pool; omitted settings are unchanged'))
+  withLimitOptions(
+    withGrid(
+      pools
+        .command('set')
+        .argument('<name>')
+        .description('change a pool, or the limits of each of its devices; omitted settings are unchanged'),
+    ),
+  )
     .option('--tenants <names>', TENANTS)
-    .action(async (name: string, options: GridOptions & { tenants?: string }) => {
+    .action(async (name: string, options: GridOptions & LimitOptions & { tenants?: string }) => {
+      const limits = limitChangeOf(options);
       const client = clientOf(options);
       const pool = await client.changePool(name, {
         ...(options.tenants !== undefined && { tenants: parseNames(options.tenants, 'none') }),
+        ...(Object.keys(limits).length > 0 && { limits }),
       });
       if (options.json) printJson(pool);
       else await printAdmission(client, pool);

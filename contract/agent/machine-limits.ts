@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { MAX_POOLS } from '../pools/pool-names.ts';
 import { Label } from '../primitives.ts';
 import { describeHours, HOURS_EXAMPLE, hoursProblem } from './hours.ts';
 
@@ -33,12 +34,29 @@ export const MachineLimits = z.object({
 });
 export type MachineLimits = z.infer<typeof MachineLimits>;
 
+const { shape } = MachineLimits;
+
+/** A change of limits. Omitted ones stay unchanged, and null removes one. */
+export const LimitsChange = z.strictObject({
+  cores: shape.cores.nullish(),
+  memoryMiB: shape.memoryMiB.nullish(),
+  diskMiB: shape.diskMiB.nullish(),
+  hours: shape.hours.nullish(),
+  ownerAny: shape.ownerAny.nullish(),
+});
+export type LimitsChange = z.infer<typeof LimitsChange>;
+
+export function limitsAfter(before: MachineLimits, change: LimitsChange): MachineLimits {
+  const given = Object.entries(change).filter(([, value]) => value !== undefined);
+  return Object.fromEntries(Object.entries({ ...before, ...Object.fromEntries(given) }).filter(([, value]) => value !== null));
+}
+
 /** The limits of the machine's user or, with `pool`, those of that pool's policy. */
 export const LimitSet = z.object({ ...MachineLimits.shape, pool: Label.optional() });
 export type LimitSet = z.infer<typeof LimitSet>;
 
 /** All limits of one machine. Each of them applies. */
-export const LimitSets = z.array(LimitSet).max(64);
+export const LimitSets = z.array(LimitSet).max(MAX_POOLS + 1);
 
 /** The strictest value of each quantity; Infinity where nobody has set one. */
 export interface Ceilings {

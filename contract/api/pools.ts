@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { LimitsChange, MachineLimits } from '../agent/machine-limits.ts';
 import { PoolName, PoolNames } from '../pools/pool-names.ts';
 import { ALL_TENANTS } from '../pools/pool-rules.ts';
 import { DeviceId, Label } from '../primitives.ts';
@@ -27,6 +28,8 @@ export type NewPool = z.input<typeof NewPool>;
 export const PoolChange = z.strictObject({
   /** Replaces the tenants that the pool admits. */
   tenants: Tenants.optional(),
+  /** What the grid may take of each of its devices. Where the machine's user or another pool has set a limit too, the stricter applies. */
+  limits: LimitsChange.optional(),
 });
 export type PoolChange = z.infer<typeof PoolChange>;
 
@@ -56,6 +59,8 @@ export const PoolSummary = z.strictObject({
   connected: z.number().int(),
   trusted: z.number().int(),
   builders: z.number().int(),
+  /** Absent if it has none. */
+  limits: MachineLimits.optional(),
 });
 export type PoolSummary = z.infer<typeof PoolSummary>;
 

@@ -4,6 +4,8 @@
  * Devices, tenants, jobs and models keep the name of a deleted pool. That name admits nobody, so a deletion never widens access.
  */
 
+import type { MachineLimits } from '../agent/machine-limits.ts';
+
 /** In the tenants of a pool, it stands for all tenants. */
 export const ALL_TENANTS = '*';
 
@@ -12,6 +14,8 @@ export interface PoolRules {
   readonly admitted: ReadonlyMap<string, readonly string[]>;
   /** The pools of each bound tenant. No list is empty. */
   readonly bound: ReadonlyMap<string, readonly string[]>;
+  /** The limits of the pools that have any; absent if none has. */
+  readonly limits?: ReadonlyMap<string, MachineLimits>;
 }
 
 /** The rules of a grid without pools. */

@@ -38,7 +38,12 @@ export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {
   const [body, response] = status < 400 ? [fieldsOf(answered.body), fieldsOf(answered.response)] : [{}, {}];
   const created = [response['id'], response['device'], response['name'], body['sha256']].find((value) => typeof value === 'string');
   const target = parameter ?? created;
-  const settings = RECORDED_FIELDS.flatMap((field) => (isSetting(body[field]) ? [[field, cleaned(body[field])] as const] : []));
+  const settings: (readonly [string, unknown])[] = RECORDED_FIELDS.flatMap((field) =>
+    isSetting(body[field]) ? [[field, cleaned(body[field])] as const] : [],
+  );
+  // The limits of a pool are recorded as settings of their own.
+  for (const [field, value] of Object.entries(action === 'PUT /api/pools/:name' ? fieldsOf(body['limits']) : {}))
+    settings.push([field, cleaned(value)]);
   const release = fieldsOf(body['package'])['sha256'];
   return {
     tenant: tenantOf(answered, response),

@@ -124,7 +124,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
   Pools: {
     'GET /api/pools': { id: 'listPools', summary: 'List the device pools that admit the key’s tenant; an admin gets all', response: z.array(PoolSummary) },
     'POST /api/pools': { id: 'createPool', summary: 'Create a device pool', admin, body: NewPool, status: 201, response: PoolSummary },
-    'PUT /api/pools/:name': { id: 'changePool', summary: 'Replace the tenants that a pool admits', ...pool, body: PoolChange, response: PoolSummary },
+    'PUT /api/pools/:name': { id: 'changePool', summary: 'Change the tenants that a pool admits, or the limits of its devices', ...pool, body: PoolChange, response: PoolSummary },
     'DELETE /api/pools/:name': { id: 'deletePool', summary: 'Delete a pool; its devices and tenants get no other work or devices', ...pool, response: DeletedPool },
     'POST /api/pools/:name/add': { id: 'addToPool', summary: 'Put devices into a pool', ...pool, body: PoolDevices, response: PoolSummary },
     'POST /api/pools/:name/remove': { id: 'removeFromPool', summary: 'Take devices out of a pool, also out of a deleted one', ...pool, body: PoolDevices },

@@ -1,5 +1,7 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
+import type { MachineLimits } from '#contract/agent/machine-limits.ts';
+
 /** A group of devices that gets only the work of certain tenants. Its members are in `devices.pools`. */
 export const Pool = defineEntity({
   name: 'Pool',
@@ -9,6 +11,8 @@ export const Pool = defineEntity({
     /** The tenants that it admits; `*` stands for all. */
     tenants: p.json<string[]>(),
     createdAt: p.bigint('number'),
+    /** What the grid may take of each of its devices; null without limits. */
+    limits: p.json<MachineLimits>().nullable(),
   },
 });
 

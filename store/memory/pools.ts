@@ -1,3 +1,4 @@
+import { limitsAfter } from '#contract/agent/machine-limits.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 
 import { type PoolMethods, poolsAfter, poolsField } from '../pools.ts';
@@ -6,7 +7,7 @@ import type { MemoryDevice, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
 export function poolMethods(connection: Connection, tables: Tables): PoolMethods {
-  const { pools, poolBindings, poolStamp } = tables;
+  const { pools, poolBindings, poolLimits, poolStamp } = tables;
 
   function stamped<T>(what: string, change: (tx: Transaction) => T | Promise<T>): Promise<T> {
     return connection.transaction(what, async (tx) => {
@@ -20,7 +21,7 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
 
   function rules(): PoolRules {
     const byName = (table: ReadonlyMap<string, readonly string[]>) => new Map([...table].sort(([a], [b]) => (a < b ? -1 : 1)));
-    return { admitted: byName(pools), bound: byName(poolBindings) };
+    return { admitted: byName(pools), bound: byName(poolBindings), ...(poolLimits.size > 0 && { limits: new Map(poolLimits) }) };
   }
 
   return {
@@ -43,10 +44,19 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
         if (pools.has(name)) tx.put(pools, name, sortedNames(tenants));
         return pools.has(name);
       }),
+    changePoolLimits: (name, change) =>
+      stamped('changePoolLimits', (tx) => {
+        if (!pools.has(name)) return false;
+        const limits = limitsAfter(poolLimits.get(name) ?? {}, change);
+        if (Object.keys(limits).length > 0) tx.put(poolLimits, name, limits);
+        else if (poolLimits.has(name)) tx.remove(poolLimits, name);
+        return true;
+      }),
     deletePool: (name) =>
       stamped('deletePool', (tx) => {
         const exists = pools.has(name);
         if (exists) tx.remove(pools, name);
+        if (poolLimits.has(name)) tx.remove(poolLimits, name);
         return exists;
       }),
     bindTenant: (tenant, names) =>

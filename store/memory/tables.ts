@@ -1,3 +1,4 @@
+import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
 import type { AuditEvent } from '#contract/api/access.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
@@ -98,6 +99,7 @@ export interface Tables {
   /** The tenants of each pool, and the pools of each bound tenant. */
   readonly pools: Map<string, readonly string[]>;
   readonly poolBindings: Map<string, readonly string[]>;
+  readonly poolLimits: Map<string, MachineLimits>;
   readonly poolStamp: { stamp: string };
   /** The last stamp issued. It is not rolled back. */
   poolStamps: number;
@@ -166,6 +168,7 @@ export function emptyTables(): Tables {
     devices: new Map(),
     pools: new Map(),
     poolBindings: new Map(),
+    poolLimits: new Map(),
     poolStamp: { stamp: FIRST_STAMP },
     poolStamps: 0,
     formerKeys: [],

@@ -1,5 +1,6 @@
 import { sql } from 'kysely';
 
+import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 
 import { FIRST_STAMP, type PoolMethods, poolsAfter, poolsField } from '../pools.ts';
@@ -9,6 +10,7 @@ import { type Database, inTransaction, type Tx } from './transaction.ts';
 interface RulesRecord {
   admitted: [string, string[]][];
   bound: [string, string[]][];
+  limits: [string, MachineLimits][] | null;
 }
 
 interface SnapshotRecord extends RulesRecord {
@@ -18,11 +20,12 @@ interface SnapshotRecord extends RulesRecord {
 
 const RULES = sql`
   (select coalesce(json_agg(json_build_array(name, tenants) order by name collate "C"), '[]') from pools) as admitted,
-  (select coalesce(json_agg(json_build_array(tenant, pools) order by tenant collate "C"), '[]') from pool_bindings) as bound
+  (select coalesce(json_agg(json_build_array(tenant, pools) order by tenant collate "C"), '[]') from pool_bindings) as bound,
+  (select json_agg(json_build_array(name, limits)) from pools where limits is not null) as limits
 `;
 
 function rulesOf(record: RulesRecord | undefined): PoolRules {
-  return { admitted: new Map(record?.admitted), bound: new Map(record?.bound) };
+  return { admitted: new Map(record?.admitted), bound: new Map(record?.bound), ...(record?.limits && { limits: new Map(record.limits) }) };
 }
 
 /** The value of a jsonb column of names. */
@@ -66,6 +69,14 @@ export function poolMethods(db: Database): PoolMethods {
       stamped(async (tx) => {
         const { rows } = await sql`
           update pools set tenants = ${namesColumn(tenants) ?? '[]'}::jsonb where name = ${name} returning name
+        `.execute(tx);
+        return rows.length === 1;
+      }),
+    changePoolLimits: (name, change) =>
+      stamped(async (tx) => {
+        const { rows } = await sql`
+          update pools set limits = nullif(jsonb_strip_nulls(coalesce(limits, '{}') || ${JSON.stringify(change)}::jsonb), '{}')
+          where name = ${name} returning name
         `.execute(tx);
         return rows.length === 1;
       }),

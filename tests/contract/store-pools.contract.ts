@@ -12,6 +12,20 @@ async function enrol(store: Store, id: string, pools?: string[]): Promise<void> 
 
 export function storePoolsContract(open: OpenStore): void {
   describe('device pools', () => {
+    it('keep the limits that a change omits, and lose them when they are deleted', async () => {
+      const { store } = await Scene.open(open);
+      expect(await store.changePoolLimits('a', { cores: 2 })).toBe(false);
+      await store.createPool('a', [], 1);
+      await store.changePoolLimits('a', { cores: 2, diskMiB: 5, hours: 'Sat' });
+      const stamp = (await store.poolSnapshot(FIRST_STAMP))?.stamp ?? '';
+      await store.changePoolLimits('a', { cores: null, diskMiB: undefined, ownerAny: 'forbid' });
+      expect((await store.poolSnapshot(stamp))?.rules.limits).toEqual(new Map([['a', { diskMiB: 5, hours: 'Sat', ownerAny: 'forbid' }]]));
+      await store.deletePool('a');
+      await store.createPool('a', [], 1);
+      await store.changePoolLimits('a', { cores: null });
+      expect((await store.poolRules()).limits).toBeUndefined();
+    });
+
     it('are created once, and leave their name with devices and tenants when they are deleted', async () => {
       const { store } = await Scene.open(open);
       const created = await Promise.all([1, 2, 3].map(() => store.createPool('b', ['y', 'x', 'y'], 1)));

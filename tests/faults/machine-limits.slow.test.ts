@@ -113,3 +113,28 @@ it('the limits of a machine apply to its models', async () => {
   await agent('set', '--hours', 'none');
   expect((await chat()).code).toBe(0);
 }, 280_000);
+
+it('an admin limits a pool, and the stricter of its limits and the user’s applies', async () => {
+  const grid = await startTestGrid();
+  const { device } = await grid.startAgent('desk', { slots: 2 });
+  await untilPresent(grid, [device]);
+  const { agent, status, until } = deskOf(grid);
+  await grid.client.createPool({ name: 'office', tenants: ['*'] });
+  await grid.client.changePoolDevices('office', 'add', [device]);
+  const set = (...args: string[]) => grid.corpgrid('pools', 'set', 'office', ...args);
+  expect((await set('--cores', '1', '--owner-any', 'forbid')).stdout).toContain('limits of pool office: 1 core; no jobs while in use');
+  await expect(grid.client.changePool('office', { limits: { cores: 2, hours: 'evenings' } })).rejects.toThrow('Mon-Fri 19:00-07:00');
+  expect(await agent('set', '--cores', '2')).toMatch(/limits of its user: 2 cores\nlimits of pool office: 1 core/);
+
+  const submitted = await grid.corpgrid('run', '--no-workdir', '--no-wait', '--json', '--cpus', '2', '--', 'sleep', '600');
+  const { id } = JSON.parse(submitted.stdout) as { id: string };
+  await waitUntil('--why names the limit', async () => (await grid.client.why(id)).reasons[0]?.reason === 'coresLimit');
+  await set('--cores', 'none');
+  await until('the shard runs', ({ state }) => state === 'working');
+  await set('--hours', OTHER_DAY);
+  await until('it has left', ({ state, running }) => state === 'outside-hours' && running.length === 0);
+  expect((await grid.corpgrid('events', '--json')).stdout).toContain(`"hours": "${OTHER_DAY}"`);
+  await grid.client.changePoolDevices('office', 'remove', [device]);
+  await until('the shard runs again', ({ state }) => state === 'working');
+  expect((await status()).limits).toEqual([{ cores: 2 }]);
+}, 280_000);

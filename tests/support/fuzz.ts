@@ -154,6 +154,7 @@ function candidates(schema: z.core.$ZodType, known: KnownValues): fc.Arbitrary<u
 
 /** One text for each format that the contract has. */
 const WELL_FORMED_TEXTS = [
+  'Sat-Sun 19:00-07:00',
   'a',
   '1',
   'ab'.repeat(32),

@@ -134,7 +134,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
 
   'GET /api/pools': { access: 'anyKey' },
   'POST /api/pools': { access: 'admin', body: () => ({ name: randomUUID(), tenants: ['a'] }) },
-  'PUT /api/pools/:name': { access: 'admin', of: the.pool, body: { tenants: ['b'] } },
+  'PUT /api/pools/:name': { access: 'admin', of: the.pool, body: { tenants: ['b'], limits: { cores: 2, hours: 'Sat-Sun' } } },
   'DELETE /api/pools/:name': { access: 'admin', of: the.pool },
   'POST /api/pools/:name/add': { access: 'admin', of: the.pool, body: async (scene) => ({ devices: [await the.spareDevice(scene)] }) },
   'POST /api/pools/:name/remove': { access: 'admin', of: the.pool, body: async (scene) => ({ devices: [await the.spareDevice(scene)] }) },

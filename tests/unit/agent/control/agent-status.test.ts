@@ -41,7 +41,7 @@ it('applies the hours with each reading, and pauses the machine while its limits
   await writeFile(path.join(folder, 'limits.json'), '{"hours":');
   limits.setOwn(await readLimits(folder));
   expect(limits.vitals.paused).toEqual({ until: null });
-  limits.setOwn(await changeLimits(folder, { cores: undefined }));
+  limits.setOwn(await changeLimits(folder, { cores: null }));
   expect(limits.vitals).toEqual(AWAY);
 });
 

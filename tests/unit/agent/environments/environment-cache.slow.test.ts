@@ -5,6 +5,7 @@ import path from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { failureOf } from '#agent/attempt/attempt-failure.ts';
+import { Caches } from '#agent/bundle/caches.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
@@ -54,6 +55,25 @@ const packages = (count: number): TreeFiles =>
 const keysOf = (...archives: Archive[]): string[] => archives.map(({ id }) => cacheKeyOf('a', id)).sort();
 
 describe('the cache of environments', { timeout: 60_000 }, () => {
+  it('keeps to the disk limit of all caches, and is emptied except for what is in use', async () => {
+    const { folder, pack, stored } = await sceneOf();
+    const caches = new Caches({ readDisk: async () => ({ free: 1e12, total: 1e12 }), now: Date.now, isBusy: () => false });
+    const cache = caches.add(
+      'environments',
+      await new EnvironmentCache({ folder, maxBytes: 1e9, now: Date.now, admit: caches.admit }).open(),
+    );
+    const use = (archive: Archive, then = (): Promise<void> => Promise.resolve()) =>
+      cache.with({ tenant: 'a', id: archive.id, archive }, then);
+    const [first, second, large] = [await pack(packages(2)), await pack(packages(2)), await pack(packages(4))];
+    caches.limitBytes = 3 * MIB;
+    await use(first);
+    await use(second, () => caches.empty());
+    await expect(use(large)).rejects.toThrow('limits the disk space to 3 MiB');
+    expect(cache.vitals().environments).toEqual(keysOf(second));
+    await caches.empty();
+    expect([await caches.bytes(), stored()]).toEqual([0, []]);
+  });
+
   it('does not keep a stopped attempt waiting for the download of another', async () => {
     const { pack, use, treeOf } = await sceneOf();
     const [first, stopped, last] = [await pack({ a: '1' }), await pack({ b: '2' }), await pack({ c: '3' })];

@@ -5,6 +5,7 @@
   import Tabs from '../../parts/Tabs.svelte';
   import AccountTab from './AccountTab.svelte';
   import KeysTab from './KeysTab.svelte';
+  import PoolLimitsTab from './PoolLimitsTab.svelte';
   import TenantsTab from './TenantsTab.svelte';
   import TokensTab from './TokensTab.svelte';
 
@@ -15,6 +16,7 @@
     { value: 'keys', text: 'API keys', needs: 'GET /api/keys', View: KeysTab },
     { value: 'tokens', text: 'Enrolment tokens', needs: 'GET /api/tokens', View: TokensTab },
     { value: 'tenants', text: 'Tenants', needs: 'GET /api/tenants', View: TenantsTab },
+    { value: 'limits', text: 'Pool limits', needs: 'PUT /api/pools/:name', View: PoolLimitsTab },
     ACCOUNT,
   ];
   const query = useQuery({ tab: param.text(), find: param.text() });

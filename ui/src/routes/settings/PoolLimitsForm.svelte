@@ -1,0 +1,43 @@
+<script lang="ts">
+  import { untrack } from 'svelte';
+
+  import { HOURS_EXAMPLE } from '#contract/agent/hours.ts';
+  import { type LimitsChange, MAX_LIMIT_CORES } from '#contract/agent/machine-limits.ts';
+  import type { PoolSummary } from '#contract/api/pools.ts';
+
+  import { useSession } from '../../app/context.ts';
+  import CheckField from '../../parts/CheckField.svelte';
+  import Form from '../../parts/Form.svelte';
+  import NumberField from '../../parts/NumberField.svelte';
+  import TextField from '../../parts/TextField.svelte';
+
+  /** Edits what the grid may take of each device of a pool. An empty field removes its limit. */
+  const { pool, onsaved, onclose }: { pool: PoolSummary; onsaved: () => void; onclose: () => void } = $props();
+  const { http } = useSession();
+
+  const toGiB = (mib: number | undefined): number | null => (mib === undefined ? null : mib / 1024);
+  const toMiB = (gib: number | null): number | null => (gib === null ? null : Math.ceil(gib * 1024));
+  const { cores = null, memoryMiB, diskMiB, hours = '', ownerAny } = untrack(() => pool.limits) ?? {};
+  const draft = $state({ cores, memory: toGiB(memoryMiB), disk: toGiB(diskMiB), hours, forbids: ownerAny === 'forbid' });
+
+  async function save(): Promise<void> {
+    const limits: LimitsChange = {
+      cores: draft.cores,
+      memoryMiB: toMiB(draft.memory),
+      diskMiB: toMiB(draft.disk),
+      hours: draft.hours.trim() || null,
+      ownerAny: draft.forbids ? 'forbid' : null,
+    };
+    await http.request('PUT', `/api/pools/${encodeURIComponent(pool.name)}`, { limits });
+    onsaved();
+    onclose();
+  }
+</script>
+
+<Form submit="Save" onsubmit={save} oncancel={onclose}>
+  <NumberField label="Cores" name="limits.cores" placeholder="no limit" min={1} max={MAX_LIMIT_CORES} bind:value={draft.cores} />
+  <NumberField label="Memory in GiB" name="limits.memoryMiB" hint="For shards and models together." placeholder="no limit" min={0} step="any" bind:value={draft.memory} />
+  <NumberField label="Disk in GiB" name="limits.diskMiB" hint="For all caches together." placeholder="no limit" min={0} step="any" bind:value={draft.disk} />
+  <TextField label="Hours" name="limits.hours" hint="In each machine’s local time, such as {HOURS_EXAMPLE}." placeholder="always" bind:value={draft.hours} />
+  <CheckField label="Forbid jobs while a machine is in use (owner: any)" name="limits.ownerAny" bind:checked={draft.forbids} />
+</Form>

@@ -1,0 +1,50 @@
+<script lang="ts">
+  import { limitWords } from '#contract/agent/machine-limits.ts';
+  import type { PoolSummary } from '#contract/api/pools.ts';
+
+  import { usePolled } from '../../app/polled.svelte.ts';
+  import Button from '../../parts/Button.svelte';
+  import Modal from '../../parts/Modal.svelte';
+  import Problem from '../../parts/Problem.svelte';
+  import Skeleton from '../../parts/Skeleton.svelte';
+  import PoolLimitsForm from './PoolLimitsForm.svelte';
+
+  const polled = usePolled<readonly PoolSummary[]>(() => '/api/pools', 10_000);
+  let edited = $state.raw<PoolSummary | null>(null);
+</script>
+
+<div class="toolbar">
+  <p class="quiet">What the grid may take of each device of a pool. Where the machine’s user has set a limit too, the stricter one applies.</p>
+</div>
+{#if polled.problem}<Problem problem={polled.problem} title="The pools could not be read." again />{/if}
+{#if polled.value?.length === 0}
+  <p>There are no pools yet.</p>
+{:else if polled.value}
+  <table class="data-table stacked">
+    <thead>
+      <tr>
+        <th scope="col" style:width="24%">Pool</th>
+        <th scope="col">Limits</th>
+        <th scope="col" style:width="88px"><span class="hidden">Actions</span></th>
+      </tr>
+    </thead>
+    <tbody>
+      {#each polled.value as pool (pool.name)}
+        <tr>
+          <th scope="row">{pool.name}</th>
+          <td data-label="Limits" style:white-space="normal">{limitWords(pool.limits ?? {}).join('; ') || 'none'}</td>
+          <td class="row-actions"><Button aria-label="Edit the limits of {pool.name}" onclick={() => (edited = pool)}>Edit</Button></td>
+        </tr>
+      {/each}
+    </tbody>
+  </table>
+{:else if !polled.problem}
+  <Skeleton label="The pools are loading" rows={3} />
+{/if}
+
+{#if edited}
+  {@const pool = edited}
+  <Modal title="Limits of {pool.name}" onclose={() => (edited = null)}>
+    {#snippet children(close)}<PoolLimitsForm {pool} onsaved={() => polled.refresh()} onclose={close} />{/snippet}
+  </Modal>
+{/if}
