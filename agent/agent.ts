@@ -3,15 +3,18 @@ import path from 'node:path';
 
 import { openJobAccess } from '#agent/access/job-access.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
+import { withoutJobData } from '#agent/attempt/without-job-data.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { CACHE_FOLDERS } from '#agent/bundle/caches.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
+import { sharedObjects } from '#agent/bundle/object-cache.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { changeLimits } from '#agent/control/limits-file.ts';
 import { LocalControl } from '#agent/control/local-control.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
 import { createDrivers, selectDrivers } from '#agent/drivers/registry.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
+import { JobData } from '#agent/erasure/job-data.ts';
 import { gpuCapabilities, planGpus } from '#agent/inference/gpu-plan.ts';
 import { tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
@@ -185,6 +188,15 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       now: () => host.clock.wall(),
       admit: caches.admit,
     });
+    const now = (): number => host.clock.wall();
+    const jobData = await JobData.open({
+      folder: path.join(folder.root, 'holdings'),
+      now,
+      // The holdings know which modules are in use.
+      caches: { bundles, environments, modules: sharedObjects({ folder: folder.cache, now }, () => Promise.resolve(false)) },
+      journal,
+      cool: () => runner.cool(),
+    });
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
     const logged = logFullDisk(folder.root, log);
     const vitals = async (): Promise<Vitals> =>
@@ -204,9 +216,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       name: 'agent',
       host,
       ...(tracing && { tracing }),
-      onCrash: (crash) => log.error({ ...crash }, 'actor crashed'),
+      onCrash: (crash) => log.error({ ...crash, error: withoutJobData(crash.error) }, 'actor crashed'),
       onGaveUp: options.onFailed,
-      onDeadLetter: (letter) => log.debug({ ...letter }, 'dead letter'),
+      onDeadLetter: ({ error: _error, ...letter }) => log.debug(letter, 'dead letter'),
     });
     const addresses = coordinatorsOf(membership);
     const transfer = (): Omit<Transfer, 'signal'> => ({
@@ -241,6 +253,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         environments: caches.add('environments', environments),
         contribute: control.contribute,
         onPoolLimits: (sets) => limits.setPools(sets),
+        jobData,
         workFolder: folder.work,
         upload: (file, put, signal) => uploadFile(file, put, { ...transfer(), signal }),
         onUpdate: (order, report) => options.updates?.receive(order, report, transfer()),
@@ -301,6 +314,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         await system.shutdown();
         await control.save();
         await runner.close();
+        await jobData.close();
         tracing?.close();
         watch.stop();
         if (options.checkOnly === true && hasConnected) await Promise.all([saveAddress(folder.root, membership), saveOwnerAny()]);

@@ -23,6 +23,7 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
     ['run', async () => (await import('./commands/run-command.ts')).runCommand],
     ['submit', async () => (await import('./commands/submit-command.ts')).submitCommand],
     ['jobs results retry cancel pause resume delete', async () => (await import('./commands/job-commands.ts')).jobCommands],
+    ['erase erasures', async () => (await import('./commands/erasure-commands.ts')).erasureCommands],
     ['logs', async () => (await import('./commands/logs-command.ts')).logsCommand],
     ['environments builders', async () => (await import('./commands/environment-commands.ts')).environmentCommands],
     ['verify', async () => (await import('./commands/verify-command.ts')).verifyCommand],

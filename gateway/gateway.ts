@@ -37,6 +37,7 @@ import { whoamiRoute } from './rest/whoami-route.ts';
 import { deviceRoutes } from './rest/device-routes.ts';
 import { enrolRoute } from './rest/enrol-route.ts';
 import { environmentRoutes } from './rest/environment-routes.ts';
+import { erasureRoutes } from './rest/erasure-routes.ts';
 import { eventRoutes } from './rest/event-routes.ts';
 import { healthRoutes } from './rest/health-routes.ts';
 import { historyRoutes } from './rest/history-routes.ts';
@@ -115,6 +116,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   const jobUpdates = new JobUpdates(args);
   jobRoutes(app, args, jobUpdates);
   archiveRoutes(app, args);
+  erasureRoutes(app, args);
   tableRoute(app, args);
   deviceRoutes(app, args);
   poolRoutes(app, args);

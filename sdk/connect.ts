@@ -1,14 +1,17 @@
 import { randomUUID } from 'node:crypto';
 
 import type { EnvironmentSummary } from '#contract/api/environments.ts';
+import type { ErasureDetail, ErasureSummary } from '#contract/api/erasures.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import type { ErasureFilter } from './client/api/erasures.ts';
+import { awaitErasure } from './client/await-erasure.ts';
 import { connectionOf } from './client/credentials.ts';
-import { findEnvironment, findJob, findLock, newest } from './client/find-one.ts';
+import { findEnvironment, findErasure, findJob, findLock, newest } from './client/find-one.ts';
 import { createGridClient } from './client/grid-client.ts';
 import type { PackedJob } from './client/pack-job.ts';
 import { protectInputs } from './client/results/used-results.ts';
@@ -54,6 +57,14 @@ export interface Client extends Fleet {
     list(options?: { readonly limit?: number }): Promise<JobSummary[]>;
     /** By id, id prefix or name; a name selects the newest job that has it. @throws GridError NOT_FOUND */
     get(id: string): Promise<Job>;
+  };
+  /** Orders to erase data from machines, and their confirmations. That of a job has the job's id. @throws GridError NOT_FOUND */
+  readonly erasures: {
+    /** Newest first. */
+    list(filter?: ErasureFilter): Promise<ErasureSummary[]>;
+    get(id: string): Promise<ErasureDetail>;
+    /** Waits for the machines that are connected and can confirm. `waiting` and `unable` count the others. */
+    wait(id: string, options?: { readonly signal?: AbortSignal }): Promise<ErasureDetail>;
   };
   /** What the grid has built for the `environment` of jobs. Each method takes an id, an id prefix, or a job's id or name. @throws GridError NOT_FOUND */
   readonly environments: {
@@ -132,6 +143,11 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     jobs: {
       list: ({ limit } = {}) => client.jobs(limit),
       get: async (given) => jobHandle(client, gridKey, (await client.job(await findJob(client, given, newest))).id),
+    },
+    erasures: {
+      list: (filter) => client.erasures(filter),
+      get: async (id) => client.erasure(await findErasure(client, id)),
+      wait: async (id, { signal } = {}) => awaitErasure(client, await findErasure(client, id), signal),
     },
     environments: {
       list: () => client.environments(),

@@ -9,6 +9,7 @@
  */
 
 export type { EnvironmentSummary } from '#contract/api/environments.ts';
+export type { ErasureDetail, ErasureSummary } from '#contract/api/erasures.ts';
 export type { DeviceSummary, JobSummary } from '#contract/api/live.ts';
 export type { DeviceChange, PoolSummary } from '#contract/api/pools.ts';
 export type { PolicyChange, TenantSummary } from '#contract/api/tenant-policy.ts';

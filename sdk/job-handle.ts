@@ -92,6 +92,8 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
       const { job, notes } = await retryJob(client, id, { id: again, failed, update, limits, resources, ...place });
       return jobHandle(client, reportedKey, job.id, notes);
     },
+    erase: () => client.eraseJob(id),
+    delete: async () => void (await client.deleteJob(id)),
   };
 }
 

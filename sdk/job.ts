@@ -1,3 +1,4 @@
+import type { ErasureDetail } from '#contract/api/erasures.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
@@ -98,4 +99,8 @@ export interface Job {
    * @throws GridError CONFLICT for a job in another state; BAD_REQUEST if `update` does not find the job's files in `cwd`
    */
   retry(options?: RetryOptions): Promise<Job>;
+  /** Has the machines erase the job's data. The grid keeps the job and its results. @throws GridError CONFLICT if the job has not ended */
+  erase(): Promise<ErasureDetail>;
+  /** Deletes the job from the grid, and has the machines erase its data. @throws GridError CONFLICT if it has not ended, or is needed */
+  delete(): Promise<void>;
 }

@@ -4,6 +4,7 @@ import { AttemptLog, AttemptReport } from './entities/attempt-reports.ts';
 import { ClusterEntity, ClusterNode, ClusterSecret, ClusterTimer, Coordinator, Partition } from './entities/cluster.ts';
 import { Device, FormerKeyEntity } from './entities/devices.ts';
 import { EnvironmentEntity } from './entities/environments.ts';
+import { Erasure, ErasureDevice } from './entities/erasures.ts';
 import { DeviceAvailabilityEntity, HistoryBucketEntity } from './entities/grid-history.ts';
 import {
   Checkpoint,
@@ -63,6 +64,8 @@ export const entities = [
   AttemptLog,
   AttemptReport,
   DeletedJob,
+  Erasure,
+  ErasureDevice,
   Checkpoint,
   Manifest,
   ManifestLogEntry,

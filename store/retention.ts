@@ -24,8 +24,8 @@ export interface InferenceRecords {
  * Device reputations and the job's leaf in the manifest log are never deleted.
  */
 export interface RetentionMethods {
-  /** Returns the ids of the deleted jobs. Skips jobs that an open job needs and jobs that are locked. */
-  deleteJobs(which: FinishedJobs): Promise<readonly string[]>;
+  /** Orders their erasure at `at`, and returns the ids of the deleted jobs. Skips jobs that an open job needs and jobs that are locked. */
+  deleteJobs(which: FinishedJobs, at: number): Promise<readonly string[]>;
   /** How many `deleteJobs` would find. */
   finishedJobs(finishedBefore: number): Promise<number>;
   /** An open job that needs this one; null when none does. */

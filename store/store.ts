@@ -9,6 +9,7 @@ import type { AttemptReportMethods } from './attempt-reports.ts';
 import type { Change, Outcome } from './changes.ts';
 import type { ClaimRequest, Lease } from './claims.ts';
 import type { EnvironmentMethods } from './environments.ts';
+import type { ErasureMethods } from './erasures.ts';
 import type { GridHistoryMethods } from './grid-history.ts';
 import type { HistoryMethods } from './history.ts';
 import type { JobListMethods } from './job-list.ts';
@@ -70,6 +71,7 @@ export interface Store
     AnswerMethods,
     AttemptReportMethods,
     EnvironmentMethods,
+    ErasureMethods,
     GridHistoryMethods,
     DeviceKeyMethods,
     TenantMethods,

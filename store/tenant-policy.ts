@@ -6,6 +6,10 @@ export interface TenantPolicy {
   readonly maxRunning: number | null;
   /** The maximum number of GPUs in use; null for no limit. */
   readonly maxGpus: number | null;
+  /** How long machines keep the data of its jobs after its last use; absent for the default. */
+  readonly cacheSeconds?: number;
+  /** The end of each of its jobs orders an erasure. */
+  readonly eraseAfterJob?: true;
   /** The patterns of hosts that its jobs may ask for; absent if there are none. */
   readonly allowHosts?: readonly string[];
 }

@@ -1,6 +1,7 @@
 import { type FromAgent, GPU_GRANTS, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, FAILED_FILES, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
 import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
+import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
@@ -144,12 +145,13 @@ const PREEMPTION = 'gives-way';
 
 /** Adapts a command to the agent: one without checkpoint support gets no checkpoint order and starts every shard from the beginning. */
 export function commandFor(command: AttemptSpec, features: ReadonlySet<string>): AttemptSpec {
-  const { checkpoint, through, process, gpus, about, ...plain } = command;
+  const { checkpoint, through, process, gpus, about, terms, ...plain } = command;
   return {
     ...plain,
     // Placement gives an agent without this feature only jobs that need no process spec.
     ...(process !== undefined && features.has(PROCESS_TREE) ? { process } : {}),
     ...(gpus !== undefined && features.has(GPU_GRANTS) ? { gpus } : {}),
+    ...(terms !== undefined && features.has(ERASURE) ? { terms } : {}),
     ...(features.has(ATTEMPT_REPORTS) ? { reports: true } : {}),
     ...(features.has(FAILURE_CODES) ? { codes: true } : {}),
     ...(process?.outputs !== undefined && features.has(FAILED_FILES) ? { failedFiles: true } : {}),

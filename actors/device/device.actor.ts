@@ -6,6 +6,7 @@ import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
+import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
@@ -19,6 +20,7 @@ import { endForTenant } from './agent-features.ts';
 import { Condition } from './condition.ts';
 import { DeviceAttempts } from './device-attempts.ts';
 import { DeviceGate, withSettings } from './device-gate.ts';
+import { DeviceErasures } from './device-erasures.ts';
 import { DeviceModels } from './device-models.ts';
 import { DeviceStages } from './device-stages.ts';
 import { DeviceUpdate } from './device-update.ts';
@@ -77,7 +79,12 @@ export const deviceActor = defineActor({
     let isPublished = true;
     const publishSoon = throttle((run) => context.after(COMPLETIONS_MS, run), changed);
     const generations: OpenGenerations = new OpenGenerations({
-      allows: (scope) => gate.allows(scope),
+      allows(scope) {
+        const isAllowed = gate.allows(scope);
+        // The engine keeps the prompt in its cache.
+        if (isAllowed) erasures.holds(scope);
+        return isAllowed;
+      },
       onUse(model, by) {
         models.use(model, by);
         // A gap between two completions does not mean that the device is idle: the next heartbeat decides.
@@ -150,6 +157,14 @@ export const deviceActor = defineActor({
       },
     });
     const { held } = attempts;
+    const erasures = new DeviceErasures({
+      send: command,
+      now: () => context.clock.now(),
+      confirm: (ids) => void args.devices.erased({ device, ids }),
+      order: (scope) => void (features.has(ERASURE) && args.devices.mustErase({ device, scope })),
+    });
+    for (const scope of hello.scopes ?? []) erasures.holds(scope);
+    erasures.check(gate.membership);
 
     poolLimits.tell(command);
     attempts.adopt(args.session.attempts);
@@ -234,6 +249,7 @@ export const deviceActor = defineActor({
       if (endsStages) stages.evict('an admin has changed its pools or its trust');
       // Unsent commands may contain that work. They are dropped with the session, and the next one stops what the agent still has.
       if (hasLostWork && downlink.isBehind()) link.close('the pools or the trust of the device have changed');
+      erasures.check(gate.membership);
       changed();
       evictAdopted(done);
     }
@@ -290,6 +306,7 @@ export const deviceActor = defineActor({
     }
 
     function command(message: ToAgent): boolean {
+      if ((message.type === 'run' || message.type === 'runs') && message.terms !== undefined) erasures.holds(message.terms.scope);
       return downlink.send(message);
     }
 
@@ -323,6 +340,8 @@ export const deviceActor = defineActor({
         case 'drained':
           draining.answered();
           return changed();
+        case 'erased':
+          return erasures.erased(message.ids);
         case 'updateState':
           update.reported(message);
           return changed();
@@ -376,6 +395,11 @@ export const deviceActor = defineActor({
         for (const stray of attempts.strays(leased)) void takeBack(services, stray, context.clock.wall());
       },
       run: (commands) => attempts.run(commands.map((one) => poolLimits.restrict(one))),
+      erase(orders) {
+        // A command that is still in a batch must not follow the order.
+        attempts.flush();
+        erasures.offer(orders);
+      },
       stopAttempt: (order) => attempts.stop(order),
       turnEnded() {
         isTurnEndQueued = false;

@@ -3,6 +3,7 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 import type { FromAgent, ModelDelivery, AttemptSpec } from '#contract/agent/agent-link.ts';
+import type { EraseOrder } from '#contract/agent/erasure-link.ts';
 import type { StageSpec } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
@@ -62,6 +63,8 @@ export const DeviceProtocol = protocol('device', {
   jobEnded: tell<string>(),
   /** From the periodic scan: this device's stored leases that were also present at the previous scan. */
   onRecord: tell<readonly LeasedAttempt[]>(),
+  /** From the periodic scan: the erasures that this device has not confirmed. */
+  erase: tell<readonly EraseOrder[]>(),
   run: tell<AttemptSpec[]>(),
   stopAttempt: tell<StopOrder>(),
   voteSettled: tell<VoteOutcome>(),

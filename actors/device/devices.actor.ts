@@ -6,10 +6,12 @@ import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import { ERASURE, MAX_ERASE_ORDERS } from '#contract/agent/erasure-link.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
+import { scopeErasureId } from './device-erasures.ts';
 import { deviceSummary } from './device-view.ts';
 import type { DeviceArgs } from './device.actor.ts';
 import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
@@ -29,10 +31,14 @@ const TAKEN_BACK_AT_ONCE = 500;
 const POOLS_MS = 5_000;
 /** How long the tenant and the pools of a job are cached at most. */
 const SCOPES_MS = 600_000;
+/** The interval for reading the erasures that connected devices have not confirmed. */
+const ERASURES_MS = 3_000;
+
+type ErasureMethods = 'openErasures' | 'confirmErasures' | 'orderScopeErasure';
 
 export interface DevicesArgs {
   readonly services: Services<
-    'openSession' | 'renewSessions' | 'findDevice' | 'setDeviceState' | 'leasedAttempts' | 'poolSnapshot' | 'findJob'
+    'openSession' | 'renewSessions' | 'findDevice' | 'setDeviceState' | 'leasedAttempts' | 'poolSnapshot' | 'findJob' | ErasureMethods
   >;
   readonly device: ActorDefinition<typeof DeviceProtocol, DeviceArgs>;
   readonly jobs: () => JobRoutes;
@@ -48,7 +54,7 @@ export const devicesActor = defineActor({
   async start(context, args: DevicesArgs) {
     const { services, feed } = args;
     /** The newest session of each device, by its epoch. */
-    const live = new Map<string, { ref: DeviceRef; sessionEpoch: number; link: DeviceArgs['link'] }>();
+    const live = new Map<string, { ref: DeviceRef; sessionEpoch: number; link: DeviceArgs['link']; erases: boolean }>();
     const heartbeats = new Map<string, number>();
     const strays = new StrayLeases();
     const drains = new DrainOrders();
@@ -99,6 +105,15 @@ export const devicesActor = defineActor({
       });
     });
 
+    context.every(ERASURES_MS, () => {
+      const devices = [...live].flatMap(([device, { erases }]) => (erases ? [device] : []));
+      if (devices.length === 0) return;
+      context.pipe(services.store.openErasures(devices, MAX_ERASE_ORDERS), (result) => {
+        if (!result.ok) return services.log.warn({ error: result.error }, 'erasures could not be read');
+        for (const [device, orders] of result.value) if (live.get(device)?.erases === true) live.get(device)?.ref.erase(orders);
+      });
+    });
+
     async function rowOf(id: string): Promise<DeviceRow> {
       const row = await services.store.findDevice(id);
       if (row === null) throw new GridError('NOT_FOUND', `no device ${id}`, { fix: '`corpgrid devices` lists them' });
@@ -124,7 +139,7 @@ export const devicesActor = defineActor({
             restart: 'temporary',
             args: { ...args, session: result.value, link, hello, graceSeconds, assignment, pools, devices: context.self },
           });
-          live.set(device.id, { ref, sessionEpoch, link });
+          live.set(device.id, { ref, sessionEpoch, link, erases: hello.capabilities.features?.includes(ERASURE) === true });
           session.attach({
             message(message) {
               // A full mailbox means that this coordinator is overloaded. The agent keeps its votes in its journal meanwhile.
@@ -164,6 +179,22 @@ export const devicesActor = defineActor({
       },
       beat({ device, sessionEpoch }) {
         heartbeats.set(device, sessionEpoch);
+      },
+      erased({ device, ids }) {
+        context.pipe(services.store.confirmErasures(device, ids, context.clock.wall()), (result) => {
+          if (!result.ok) services.log.warn({ device, error: result.error }, 'confirmed erasures could not be stored');
+        });
+      },
+      mustErase({ device, scope }) {
+        const at = context.clock.wall();
+        const order = { id: scopeErasureId(device, scope, at), scope };
+        context.pipe(
+          services.retrying(() => services.store.orderScopeErasure(order, device, at)),
+          (result) => {
+            // The next session finds the scope in its hello.
+            if (!result.ok) live.get(device)?.link.close('the grid cannot order an erasure right now');
+          },
+        );
       },
       drainOrdered(order) {
         drains.given(order, context.clock.now());

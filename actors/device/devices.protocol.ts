@@ -2,6 +2,7 @@ import type { UpdateOrder } from '#actors/device/device-update.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { HeldSession } from '#actors/device/held-session.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
+import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { ClusterReport } from '#contract/api/cluster-report.ts';
 import type { DeviceActivity } from '#contract/api/history.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
@@ -17,6 +18,10 @@ export const DevicesProtocol = protocol('devices', {
   beat: tell<{ device: string; sessionEpoch: number }>(),
   /** A session was ordered to drain, or with null to accept work again. */
   drainOrdered: tell<{ device: string; sessionEpoch: number; graceSeconds: number | null }>(),
+  /** The agent of a live session has confirmed these erasures. */
+  erased: tell<{ device: string; ids: readonly string[] }>(),
+  /** A device holds data of this scope, which its pools no longer allow. */
+  mustErase: tell<{ device: string; scope: DataScope }>(),
   /** From presence: sessions whose lease has run out; the token is the session's epoch. */
   due: tell<readonly PresenceEntry[]>(),
   changed: tell<string>(),

@@ -221,7 +221,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       if (!isFinal(state)) {
         throw new GridError('CONFLICT', `job ${id} is ${state}: only finished jobs can be deleted`, { fix: 'cancel it first' });
       }
-      const [gone] = await store.deleteJobs({ ids: [id] });
+      const [gone] = await store.deleteJobs({ ids: [id] }, clock.wall());
       if (gone !== undefined) return void feed.gone([id]);
       const by = await store.neededBy(id);
       if (by !== null && (await store.findJob(by))?.spec.retryOf === id) {

@@ -1,8 +1,10 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import { type DataTerms, DEFAULT_CACHE_SECONDS } from '#contract/agent/erasure-link.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
 import { hasAccess } from '#contract/jobs/job-access.ts';
 import { shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { Lease } from '#store/claims.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -16,6 +18,9 @@ import { type CommandTools, isMergeShard, rememberSigned, attemptSpecOf } from '
 import { restrictUrls } from './restrict-urls.ts';
 import { smallOutputs } from './small-outputs.ts';
 import { TableRows } from './table-rows.ts';
+
+/** A change of the tenant's cache time reaches the attempts of an open job after this time. */
+const TERMS_MS = 60_000;
 
 export interface ShardCommandsArgs {
   readonly services: JobServices;
@@ -45,6 +50,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     return (rows ??= new TableRows(objects, spec.shards.table)).row(index);
   }
   const grant = createAccessGranter(services, clock);
+  const terms = rememberSigned<DataTerms>(() => clock.now(), TERMS_MS);
   const tools: CommandTools = {
     objects,
     rowOf,
@@ -53,6 +59,12 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     smallOutputs: (range) => smallOutputs(store, job(), range),
     record: (object) => store.recordObjects([object], clock.wall()),
   };
+
+  async function readTerms(): Promise<DataTerms> {
+    const scope = scopeOfJob(job());
+    const policy = (await services.retrying(() => store.tenantPolicies())).get(scope.tenant);
+    return { scope, cacheSeconds: policy?.cacheSeconds ?? DEFAULT_CACHE_SECONDS };
+  }
 
   /**
    * The object is verified first, so a device's report alone deletes nothing. A table's file is part of a pack, which is the stored object.
@@ -68,6 +80,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     async commandOf(lease) {
       const isMerge = isMergeShard(job().spec, lease.index);
       const command = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
+      command.terms = await terms('', readTerms);
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
       return restrictUrls(await withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command), lease.device);
     },

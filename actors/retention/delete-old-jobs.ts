@@ -28,20 +28,17 @@ const NOTHING: DeletedCounts = { jobs: 0, environments: 0, answers: 0, usage: 0,
 
 /** Deletes what finished before the retention period, and the remains of jobs that were deleted since the last sweep. */
 export async function deleteOldJobs({ store, at, keepMs, deleted, shouldContinue }: DeletionOptions): Promise<DeletedCounts> {
-  const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, deleted, shouldContinue }, at - keepMs);
+  const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, at, deleted, shouldContinue }, at - keepMs);
   while (await shouldContinue()) if (!(await store.clearDeleted(SHARDS))) break;
   if (keepMs === undefined || !(await shouldContinue())) return { ...NOTHING, jobs };
   const environments = await store.pruneEnvironments(at - keepMs, false);
   return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), false)) };
 }
 
-async function deleteFinishedBefore(
-  { store, deleted, shouldContinue }: Pick<DeletionOptions, 'store' | 'deleted' | 'shouldContinue'>,
-  finishedBefore: number,
-): Promise<number> {
+async function deleteFinishedBefore({ store, at, deleted, shouldContinue }: DeletionOptions, finishedBefore: number): Promise<number> {
   let jobs = 0;
   while (await shouldContinue()) {
-    const gone = await store.deleteJobs({ finishedBefore, limit: JOBS });
+    const gone = await store.deleteJobs({ finishedBefore, limit: JOBS }, at);
     jobs += gone.length;
     if (gone.length > 0) deleted?.(gone);
     if (gone.length < JOBS) break;

@@ -8,7 +8,14 @@ import type { Log } from '#runtime/observe/log.ts';
 import { RetentionProtocol } from './retention.protocol.ts';
 import { previewSweep, sweep, type Sweeping } from './sweep.ts';
 
-type StoreMethods = keyof Sweeping['store'] | 'clockSkew' | 'takeSweep' | 'endSweep' | 'pruneAuditEvents' | 'pruneSignIns';
+type StoreMethods =
+  | keyof Sweeping['store']
+  | 'clockSkew'
+  | 'takeSweep'
+  | 'endSweep'
+  | 'pruneAuditEvents'
+  | 'pruneErasures'
+  | 'pruneSignIns';
 
 export interface RetentionArgs {
   readonly services: Pick<Services<StoreMethods>, 'store' | 'objects'> & { readonly log: Pick<Log, 'info' | 'warn'> };
@@ -84,6 +91,7 @@ export const retentionActor = defineActor({
           shouldContinue,
         });
         await store.pruneAuditEvents(context.clock.wall() - keepEventsMs, MAX_AUDIT_EVENTS);
+        await store.pruneErasures(context.clock.wall() - keepEventsMs);
         await store.pruneSignIns(context.clock.wall());
         next = EVERY_MS;
         log.info({ ...report }, 'deleted expired and unused data');

@@ -11,6 +11,7 @@ import { AddressError, type Transfer, TransferError } from '#agent/bundle/transf
 import type { DriverResult, JobRunner, PreparedProcess, RunningProcess } from '#agent/drivers/driver.ts';
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
+import type { Holdings } from '#agent/erasure/holdings.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { RESULT_LOG_BYTES } from '#contract/agent/attempt-report.ts';
 import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
@@ -30,6 +31,7 @@ import { FailedFilesUpload } from './failed-files-upload.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
 import { withPreparedProcess } from './prepare-process.ts';
 import type { VoteSigner } from './vote-signer.ts';
+import { withoutJobData } from './without-job-data.ts';
 
 /** The maximum length of a failure reason, which is sent to the grid and shown to users. */
 const REASON_LIMIT = 2_000;
@@ -48,6 +50,7 @@ export interface AttemptArgs {
   readonly cacheFolder: string;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
+  readonly jobData?: { readonly holdings: Pick<Holdings, 'use'> } | undefined;
   readonly workFolder: string;
   readonly log: Log;
 }
@@ -98,7 +101,7 @@ export const attemptActor = defineActor({
       transfer,
       tell: (message) => owner.checkpoint(message),
       pipe: (work, then) => context.pipe(work, then),
-      warn: (error) => args.log.warn({ job, shard, error }, 'a checkpoint could not be stored'),
+      warn: (error) => args.log.warn({ job, shard, error: withoutJobData(error) }, 'a checkpoint could not be stored'),
     });
     const failedFiles = new FailedFilesUpload(fence, transfer, (offer) => owner.report(offer));
     const reporter = createAttemptReporter({
@@ -117,12 +120,19 @@ export const attemptActor = defineActor({
     /** Set while the report waits for the vote. */
     let report: OnlyReport | undefined;
 
+    const endUse = args.jobData?.holdings.use(command);
+    const removeFiles = async (): Promise<void> =>
+      hasFiles ? rm(isPiped ? outputPath : folder, { recursive: true, force: true }) : undefined;
+
     context.onStop(async () => {
       // Aborting costs more than a small attempt's other steps, and nothing listens after the end.
       if (!finished || command.checkpoint !== undefined) abort.abort();
       turn.resolve();
       if (report !== undefined && command.reports === true) owner.report(report.message);
-      if (hasFiles) await rm(isPiped ? outputPath : folder, { recursive: true, force: true });
+      const removal = removeFiles();
+      // A download or a process that is still ending may write to the folder meanwhile.
+      endUse?.(() => Promise.allSettled([finishing, removal]).then(removeFiles));
+      await removal;
     });
 
     async function execute(): Promise<DriverResult> {
@@ -205,7 +215,7 @@ export const attemptActor = defineActor({
     }
 
     function refuse({ sha256, size }: Body, reason: string): void {
-      args.log.warn({ job, shard, sha256, reason }, 'checkpoint refused');
+      args.log.warn({ job, shard, sha256 }, 'checkpoint refused');
       const checkpoint = { sha256, size };
       owner.checkpoint({ type: 'checkpoint', fence, event: 'refused', checkpoint, steps: 1, reason: reason.slice(0, REASON_LIMIT) });
     }
@@ -231,7 +241,9 @@ export const attemptActor = defineActor({
 
     function fail(error: unknown): void {
       const failure = failureOf(error);
-      args.log.warn({ job, shard, fence: fenceText(fence), reason: failure.reason }, 'attempt failed');
+      // The reason may quote the job's output and file names, so only the grid gets it.
+      const kind = { fault: failure.fault, cause: error instanceof DriverFailure ? undefined : withoutJobData(error).message };
+      args.log.warn({ job, shard, fence: fenceText(fence), ...kind }, 'attempt failed; the grid has the reason');
       reporter.end(null);
       owner.failed({ fence, job, shard, ...failure });
       context.stop();
@@ -261,7 +273,8 @@ export const attemptActor = defineActor({
       return made.bytes === undefined ? { vote, report, output: outputPath } : { vote, report };
     }
 
-    context.pipe(finish(), (result) => {
+    const finishing = finish();
+    context.pipe(finishing, (result) => {
       if (!result.ok) return fail(result.error);
       owner.finished(result.value);
       report = undefined;

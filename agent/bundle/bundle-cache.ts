@@ -64,6 +64,8 @@ export class BundleCache implements SharedCache {
   readonly #cached = new Map<string, Cached>();
   #opened: Promise<void> | null = null;
   #discarded = 0;
+  /** Renamed folders that are not removed yet. */
+  readonly #discards = new Set<string>();
 
   constructor(options: BundleCacheOptions) {
     this.#options = options;
@@ -99,7 +101,7 @@ export class BundleCache implements SharedCache {
     const evict = async (cached: Cached): Promise<void> => {
       if (cached.users === 0 && this.#cached.get(cached.name) === cached) await this.#evict(cached);
     };
-    return Array.from(this.#cached.values(), (cached) => ({ usedAt: cached.usedAt, evict: () => evict(cached) }));
+    return Array.from(this.#cached.values(), (cached) => ({ name: cached.name, usedAt: cached.usedAt, evict: () => evict(cached) }));
   }
 
   #openOnce(): Promise<void> {
@@ -175,12 +177,21 @@ export class BundleCache implements SharedCache {
     const { folder } = this.#options;
     // The bundle counts as loading until its folder is renamed, so an attempt that needs it now waits and then downloads it again.
     const discarded = path.join(folder, `discarded-${(this.#discarded += 1)}`);
-    const moved = rename(path.join(folder, cached.name), discarded).catch(() => {});
+    const moved = rename(path.join(folder, cached.name), discarded).then(
+      () => true,
+      (error: NodeJS.ErrnoException) => error.code === 'ENOENT',
+    );
+    const evicted = moved.then(() => Promise.reject(new Error('the bundle was evicted')));
     cached.isStored = false;
-    cached.tree = moved.then(() => Promise.reject(new Error('the bundle was evicted')));
-    await cached.tree.catch(() => {});
-    if (cached.users === 0) this.#cached.delete(cached.name);
-    await rm(discarded, { recursive: true, force: true });
+    cached.tree = evicted;
+    await evicted.catch(() => {});
+    // The entry stays until its files are gone, because an erasure relies on that.
+    if (!(await moved)) return void (cached.isStored = true);
+    for (const each of this.#discards.add(discarded)) {
+      await rm(each, { recursive: true, force: true });
+      this.#discards.delete(each);
+    }
+    if (cached.users === 0 && cached.tree === evicted) this.#cached.delete(cached.name);
   }
 }
 

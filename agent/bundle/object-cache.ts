@@ -124,6 +124,7 @@ export function sharedObjects({ folder, now }: ObjectCache, hasAttempts: () => P
   };
   return {
     bytes: async () => (await filesIn(folder)).reduce((sum, { size }) => sum + size, 0),
-    entries: async () => (await filesIn(folder)).map((file) => ({ usedAt: file.usedAt, evict: () => evict(file) })),
+    entries: async () =>
+      (await filesIn(folder)).map((file) => ({ name: path.parse(file.file).name, usedAt: file.usedAt, evict: () => evict(file) })),
   };
 }

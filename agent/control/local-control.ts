@@ -1,5 +1,6 @@
 import path from 'node:path';
 
+import { withoutJobData } from '#agent/attempt/without-job-data.ts';
 import { CACHE_FOLDERS, Caches } from '#agent/bundle/caches.ts';
 import { sharedObjects } from '#agent/bundle/object-cache.ts';
 import { ModelUsage } from '#agent/models/model-usage.ts';
@@ -118,7 +119,9 @@ export class LocalControl {
   /** Never rejects. */
   #run(work: () => Promise<void>): Promise<void> {
     const task = work()
-      .catch((error: unknown) => this.#options.log.warn({ error }, 'a local request or a check of the limits failed'))
+      .catch((error: unknown) =>
+        this.#options.log.warn({ error: withoutJobData(error) }, 'a local request or a check of the limits failed'),
+      )
       .finally(() => this.#tasks.delete(task));
     this.#tasks.add(task);
     return task;

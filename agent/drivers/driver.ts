@@ -29,6 +29,8 @@ export interface Driver {
   run(request: PreparedAttempt): Promise<DriverResult>;
   /** Ends what the driver keeps warm between attempts. An attempt that is still running leaves nothing warm afterwards. Never rejects. */
   close?(): Promise<void>;
+  /** Ends what is warm now, with the files and the memory of its jobs. Later attempts may leave something warm again. */
+  cool?(): Promise<void>;
 }
 
 export type Fingerprint =

@@ -22,6 +22,8 @@ export interface SelectedDrivers extends JobRunner {
   /** The kinds that the agent advertises to the coordinator. */
   readonly kinds: readonly RunnableKind[];
   readonly features: readonly string[];
+  /** Ends what the selected drivers keep warm. */
+  cool(): Promise<void>;
   /** Closes every selected driver. */
   close(): Promise<void>;
 }
@@ -57,6 +59,9 @@ export async function selectDrivers(drivers: readonly Driver[], { allowed, log }
       const driver = selected.get(kind);
       if (driver !== undefined) return driver.run(request);
       return { ok: false, reason: `this machine takes no jobs of the kind ${kind}`, machineFailed: true };
+    },
+    async cool() {
+      await Promise.all(Array.from(selected.values(), async (driver) => driver.cool?.()));
     },
     async close() {
       await Promise.all(Array.from(selected.values(), async (driver) => driver.close?.()));

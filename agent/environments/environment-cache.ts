@@ -161,7 +161,9 @@ export class EnvironmentCache implements SharedCache {
   entries(): Promise<CacheEntry[]> {
     const isIdle = (tree: Tree): boolean => this.#trees.has(tree) && !this.#users.has(tree.key);
     const evict = (tree: Tree): Promise<void> => this.#onThread(async (thread) => (isIdle(tree) ? this.#evict(tree, thread) : undefined));
-    return Promise.resolve([...this.#trees].filter(isIdle).map((tree) => ({ usedAt: tree.usedAt, evict: () => evict(tree) })));
+    return Promise.resolve(
+      [...this.#trees].filter(isIdle).map((tree) => ({ name: tree.key, usedAt: tree.usedAt, evict: () => evict(tree) })),
+    );
   }
 
   #onThread(task: (thread: DiskThread) => Promise<void>): Promise<void> {

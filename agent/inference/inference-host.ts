@@ -91,6 +91,8 @@ interface Session {
   readonly unconfirmed: Set<string>;
   /** The process was told to unload, or was killed while loading. */
   finishing: boolean;
+  /** What the engine writes from now on may quote a request, and is not logged. */
+  hasHadRequests: boolean;
 }
 
 export function createInferenceHost(options: InferenceHostOptions): InferenceHost {
@@ -189,7 +191,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
         } else if (own.unconfirmed.size === 0) rest();
         return undefined;
       case 'log':
-        return log[message.level]({ model: name }, message.text);
+        return own.hasHadRequests ? undefined : log[message.level]({ model: name }, message.text);
       case 'outgrown':
         return terminate(
           'OUT_OF_MEMORY',
@@ -213,7 +215,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       running.failAll('UNLOADED', 'the model was unloaded');
       options.onState('unloaded', 0);
     } else {
-      log.warn({ model: name }, verdict.reason);
+      log.warn({ model: name }, own.hasHadRequests ? `the engine ended with ${verdict.code}; the grid has the reason` : verdict.reason);
       if (verdict.crashed === true) running.failCause(verdict.code, verdict.reason);
       running.failAll(verdict.code, verdict.reason);
       options.onState('failed', 0, verdict.reason);
@@ -242,11 +244,12 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       timers: new Set(),
       unconfirmed: new Set(),
       finishing: false,
+      hasHadRequests: false,
       process: startEngine(
         {
           onMessage: (message) => onMessage(own, message),
           onNonsense: (reason) => terminate('HOST_LOST', reason),
-          onLine: (line) => log.info({ model: name }, line),
+          onLine: (line) => (own.hasHadRequests ? undefined : log.info({ model: name }, line)),
           onExit: (reason, crashed = false) => onExit(own, reason, crashed),
         },
         visible,
@@ -340,6 +343,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     }
     running.add(generation, sink, first, message.type === 'generate' && message.request.grammar !== undefined);
     own.unconfirmed.add(generation);
+    own.hasHadRequests = true;
     own.process.send(message);
     watchdog.arm();
     pulse.arm();

@@ -149,6 +149,10 @@ export class GenerationLogs {
     this.#logs.delete(generation);
   }
 
+  forgetModels(models: readonly string[]): void {
+    for (const log of this.#logs.values()) if (models.includes(log.model)) this.#abandon(log);
+  }
+
   /** Drops the log, and cancels a detached generation, which can no longer be reattached. */
   #abandon(log: Log): void {
     this.forget(log.generation);

@@ -135,6 +135,11 @@ export class ModelStages {
     if (command.type === 'releaseStage') this.#args.cancelAll(held.stage.model);
   }
 
+  unloadModel(model: string, reason: string): void {
+    const held = this.#held.get(model);
+    if (held !== undefined) this.#fail(held, reason);
+  }
+
   unloadAll(reason: string): void {
     for (const held of this.#held.values()) this.#fail(held, reason);
   }
@@ -191,7 +196,7 @@ export class ModelStages {
       onState: (state, memoryBytes, reason) => {
         if (state === 'loading') this.#tell(held, { state, memoryBytes });
         else if (state === 'ready') this.#tellReady(held, stage.model);
-        else this.#fail(held, reason ?? 'its engine has ended');
+        else this.#fail(held, reason ?? 'its engine has ended', 'its engine has ended');
       },
       onFrame: (frame) => this.#pass(held, frame),
       onRouteFailure: ({ route, code, reason }) => {
@@ -238,10 +243,11 @@ export class ModelStages {
     });
   }
 
-  #fail(held: Held, reason: string): void {
+  /** @param logged the reason without what an engine wrote, which may quote a request */
+  #fail(held: Held, reason: string, logged = reason): void {
     const { model, from, to } = held.spec;
     if (this.#held.get(model) !== held) return;
-    this.#args.log.warn({ model, from, to, reason }, 'stage failed');
+    this.#args.log.warn({ model, from, to, reason: logged }, 'stage failed');
     this.#tell(held, { state: 'failed', memoryBytes: 0, reason: reason.slice(0, MAX_REASON_LENGTH) });
     this.#drop(held);
   }

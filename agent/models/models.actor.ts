@@ -372,6 +372,15 @@ export const modelsActor = defineActor({
       load,
       unload,
       unloadAll,
+      unloadNow(names) {
+        const ending = engines().flatMap(([model, engine]) => (engine !== undefined && names.includes(model) ? [engine] : []));
+        for (const model of names) stages?.unloadModel(model, 'its machine was ordered to erase prompts');
+        const unloaded = Promise.all(ending.map((engine) => engine.unload()));
+        for (const engine of ending) cancelAll(engine);
+        return context.answerLater<void>((reply) =>
+          context.pipe(unloaded, (result) => (result.ok ? reply.resolve() : reply.reject(result.error))),
+        );
+      },
       unloadIdle() {
         const loaded = describeModels(engines(), [...generations.values()], stages?.busy ?? []);
         for (const { model, busy } of loaded) if (!busy) unload(model);

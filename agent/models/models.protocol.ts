@@ -4,7 +4,7 @@ import type { StageCommand } from '#contract/agent/stage-link.ts';
 import type { LoadPlan } from '#contract/inference/model-settings.ts';
 import type { ModelDelivery } from '#contract/agent/agent-link.ts';
 import type { GenerateMessage, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
-import { protocol, tell } from '#runtime/actor/protocol.ts';
+import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
 export interface LoadOrder {
@@ -20,6 +20,8 @@ export interface LoadOrder {
 export const ModelsProtocol = protocol('agent-models', {
   load: tell<LoadOrder>(),
   unload: tell<string>(),
+  /** Ends the generations of these models, and replies when their engines have exited. */
+  unloadNow: ask<readonly string[], void>(),
   /** Unloads all models, and ends their generations. The text says why, such as that the user has paused the machine. */
   unloadAll: tell<string>(),
   /** Unloads the models that serve no request, so that their files can be deleted. */

@@ -37,6 +37,10 @@ export interface Journal {
   tidy(): Promise<void>;
   /** Removes a vote that was never sent and is no longer needed. */
   discard(fence: Fence): Promise<void>;
+  /** The jobs of which the journal may have bytes. */
+  jobs(): string[];
+  /** Removes the votes and outputs of these jobs, so that no byte of them stays in a file. It may be called again after it has rejected. */
+  erase(jobs: ReadonlySet<string>): Promise<void>;
   /** Unsettled votes, oldest lease first. */
   pending(): VoteMessage[];
   /** The file of an output that is not in its vote; null if there is none. */
@@ -56,6 +60,7 @@ export interface JournalOptions {
 interface Settings extends Required<JournalOptions> {
   /** Called whenever the grid has settled a vote. Never rejects. */
   readonly onSettled: () => Promise<void>;
+  readonly onErased: (jobs: ReadonlySet<string>) => Promise<void>;
 }
 
 interface Pending extends LoggedVote {
@@ -84,6 +89,7 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
     return false;
   }
   let hasOlder = older.length > 0 && (await Promise.all(copied).then(() => true, notTakenOver));
+  const olderJobs = older.map(({ vote }) => vote.job);
   const journal = new DiskJournal(votes, outputs, log, {
     maxBytes: MAX_BYTES,
     maxVotes: MAX_VOTES,
@@ -95,6 +101,7 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
       hasOlder = false;
       await removeVoteFiles(stateFolder).catch(notTakenOver);
     },
+    onErased: async (jobs) => (olderJobs.some((job) => jobs.has(job)) ? removeVoteFiles(stateFolder) : undefined),
   });
   await journal.restore([...found, ...older]);
   return journal;
@@ -188,6 +195,20 @@ class DiskJournal implements Journal {
       marks.push(this.#votes.mark(key, 'removed'));
     }
     await Promise.all(marks);
+  }
+
+  jobs(): string[] {
+    return this.#votes.jobs();
+  }
+
+  async erase(jobs: ReadonlySet<string>): Promise<void> {
+    for (const [key, { vote, file }] of this.#pending) {
+      if (!jobs.has(vote.job)) continue;
+      if (file !== null) await rm(file, { force: true });
+      this.#forget(key);
+    }
+    await this.#options.onErased(jobs);
+    for (const key of await this.#votes.erase(jobs)) this.#acknowledged.delete(key);
   }
 
   pending(): VoteMessage[] {

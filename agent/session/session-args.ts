@@ -4,6 +4,7 @@ import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import type { Contribute } from '#agent/control/contribution.ts';
 import type { JobRunner } from '#agent/drivers/driver.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
+import type { JobData } from '#agent/erasure/job-data.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
@@ -38,6 +39,8 @@ export interface SessionArgs {
   readonly cacheFolder: string;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
+  /** Absent if the capabilities lack the feature `erasure`. */
+  readonly jobData?: JobData | undefined;
   readonly workFolder: string;
   /** Uploads a file with a presigned request. */
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;

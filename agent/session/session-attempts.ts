@@ -85,6 +85,10 @@ export class SessionAttempts {
     return this.#held.get(fenceText(fence))?.ref;
   }
 
+  commands(): AttemptSpec[] {
+    return Array.from(this.#held.values(), ({ command }) => command);
+  }
+
   started(): Held[] {
     return [...this.#held.values()].filter((held) => !this.#queue.isWaiting(held));
   }

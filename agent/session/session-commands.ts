@@ -10,6 +10,7 @@ import type { Heartbeat } from './heartbeat.ts';
 import { tellModels } from './model-commands.ts';
 import type { SessionArgs } from './session-args.ts';
 import { pauseReason, type SessionAttempts } from './session-attempts.ts';
+import type { SessionErasures } from './session-erasures.ts';
 import { CANNOT_WRITE, type SessionResults } from './session-results.ts';
 import type { Uplink } from './uplink.ts';
 
@@ -22,6 +23,7 @@ export interface SessionParts {
   readonly drain: Drain;
   readonly attempts: SessionAttempts;
   readonly results: SessionResults;
+  readonly erasures: SessionErasures;
   readonly models: ModelsRef;
   readonly logs: GenerationLogs;
 }
@@ -39,7 +41,7 @@ export class SessionCommands {
   }
 
   async carryOut(message: ToAgent): Promise<void> {
-    const { uplink, heartbeat, attempts, results, models, logs } = this.#parts;
+    const { uplink, heartbeat, attempts, results, erasures, models, logs } = this.#parts;
     const { outbox } = results;
     const refusal = heartbeat.vitals.paused && ({ state: 'failed', memoryBytes: 0, reason: pauseReason(heartbeat.vitals) } as const);
     switch (message.type) {
@@ -57,8 +59,7 @@ export class SessionCommands {
         if ((await this.#admits(message.partition, message.epoch ?? message.fence.epoch)) !== false) this.#stop(message.fence);
         return;
       case 'voteSettled':
-        if (message.outcome === 'refused')
-          this.#args.log.warn({ fence: fenceText(message.fence), reason: message.reason }, 'the grid refused a vote');
+        if (message.outcome === 'refused') this.#args.log.warn({ fence: fenceText(message.fence) }, 'the grid refused a vote');
         attempts.stop(message.fence);
         return results.settle(message.fence, message.outcome === 'accepted');
       case 'votesAccepted':
@@ -78,6 +79,12 @@ export class SessionCommands {
         // An idle link acknowledges each message at once, and the stage's reply will carry the acknowledgement anyway.
         uplink.link.rest(false);
         return tellModels(message, models, logs);
+      case 'generate':
+      case 'compute':
+        erasures.prompted(message.model, message.tenant);
+        return tellModels(message, models, logs);
+      case 'erase':
+        return erasures.erase(message.orders);
       case 'drain':
         return this.#drain(message);
       case 'limits':

@@ -111,9 +111,24 @@ export class SessionResults {
     for (const key of this.#reports.keys()) this.#reportAlone(key);
   }
 
+  /** Resolves when the results that are being written now are in the journal, or lost. */
+  written(): Promise<unknown> {
+    return Promise.allSettled(this.#writes);
+  }
+
+  /** Gives up the unsettled results of these jobs, with their reports. */
+  drop(jobs: ReadonlySet<string>, failure: AttemptFailure): void {
+    for (const vote of this.#args.journal.pending()) {
+      if (!jobs.has(vote.job)) continue;
+      this.#reports.delete(fenceText(vote.fence));
+      this.#lost(vote, failure);
+      this.settle(vote.fence);
+    }
+  }
+
   async close(): Promise<void> {
     this.outbox.close();
-    await Promise.allSettled(this.#writes);
+    await this.written();
   }
 
   async #write(vote: VoteMessage, output: string | undefined): Promise<'kept' | 'failed' | 'stopped'> {

@@ -11,6 +11,7 @@ import { Heartbeat } from './heartbeat.ts';
 import type { SessionArgs } from './session-args.ts';
 import { pauseReason, SessionAttempts } from './session-attempts.ts';
 import { SessionCommands, type SessionParts } from './session-commands.ts';
+import { SessionErasures } from './session-erasures.ts';
 import { SessionResults } from './session-results.ts';
 import { type SessionContext, SessionProtocol } from './session.protocol.ts';
 import { Uplink } from './uplink.ts';
@@ -47,16 +48,17 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   };
   const modelArgs = { ...args.modelArgs, send: uplink.report, logs, isInUse, room, contribute: args.contribute };
   const models = context.spawn({ id: 'models', actor: args.models, restart: 'permanent', args: modelArgs });
+  const erasures = new SessionErasures(context, args, { uplink, attempts, results, models, logs });
 
   /** Lists what the agent still holds, which the grid compares with its leases. */
   function hello(): AgentHello {
     const { held, ...gpus } = attempts.inventory();
     const stages = args.modelArgs.stages?.stock.inventory();
     const state = { vitals: heartbeat.vitals, held: [...held, ...results.fences()], epochs: args.epochs.all(), generations: logs.ids() };
-    return { capabilities: args.capabilities, ...state, ...gpus, ...(stages && { stages }) };
+    return { capabilities: args.capabilities, ...state, ...gpus, ...erasures.inventory(), ...(stages && { stages }) };
   }
 
-  return { uplink, heartbeat, drain, attempts, results, models, logs };
+  return { uplink, heartbeat, drain, attempts, results, erasures, models, logs };
 }
 
 export const sessionActor = defineActor({

@@ -20,7 +20,7 @@ import { replaceFile, syncFolder } from './durable-file.ts';
  *
  * A body is a vote with its time, or a mark that changes the state of an earlier vote. The records that arrive in one turn of the event loop,
  * or during a write, share the next write and its flush. Marks alone are not flushed: a lost one only makes the agent send a vote again.
- * When most of the file is obsolete, it is replaced by one with the remaining votes.
+ * When most of the file is obsolete, it is replaced by one with the remaining votes. An erasure replaces it at once.
  */
 
 export interface LoggedVote {
@@ -39,6 +39,7 @@ const Entry = z.object({ vote: VoteMessage, at: z.number() });
 const Body = z.union([Mark, Entry]);
 
 interface Place {
+  readonly job: string;
   readonly start: number;
   readonly end: number;
   isAcknowledged: boolean;
@@ -54,6 +55,10 @@ export class VoteLog {
   /** The record of each vote that is not removed, by fence, in the order of the file. */
   #places = new Map<string, Place>();
   #liveBytes = 0;
+  /** The jobs that have bytes in the file, including those of removed votes. */
+  #jobs = new Set<string>();
+  /** The file has bytes that cannot be read, and may be those of any job. */
+  #hasDebris = false;
   /** The end of the last complete record. */
   #end = 0;
   /** False until a write has succeeded: the file may be missing, or have an incomplete record at its end. */
@@ -85,6 +90,7 @@ export class VoteLog {
       else if ('vote' in body) entries.set(fenceText(body.vote.fence), body);
       votes.#apply(body, size);
     }
+    votes.#hasDebris ||= votes.#end < bytes.length;
     const found = [...votes.#places].flatMap(([key, { isAcknowledged }]) => {
       const entry = entries.get(key);
       return entry === undefined ? [] : [{ ...entry, isAcknowledged }];
@@ -118,6 +124,22 @@ export class VoteLog {
       }
       const body = decode(record);
       return body !== null && 'vote' in body ? body : null;
+    });
+  }
+
+  jobs(): string[] {
+    return [...this.#jobs];
+  }
+
+  /** Removes the votes of these jobs and their bytes. Returns their keys. If it rejects, the bytes stay until it is called again. */
+  erase(jobs: ReadonlySet<string>): Promise<string[]> {
+    return this.#inTurn(async () => {
+      const keys = [...this.#places].flatMap(([key, { job }]) => (jobs.has(job) ? [key] : []));
+      for (const key of keys) this.#apply({ key, state: 'removed' }, 0);
+      if (!this.#hasDebris && ![...jobs].some((job) => this.#jobs.has(job))) return keys;
+      await this.#compact();
+      await syncFolder(path.dirname(this.#file));
+      return keys;
     });
   }
 
@@ -177,7 +199,7 @@ export class VoteLog {
   #apply(body: LoggedVote | Mark | null, size: number): void {
     const start = this.#end;
     this.#end += size;
-    if (body === null) return;
+    if (body === null) return void (this.#hasDebris = true);
     const key = 'vote' in body ? fenceText(body.vote.fence) : body.key;
     const known = this.#places.get(key);
     if ('state' in body && body.state !== 'removed') {
@@ -187,7 +209,8 @@ export class VoteLog {
     this.#liveBytes -= known === undefined ? 0 : known.end - known.start;
     this.#places.delete(key);
     if ('state' in body) return;
-    this.#places.set(key, { start, end: this.#end, isAcknowledged: false });
+    this.#places.set(key, { job: body.vote.job, start, end: this.#end, isAcknowledged: false });
+    this.#jobs.add(body.vote.job);
     this.#liveBytes += size;
   }
 
@@ -196,14 +219,16 @@ export class VoteLog {
     const records: Uint8Array[] = [];
     const places = new Map<string, Place>();
     let size = 0;
-    for (const [key, { start, end, isAcknowledged }] of this.#places) {
+    for (const [key, { job, start, end, isAcknowledged }] of this.#places) {
       const mark = isAcknowledged ? encode({ key, state: 'acknowledged' }) : new Uint8Array();
       records.push(bytes.subarray(start, end), mark);
-      places.set(key, { start: size, end: size + end - start, isAcknowledged });
+      places.set(key, { job, start: size, end: size + end - start, isAcknowledged });
       size += end - start + mark.length;
     }
     await replaceFile(this.#file, Buffer.concat(records));
     this.#places = places;
+    this.#jobs = new Set(Array.from(places.values(), ({ job }) => job));
+    this.#hasDebris = false;
     this.#end = size;
     // The next write flushes the folder before it reports a vote as stored in the new file.
     this.#isClean = false;

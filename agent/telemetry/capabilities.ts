@@ -7,6 +7,7 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS, QUEUES } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, FAILED_FILES, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
 import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
+import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
 import {
   CONTINUED_PROMPTS,
@@ -117,6 +118,7 @@ export function readCapabilities(options: {
       FAILED_FILES,
       VOTE_REPORTS,
       QUEUES,
+      ERASURE,
       PROCESS_TREE,
       LONG_COMMANDS,
       GPU_GRANTS,

@@ -1,10 +1,12 @@
 import type { Command } from 'commander';
 
 import { note, printJson, printTable } from '#bin/terminal/print.ts';
-import type { TenantSummary } from '#contract/api/tenant-policy.ts';
+import { cacheWords } from '#contract/api/cache-words.ts';
+import { MAX_CACHE_SECONDS, MIN_CACHE_SECONDS, type TenantSummary } from '#contract/api/tenant-policy.ts';
 import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
+import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
 import { withGrid } from './job-commands.ts';
 import { parseNames } from './name-lists.ts';
@@ -15,13 +17,15 @@ type Policy = GridOptions & {
   readonly weight?: string;
   readonly maxRunning?: string;
   readonly maxGpus?: string;
+  readonly cacheTime?: string;
+  readonly eraseAfterJob?: boolean;
   readonly allowHost?: readonly string[];
   readonly pools?: string;
 };
 
 function printTenants(list: readonly TenantSummary[]): void {
   printTable(
-    ['TENANT', 'WEIGHT', 'MAX RUNNING', 'MAX GPUS', 'ALLOWED HOSTS', 'POOLS'],
+    ['TENANT', 'WEIGHT', 'MAX RUNNING', 'MAX GPUS', 'ALLOWED HOSTS', 'POOLS', 'CACHED DATA'],
     list.map((t) => [
       t.name,
       t.weight,
@@ -29,6 +33,7 @@ function printTenants(list: readonly TenantSummary[]): void {
       t.maxGpus ?? 'none',
       t.allowHosts?.join(', ') ?? 'none',
       t.pools?.join(',') ?? 'any',
+      cacheWords(t),
     ]),
   );
 }
@@ -54,6 +59,9 @@ export function tenantCommands(program: Command): void {
     .option('--max-gpus <n>', 'maximum GPUs in use, or none')
     .option('--allow-host <host...>', 'all hosts that its jobs may ask for, as HOST[:PORT], *.DOMAIN or * for any; or none')
     .option('--pools <names>', 'run its work only in these device pools, separated by commas; or any')
+    .option('--cache-time <duration>', 'how long machines keep its job data after the last use, such as 2h or 7d; or default, which is 1d')
+    .option('--erase-after-job', 'machines erase the data of each of its jobs when the job ends')
+    .option('--no-erase-after-job', 'they keep it for the cache time')
     .action(async (name: string, options: Policy) => {
       const client = clientOf(options);
       if (options.create !== true) await expectTenant(client, name);
@@ -61,6 +69,8 @@ export function tenantCommands(program: Command): void {
         weight: options.weight === undefined ? undefined : parseWeight(options.weight),
         maxRunning: limitOf(options.maxRunning, '--max-running', 1_000_000),
         maxGpus: limitOf(options.maxGpus, '--max-gpus', 100_000),
+        cacheSeconds: options.cacheTime === undefined ? undefined : parseCacheTime(options.cacheTime),
+        eraseAfterJob: options.eraseAfterJob,
         allowHosts: options.allowHost && (await import('./access-options.ts')).parseHosts(options.allowHost),
         pools: options.pools === undefined ? undefined : parseNames(options.pools, 'any', 'none'),
       });
@@ -90,6 +100,16 @@ async function expectTenant(client: GridClient, name: string): Promise<void> {
 function limitOf(text: string | undefined, option: string, max: number): number | null | undefined {
   if (text === undefined) return undefined;
   return text === 'none' ? null : parseWhole(text, option, 0, max);
+}
+
+function parseCacheTime(text: string): number | null {
+  if (text === 'default') return null;
+  const seconds = parseSeconds(text, '--cache-time', MAX_CACHE_SECONDS / 86_400);
+  if (seconds >= MIN_CACHE_SECONDS) return seconds;
+  throw new GridError('BAD_REQUEST', `--cache-time: ${JSON.stringify(text)} is less than a minute`, {
+    path: '--cache-time',
+    fix: 'give a duration such as 10m or 2h, or use --erase-after-job',
+  });
 }
 
 function parseWeight(text: string): number {

@@ -5,11 +5,19 @@ import { PoolNames } from '../pools/pool-names.ts';
 
 export const TenantName = z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'expected a name of lower-case letters, digits and -');
 
+/** The range of `cacheSeconds`: a minute to a year. */
+export const MIN_CACHE_SECONDS = 60;
+export const MAX_CACHE_SECONDS = 365 * 86_400;
+
 /** The body of `PUT /api/tenants/NAME`: a tenant's quotas, and its weight in a full grid. Omitted fields stay unchanged. */
 export const PolicyChange = z.strictObject({
   weight: z.number().min(0.001).max(1_000).optional(),
   maxRunning: z.number().int().min(0).max(1_000_000).nullable().optional(),
   maxGpus: z.number().int().min(0).max(100_000).nullable().optional(),
+  /** How long machines keep the data of its jobs after its last use. Null: the default, one day. */
+  cacheSeconds: z.number().int().min(MIN_CACHE_SECONDS).max(MAX_CACHE_SECONDS).nullable().optional(),
+  /** Machines erase the data of each of its jobs when the job ends. */
+  eraseAfterJob: z.boolean().optional(),
   /** Replaces the hosts that the tenant's jobs may ask for. */
   allowHosts: HostPatterns.optional(),
   /** Replaces the pools to which its work is bound. An empty list ends the binding. */
@@ -23,6 +31,9 @@ export interface TenantSummary {
   readonly weight: number;
   readonly maxRunning: number | null;
   readonly maxGpus: number | null;
+  /** Absent for the default, one day. */
+  readonly cacheSeconds?: number;
+  readonly eraseAfterJob?: true;
   /** Absent if there are none. */
   readonly allowHosts?: readonly string[];
   /** Its work runs only in these pools. Absent if it is not bound. */

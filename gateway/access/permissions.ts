@@ -57,6 +57,7 @@ const ALLOWED: Readonly<Partial<Record<Role, ReadonlySet<string>>>> = {
     'GET /api/jobs/:id/updates', 'GET /api/jobs/:id/archive', 'GET /api/jobs/:id/lock', 'GET /api/jobs/:id/table', 'GET /api/jobs/:id/reuse',
     'GET /api/jobs/:id/pipeline',
     'GET /api/jobs/:id/files', 'GET /api/jobs/:id/shards/:index/failed-files',
+    'GET /api/erasures', 'GET /api/erasures/:id',
     'GET /api/environments', 'GET /api/environments/:id', 'GET /api/environments/:id/lock', 'GET /api/builders',
     'GET /api/log', 'GET /api/log/growth', 'GET /api/log/keys', 'GET /api/receipts/:id',
     'GET /api/cluster', 'GET /api/devices', 'GET /api/devices/:id', 'GET /api/devices/:id/trust',

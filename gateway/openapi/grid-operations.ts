@@ -4,6 +4,7 @@ import { EnrolReply, EnrolRequest } from '#contract/agent/enrolment.ts';
 import { EngineRequest } from '#contract/agent/engine-request.ts';
 import { ClusterReport } from '#contract/api/cluster-report.ts';
 import { Builder, EnvironmentSummary, ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
+import { ErasureDetail, ErasureQuery, ErasureSummary } from '#contract/api/erasures.ts';
 import { DeviceActivity, DeviceAvailability, GridHistory } from '#contract/api/history.ts';
 import { DeviceSummary, DeviceTrust, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import { DeletedPool, DeviceChange, NewPool, PoolChange, PoolDevices, PoolSummary } from '#contract/api/pools.ts';
@@ -30,6 +31,7 @@ import * as actors from '../rest/actor-routes.ts';
 import * as keys from '../rest/admin-routes.ts';
 import * as devices from '../rest/device-routes.ts';
 import * as environments from '../rest/environment-routes.ts';
+import * as erasures from '../rest/erasure-routes.ts';
 import * as events from '../rest/event-routes.ts';
 import * as history from '../rest/history-routes.ts';
 import * as jobs from '../rest/job-routes.ts';
@@ -93,6 +95,11 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/jobs/:id/shards/:index/why': { id: 'explainShard', summary: 'Explain why a shard is waiting', ...shard, response: WhyPending },
     'GET /api/jobs/:id/shards/:index/failed-files': { id: 'getFailedFiles', summary: 'Download the declared outputs that a failed shard left, as a file set', ...shard, response: [BINARY] },
     'GET /api/jobs/:id/shards/:index/output': { id: 'getOutput', summary: 'Download the output of a shard', ...shard, response: [BINARY] },
+  },
+  Erasures: {
+    'POST /api/jobs/:id/erase': { id: 'eraseJob', summary: 'Erase the data of a job that has ended from its machines, and keep the job', ...job, response: ErasureDetail },
+    'GET /api/erasures': { id: 'listErasures', summary: 'List erasures, newest first', query: ErasureQuery, response: z.array(ErasureSummary) },
+    'GET /api/erasures/:id': { id: 'getErasure', summary: 'Get the machines of an erasure, and which have confirmed', description: 'The erasure of a job has the id of the job.', params: erasures.ById, response: ErasureDetail },
   },
   Environments: {
     'GET /api/environments': { id: 'listEnvironments', summary: 'List environments, the most recently used first', response: z.array(EnvironmentSummary) },

@@ -27,10 +27,13 @@ export function tenantRoutes(app: FastifyInstance, { tenants, services, placemen
     await requirePools(services.store, change.pools, bound);
     const before = (await services.store.tenantPolicies()).get(name) ?? DEFAULT_POLICY;
     const { allowHosts = before.allowHosts ?? [] } = change;
+    const { cacheSeconds = before.cacheSeconds ?? null, eraseAfterJob = before.eraseAfterJob ?? false } = change;
     const policy = {
       weight: change.weight ?? before.weight,
       maxRunning: change.maxRunning === undefined ? before.maxRunning : change.maxRunning,
       maxGpus: change.maxGpus === undefined ? before.maxGpus : change.maxGpus,
+      ...(cacheSeconds !== null && { cacheSeconds }),
+      ...(eraseAfterJob && { eraseAfterJob }),
       ...(allowHosts.length > 0 && { allowHosts: [...new Set(allowHosts)] }),
     };
     await services.store.setTenantPolicy(name, policy, host.clock.wall());

@@ -99,6 +99,14 @@ export async function findLock(client: GridClient, given: string): Promise<Envir
   return client.environmentLock(await findEnvironment(client, given));
 }
 
+/** Resolves an id, an id prefix, or else a job as in `findJob`, to an erasure's id. A deleted job has no name any more. */
+export async function findErasure(client: GridClient, given: string): Promise<string> {
+  if ((await idSchemas()).JobId.safeParse(given).success) return given;
+  const named = (await client.erasures({ limit: RECENT })).map(({ id }) => ({ id, name: id }));
+  if (!named.some(matching(given)) && (await client.jobs(RECENT)).some(matching(given))) return findJob(client, given, newest);
+  return findOne(given, named, { what: 'erasure', list: 'corpgrid erasures' });
+}
+
 /** Resolves an id, id prefix or name to an API key's id. Names and prefixes match only valid keys. */
 export async function findKey(client: GridClient, given: string): Promise<string> {
   const keys = await client.keys();

@@ -1,5 +1,6 @@
 import { accessRoutes } from './api/access.ts';
 import { deviceRoutes } from './api/devices.ts';
+import { erasureRoutes } from './api/erasures.ts';
 import { jobRoutes } from './api/jobs.ts';
 import { modelRoutes } from './api/models.ts';
 import { operationRoutes } from './api/operations.ts';
@@ -19,6 +20,7 @@ export function createGridApi(transport: Transport) {
     ...modelRoutes(verbs),
     ...accessRoutes(verbs),
     ...operationRoutes(verbs),
+    ...erasureRoutes(verbs),
   };
 }
 export type GridApi = ReturnType<typeof createGridApi>;

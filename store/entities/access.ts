@@ -14,6 +14,9 @@ export const Tenant = defineEntity({
     maxGpus: p.integer().nullable(),
     /** The patterns of hosts that its jobs may ask for; null for none. */
     allowHosts: p.json<string[]>().nullable(),
+    /** How long machines keep the data of its jobs after its last use; null for the default. */
+    cacheSeconds: p.integer().nullable(),
+    eraseAfterJob: p.boolean().default(false),
   },
 });
 

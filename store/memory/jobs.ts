@@ -17,6 +17,7 @@ import type { Store } from '../store.ts';
 import { byShardAndTime, byTime } from '../vote-order.ts';
 import { RolledBack } from './row-locks.ts';
 import { attemptsOfShard, checkEpoch, hasRow, holdEpochs, type MemoryAttempt, type MemoryJob, type Tables } from './tables.ts';
+import { eraseAfterJob } from './erasures.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
 type Jobs = Pick<
@@ -104,6 +105,7 @@ export function jobMethods(connection: Connection, tables: Tables): Jobs {
         const row = { ...job.row, state: to, reason: why, finishedAt: FINAL.has(to) ? at : null };
         tx.set<MemoryJob>(job, { row });
         if (stops) await stopShards(tx, tables, { ...job, row }, { reason: why ?? `job ${to}`, at });
+        if (FINAL.has(to)) eraseAfterJob(tx, tables, job, at);
         return true;
       }),
     resolveSpec: (id, epoch, spec) =>
@@ -151,6 +153,7 @@ export function jobMethods(connection: Connection, tables: Tables): Jobs {
         tx.set<MemoryJob>(job, { row: { ...job.row, ...end, finishedAt: manifest.sealedAt } });
         if (failure === undefined) for (const shard of job.shards) tx.set(shard, { state: 'sealed' });
         endLiveAttempts(tx, tables, job, manifest.sealedAt);
+        eraseAfterJob(tx, tables, job, manifest.sealedAt);
         tx.put(tables.manifests, manifest.job, { ...manifest });
         await tx.lock('manifest log', ['all'], 'no key update');
         tx.append(tables.manifestLog, { job: manifest.job, leaf: logLeaf(manifest, sha256) });

@@ -15,6 +15,7 @@ import { claim } from './claim.ts';
 import { memoryClusterStore } from './cluster.ts';
 import { commit } from './commit.ts';
 import { environmentMethods } from './environments.ts';
+import { erasureMethods } from './erasures.ts';
 import { gridHistoryMethods } from './grid-history.ts';
 import { deviceMethods } from './devices.ts';
 import { historyMethods } from './history.ts';
@@ -89,6 +90,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...accessMethods(connection, tables, () => random(32)),
         ...accessLogMethods(connection, tables),
         ...environmentMethods(connection, tables),
+        ...erasureMethods(connection, tables),
         ...gridHistoryMethods(connection, tables),
         ...deviceMethods(connection, tables),
         ...poolMethods(connection, tables),

@@ -3,6 +3,7 @@ import { fenceText } from '#contract/primitives.ts';
 import { requiredJobsOf } from '../needed-jobs.ts';
 import type { RetentionMethods, InferenceRecords } from '../retention.ts';
 import type { JobRow } from '../rows.ts';
+import { orderErasure } from './erasures.ts';
 import { FINAL } from './jobs.ts';
 import { attemptsOfShard, type MemoryJob, type Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
@@ -26,7 +27,7 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
   }
 
   return {
-    deleteJobs: (which) =>
+    deleteJobs: (which, at) =>
       connection.transaction('deleteJobs', async (tx) => {
         const isSelected = (job: MemoryJob): boolean =>
           'ids' in which ? which.ids.includes(job.row.id) : isOld(job, which.finishedBefore);
@@ -41,6 +42,7 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
           tx.remove(tables.jobs, job.row.id);
           tx.remove(tables.manifests, job.row.id);
           tx.put(tables.deletedJobs, job.row.id, job);
+          orderErasure(tx, tables, job, 'deleted', at);
         }
         return gone.map(({ row }) => row.id).sort();
       }),

@@ -1,5 +1,6 @@
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
+import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { AuditEvent } from '#contract/api/access.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
@@ -8,6 +9,7 @@ import type { NewNode, NodeIncarnation, NodeRow } from '#runtime/cluster/cluster
 
 import type { SignInCodeRow } from '../access-log.ts';
 import type { EnvironmentRow } from '../environments.ts';
+import type { ErasureRow } from '../erasures.ts';
 import type { ReusedVote } from '../reused-shards.ts';
 import type { AnswerRow } from '../answers.ts';
 import type { AttemptReportRow, LogRow } from '../attempt-reports.ts';
@@ -65,6 +67,12 @@ export interface MemoryDevice {
   readonly enrolledWith: string;
 }
 
+export interface MemoryErasure extends Omit<ErasureRow, 'confirmed' | 'open'> {
+  readonly scope: DataScope | null;
+  /** The time of each device's confirmation. */
+  readonly devices: ReadonlyMap<string, number | null>;
+}
+
 /** A coordinator's membership row. */
 export interface MemoryNode extends NewNode, NodeIncarnation {
   readonly status: NodeRow['status'] | 'gone';
@@ -108,6 +116,7 @@ export interface Tables {
   readonly jobs: Map<string, MemoryJob>;
   /** Deleted jobs whose dependent rows still exist. */
   readonly deletedJobs: Map<string, MemoryJob>;
+  readonly erasures: Map<string, MemoryErasure>;
   readonly shards: Map<number, ShardUnderChange>;
   /** By the text of their fence. */
   readonly attempts: Map<string, MemoryAttempt>;
@@ -174,6 +183,7 @@ export function emptyTables(): Tables {
     formerKeys: [],
     jobs: new Map(),
     deletedJobs: new Map(),
+    erasures: new Map(),
     shards: new Map(),
     attempts: new Map(),
     attemptsOfShard: new Map(),

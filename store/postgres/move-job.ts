@@ -6,6 +6,7 @@ import { partitionOf } from '../partition.ts';
 import { STARTED_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../shard-rules.ts';
 import { storableText } from '../storable-text.ts';
 import { unfoldWhere } from './chunks.ts';
+import { eraseAfterJob } from './erasures.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { isJobId, stateList } from './rows.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
@@ -38,6 +39,7 @@ export async function moveJob(db: Database, move: JobMove): Promise<boolean> {
     `.execute(tx);
     const [moved] = rows;
     if (moved && stops) await stopShards(tx, { ...move, reason }, moved.max_failures);
+    if (moved && finishedAt !== null) tx.send(eraseAfterJob(move.id, finishedAt));
     return moved !== undefined;
   });
 }

@@ -17,6 +17,7 @@ import { formerKeys, revokeDevice, rotateKey } from './keys.ts';
 import { deviceFinder, listDevices, setDeviceState } from './devices.ts';
 import { enrol } from './enrol.ts';
 import { environmentMethods } from './environments.ts';
+import { erasureMethods } from './erasures.ts';
 import { findManifest } from './find-manifest.ts';
 import { logPosition, manifestLog } from './manifest-log.ts';
 import { moveJob } from './move-job.ts';
@@ -130,6 +131,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     ...attemptReportMethods(db),
     ...gridHistoryMethods(db),
     ...retentionMethods(db),
+    ...erasureMethods(db),
     ...reuseMethods(db),
 
     recordModels: (models, at) => recordModels(db, models, at),

@@ -1,6 +1,7 @@
 import { sql, type RawBuilder } from 'kysely';
 
 import type { FinishedJobs, RetentionMethods, InferenceRecords } from '../retention.ts';
+import { orderErasures } from './erasures.ts';
 import { isJobId } from './rows.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
@@ -30,7 +31,7 @@ const MAX_BATCHES_PER_DELETE = 5;
 
 export function retentionMethods(db: Database): RetentionMethods {
   return {
-    deleteJobs: (which) => deleteJobs(db, which),
+    deleteJobs: (which, at) => deleteJobs(db, which, at),
     async finishedJobs(before) {
       const { rows } = await sql<{ n: number }>`
         with needs as materialized (${NEEDED})
@@ -53,7 +54,7 @@ export function retentionMethods(db: Database): RetentionMethods {
   };
 }
 
-function deleteJobs(db: Database, which: FinishedJobs): Promise<readonly string[]> {
+function deleteJobs(db: Database, which: FinishedJobs, at: number): Promise<readonly string[]> {
   const [chosen, limit] =
     'ids' in which
       ? [sql`j.id = any(${which.ids.filter(isJobId)}::uuid[])`, which.ids.length]
@@ -65,13 +66,15 @@ function deleteJobs(db: Database, which: FinishedJobs): Promise<readonly string[
     `.execute(tx);
     if (locked.rows.length === 0) return [];
     // A new statement sees the jobs that were created before the locks were granted.
-    const { rows } = await sql<{ id: string }>`
+    const { rows } = await sql<{ id: string; tenant: string; submitted_at: number }>`
       with needs as materialized (${NEEDED}),
-        gone as (delete from jobs j where j.id = any(${locked.rows.map(({ id }) => id)}::uuid[]) and ${NOT_NEEDED} returning j.id),
+        gone as (delete from jobs j where j.id = any(${locked.rows.map(({ id }) => id)}::uuid[]) and ${NOT_NEEDED} returning j.id, j.tenant, j.submitted_at),
         noted as (insert into deleted_jobs (job_id) select id from gone),
         unsealed as (delete from manifests m using gone where m.job_id = gone.id)
-      select id from gone order by id
+      select * from gone order by id
     `.execute(tx);
+    const gone = sql`select * from json_to_recordset(${JSON.stringify(rows)}::json) as gone (id uuid, tenant text, submitted_at bigint)`;
+    tx.send(orderErasures(gone, 'deleted', at));
     return rows.map(({ id }) => id);
   });
 }

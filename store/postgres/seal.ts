@@ -10,6 +10,7 @@ import type { ManifestRow } from '../rows.ts';
 import { FINISHED_SHARD_STATES } from '../shard-rules.ts';
 import { storableText } from '../storable-text.ts';
 import { unfoldWhere } from './chunks.ts';
+import { eraseAfterJob } from './erasures.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { isJobId, stateList } from './rows.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
@@ -40,6 +41,7 @@ export async function seal(db: Database, manifest: ManifestRow, epoch: number, f
       values (${job}, ${manifest.body}, ${manifest.signature}, ${manifest.sealedAt})
     `.execute(tx);
     await endLiveAttempts(tx, manifest);
+    tx.send(eraseAfterJob(job, manifest.sealedAt));
     await appendToLog(tx, manifest);
     return true;
   });

@@ -9,27 +9,45 @@ interface PolicyRecord {
   max_running: number | null;
   max_gpus: number | null;
   allow_hosts: string[] | null;
+  cache_seconds: number | null;
+  erase_after_job: boolean;
 }
 
 export function tenantMethods(db: Database): TenantMethods {
   return {
-    async setTenantPolicy(tenant, { weight, maxRunning, maxGpus, allowHosts }, at) {
+    async setTenantPolicy(tenant, { weight, maxRunning, maxGpus, allowHosts, cacheSeconds = null, eraseAfterJob = false }, at) {
       const hosts = allowHosts === undefined ? null : JSON.stringify(allowHosts);
       await sql`
-        insert into tenants (name, created_at, weight, max_running, max_gpus, allow_hosts)
-        values (${tenant}, ${at}, ${weight}, ${maxRunning}, ${maxGpus}, ${hosts}::jsonb)
+        insert into tenants (name, created_at, weight, max_running, max_gpus, allow_hosts, cache_seconds, erase_after_job)
+        values (${tenant}, ${at}, ${weight}, ${maxRunning}, ${maxGpus}, ${hosts}::jsonb, ${cacheSeconds}, ${eraseAfterJob})
         on conflict (name) do update set weight = excluded.weight, max_running = excluded.max_running, max_gpus = excluded.max_gpus,
-          allow_hosts = excluded.allow_hosts
+          allow_hosts = excluded.allow_hosts, cache_seconds = excluded.cache_seconds, erase_after_job = excluded.erase_after_job
       `.execute(db);
     },
     async tenantPolicies() {
-      const { rows } =
-        await sql<PolicyRecord>`select name, weight, max_running, max_gpus, allow_hosts from tenants order by name collate "C"`.execute(db);
+      const { rows } = await sql<PolicyRecord>`select * from tenants order by name collate "C"`.execute(db);
       return new Map(
-        rows.map(({ name, weight, max_running: maxRunning, max_gpus: maxGpus, allow_hosts: allowHosts }): [string, TenantPolicy] => [
-          name,
-          { weight, maxRunning, maxGpus, ...(allowHosts && { allowHosts }) },
-        ]),
+        rows.map(
+          ({
+            name,
+            weight,
+            max_running: maxRunning,
+            max_gpus: maxGpus,
+            allow_hosts: allowHosts,
+            cache_seconds: cacheSeconds,
+            erase_after_job: eraseAfterJob,
+          }): [string, TenantPolicy] => [
+            name,
+            {
+              weight,
+              maxRunning,
+              maxGpus,
+              ...(allowHosts && { allowHosts }),
+              ...(cacheSeconds !== null && { cacheSeconds }),
+              ...(eraseAfterJob && { eraseAfterJob }),
+            },
+          ],
+        ),
       );
     },
   };

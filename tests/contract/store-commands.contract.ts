@@ -29,7 +29,7 @@ export function storeCommandsContract(open: OpenStore): void {
       await scene.move(['running'], 'failed');
       expect(await store.findUnwanted(2, 10)).not.toContain(failedFiles.sha256);
       expect((await store.objectUsers([failedFiles.sha256])).get(failedFiles.sha256)).toEqual([`job ${JOB}`]);
-      await store.deleteJobs({ ids: [JOB] });
+      await store.deleteJobs({ ids: [JOB] }, 0);
       while (await store.clearDeleted(1));
       expect(await store.findUnwanted(2, 10)).toContain(failedFiles.sha256);
     });
@@ -56,7 +56,7 @@ export function storeCommandsContract(open: OpenStore): void {
       expect(await store.attemptReports(JOB, { from: 0, to: 2 })).toEqual([{ index: 1, attempt: 7, device: 'a', progress: 0.5, ...usage }]);
 
       await scene.move(['running'], 'cancelled');
-      await store.deleteJobs({ ids: [JOB] });
+      await store.deleteJobs({ ids: [JOB] }, 0);
       while (await store.clearDeleted(1));
       expect([await texts({}), await store.attemptReports(JOB, { from: 0, to: 2 })]).toEqual([[], []]);
     });
@@ -121,8 +121,8 @@ export function storeCommandsContract(open: OpenStore): void {
       expect(await scene.shard(0, id)).toMatchObject({ state: 'provisional', ...inherited[0] });
       expect(await scene.claim(['a'])).toMatchObject([{ job: id, index: 1 }]);
       await scene.move(['running'], 'cancelled', id);
-      expect([await store.deleteJobs({ ids: [JOB] }), await store.neededBy(JOB)]).toEqual([[], id]);
-      expect([await store.deleteJobs({ ids: [id] }), await store.deleteJobs({ ids: [JOB] })]).toEqual([[id], [JOB]]);
+      expect([await store.deleteJobs({ ids: [JOB] }, 0), await store.neededBy(JOB)]).toEqual([[], id]);
+      expect([await store.deleteJobs({ ids: [id] }, 0), await store.deleteJobs({ ids: [JOB] }, 0)]).toEqual([[id], [JOB]]);
     });
 
     it('finds finished jobs by their command, and keeps reused votes and outputs until the reusing job is deleted', async () => {
@@ -154,7 +154,7 @@ export function storeCommandsContract(open: OpenStore): void {
       await scene.move(['running'], 'cancelled');
       expect([await store.finishedJobsOf('acme', hash, 5), await store.finishedJobsOf('other', hash, 5)]).toEqual([[JOB], []]);
       expect(await store.objectUsers([output.sha256])).toEqual(new Map([[output.sha256, [`job ${JOB}`]]]));
-      await store.deleteJobs({ ids: [JOB] });
+      await store.deleteJobs({ ids: [JOB] }, 0);
       expect(await store.findUnwanted(2, 10)).toContain(output.sha256);
       while (await store.clearDeleted(100));
       expect(await store.reusedVotes(JOB, null)).toEqual([]);

@@ -204,7 +204,7 @@ export function historyOf(seed: number, rounds: number): readonly Round[] {
     const id = job();
     return {
       description: `delete ${id}`,
-      run: ({ store }, seen?: readonly string[]) => store.deleteJobs({ ids: seen ?? [id] }),
+      run: ({ store }, seen?: readonly string[]) => store.deleteJobs({ ids: seen ?? [id] }, 0),
       async learn({ store }) {
         while (await store.clearDeleted(2));
       },

@@ -418,7 +418,7 @@ describe('shards that are leased together', () => {
     await scene.store.commit(together(scene, await scene.claim(['a']), 'accept'));
     expect(await scene.move(['running'], 'cancelled')).toBe(true);
     expect(await rows()).toEqual([0, 0, 1, 1]);
-    expect(await scene.store.deleteJobs({ ids: [JOB] })).toEqual([JOB]);
+    expect(await scene.store.deleteJobs({ ids: [JOB] }, 0)).toEqual([JOB]);
     while (await scene.store.clearDeleted(1));
     expect(await rows()).toEqual([0, 0, 0, 0]);
   });
@@ -450,7 +450,7 @@ it('nothing of a deleted job is left in any table', async () => {
     return (await Promise.all(counts)).map(({ rows }) => rows[0]?.n ?? -1);
   };
   expect(await count()).toEqual([1, 1, 3, 2, 1, 1, 1, 0]);
-  expect(await store.deleteJobs({ ids: [JOB] })).toEqual([JOB]);
+  expect(await store.deleteJobs({ ids: [JOB] }, 0)).toEqual([JOB]);
   expect(await count()).toEqual([0, 1, 3, 2, 1, 1, 1, 1]);
   while (await store.clearDeleted(10));
   expect(await count()).toEqual(tables.map(() => 0));

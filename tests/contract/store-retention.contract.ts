@@ -37,8 +37,8 @@ export function storeRetentionContract(open: OpenStore): void {
 
       await store.recordObjects([object('large')], 1);
       expect(await store.unwantedObjects(2)).toMatchObject({ objects: 0 });
-      expect(await store.deleteJobs({ ids: [B, A, jobId(9), 'no id'] })).toEqual([A, B]);
-      expect(await store.deleteJobs({ ids: [A] })).toEqual([]);
+      expect(await store.deleteJobs({ ids: [B, A, jobId(9), 'no id'] }, 0)).toEqual([A, B]);
+      expect(await store.deleteJobs({ ids: [A] }, 0)).toEqual([]);
       expect([await store.findJob(A), await store.findManifest(B)]).toEqual([null, null]);
       expect((await store.listJobs({ tenant: null, limit: 10 }, 0)).map(({ id }) => id)).toEqual([C]);
       await clear(scene);
@@ -64,7 +64,7 @@ export function storeRetentionContract(open: OpenStore): void {
       await scene.one(vote);
       await store.seal({ job: A, body: A, signature: 's', sealedAt: ENDED }, scene.epoch(A));
       expect(await store.commit([vote])).toEqual([{ applied: true, shardState: 'sealed', failures: 0 }]);
-      await store.deleteJobs({ ids: [A] });
+      await store.deleteJobs({ ids: [A] }, 0);
       expect(await store.commit([vote])).toEqual([{ applied: false, shardState: null, failures: 0 }]);
     });
 
@@ -80,10 +80,10 @@ export function storeRetentionContract(open: OpenStore): void {
       for (const id of [A, B]) await store.seal({ job: id, body: id, signature: 's', sealedAt: ENDED }, scene.epoch(id));
       const votes = await store.votesOf(B, null);
       expect(votes).toMatchObject([{ signature, batch: { leaves, index: 1 } }]);
-      await store.deleteJobs({ ids: [A] });
+      await store.deleteJobs({ ids: [A] }, 0);
       await clear(scene);
       expect(await store.votesOf(B, null)).toEqual(votes);
-      await store.deleteJobs({ ids: [B] });
+      await store.deleteJobs({ ids: [B] }, 0);
       await clear(scene);
       expect(await store.votesOf(B, null)).toEqual([]);
     });
@@ -95,31 +95,31 @@ export function storeRetentionContract(open: OpenStore): void {
       await done(scene, A);
       const { spec } = await scene.queuedJob({ kind: 'process', from: [A] }, { id: C });
       expect(await store.neededBy(A)).toBe(C);
-      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 10 })).toEqual([]);
+      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 10 }, 0)).toEqual([]);
       await store.resolveSpec(C, scene.epoch(C), { ...spec, received: { sources: [], bundles: [] } });
-      expect(await store.deleteJobs({ ids: [A] })).toEqual([A]);
+      expect(await store.deleteJobs({ ids: [A] }, 0)).toEqual([A]);
     });
 
     it('skips open jobs, and jobs that an open job needs or reads', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;
       await scene.runningJob({}, { id: A });
-      expect(await store.deleteJobs({ ids: [A] })).toEqual([]);
+      expect(await store.deleteJobs({ ids: [A] }, 0)).toEqual([]);
       await done(scene, A);
       await scene.runningJob({}, { id: B });
       await done(scene, B);
       await scene.queuedJob({ needs: [A], shards: { outputsOf: B, count: 1 } }, { id: C });
       expect([await store.neededBy(A), await store.neededBy(B), await store.neededBy(C)]).toEqual([C, C, null]);
       expect(await store.finishedJobs(ENDED + 1)).toBe(0);
-      expect(await store.deleteJobs({ ids: [A, B] })).toEqual([]);
-      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 10 })).toEqual([]);
+      expect(await store.deleteJobs({ ids: [A, B] }, 0)).toEqual([]);
+      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 10 }, 0)).toEqual([]);
       await scene.move(['queued'], 'cancelled', C);
       expect(await store.neededBy(A)).toBeNull();
       expect(await store.finishedJobs(ENDED)).toBe(0);
       expect(await store.finishedJobs(ENDED + 1)).toBe(3);
-      expect(await store.deleteJobs({ finishedBefore: ENDED, limit: 10 })).toEqual([]);
-      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 2 })).toHaveLength(2);
-      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 2 })).toHaveLength(1);
+      expect(await store.deleteJobs({ finishedBefore: ENDED, limit: 10 }, 0)).toEqual([]);
+      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 2 }, 0)).toHaveLength(2);
+      expect(await store.deleteJobs({ finishedBefore: ENDED + 1, limit: 2 }, 0)).toHaveLength(1);
     });
 
     it('while a job that needs one is created either refuses the new job or keeps the old one', async () => {
@@ -131,7 +131,7 @@ export function storeRetentionContract(open: OpenStore): void {
         await scene.move(['queued'], 'cancelled', old);
         const [made, deleted] = await Promise.allSettled([
           scene.queuedJob({ needs: [old] }, { id: young }),
-          store.deleteJobs({ ids: [old] }),
+          store.deleteJobs({ ids: [old] }, 0),
         ]);
         expect(deleted.status).toBe('fulfilled');
         const isThere = (await store.findJob(old)) !== null;
@@ -147,7 +147,7 @@ export function storeRetentionContract(open: OpenStore): void {
       await scene.move(['queued'], 'cancelled', A);
       await scene.runningJob({}, { id: B });
       await done(scene, B);
-      await store.deleteJobs({ ids: [A, B] });
+      await store.deleteJobs({ ids: [A, B] }, 0);
       for (const id of [A, B]) await expect(scene.queuedJob({}, { id })).rejects.toMatchObject({ code: 'CONFLICT' });
       await clear(scene, 10);
       expect(await store.shardsOf(A)).toEqual([]);

@@ -14,6 +14,7 @@ import { storeObjectsContract } from './store-objects.contract.ts';
 import { storeOpenWorkContract } from './store-open-work.contract.ts';
 import { storePoolsContract } from './store-pools.contract.ts';
 import { storeRecordsContract } from './store-records.contract.ts';
+import { storeErasuresContract } from './store-erasures.contract.ts';
 import { storeRetentionContract } from './store-retention.contract.ts';
 import { storeTrustQueriesContract } from './store-trust-queries.contract.ts';
 import { storeTrustContract } from './store-trust.contract.ts';
@@ -40,4 +41,5 @@ export function storeContract(open: OpenStore): void {
   storePoolsContract(open);
   storeOpenWorkContract(open);
   storeRetentionContract(open);
+  storeErasuresContract(open);
 }

@@ -125,6 +125,7 @@ function candidates(schema: z.core.$ZodType, known: KnownValues): fc.Arbitrary<u
       return fc.dictionary(inner(def.keyType) as fc.Arbitrary<string>, inner(def.valueType), { maxKeys: 2, noNullPrototype: true });
     case 'catch':
     case 'optional':
+    case 'readonly':
     case 'default':
       return fc.option(inner(def.innerType), { nil: undefined, freq: 2 });
     case 'nullable':

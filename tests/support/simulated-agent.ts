@@ -53,6 +53,7 @@ const noModels = defineActor<typeof ModelsProtocol, ModelsArgs>({
   start: () => ({
     load: () => {},
     unload: () => {},
+    unloadNow: () => {},
     unloadAll: () => {},
     unloadIdle: () => {},
     limited: () => {},
@@ -262,6 +263,8 @@ export class SimulatedAgent {
         votes.set(key, vote);
         this.#world.onRecalled?.(this, vote);
       },
+      jobs: () => [],
+      erase: () => Promise.reject(new Error('the simulated agent is sent no erasures')),
       tidy: () => Promise.resolve(),
       discard: (fence) => remove(fenceText(fence)),
       outputOf: (fence) => (votes.has(fenceText(fence)) && disk.outputs.has(fenceText(fence)) ? fenceText(fence) : null),

@@ -40,6 +40,8 @@ export interface Lease {
 export interface SandboxPool {
   /** @throws if no sandbox can be started */
   acquire(needs: SandboxNeeds, mayBeWarm: boolean): Promise<Lease>;
+  /** Closes the idle sandboxes. */
+  cool(): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -66,6 +68,11 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
     const done = opened.tree.close().finally(() => closing.delete(done));
     closing.add(done);
     return done;
+  }
+
+  async function cool(): Promise<void> {
+    for (const opened of idle.keys()) void close(opened);
+    await Promise.all(closing);
   }
 
   function leaseOf(opened: Opened, own: WorkPlan, isWarm: boolean): Lease {
@@ -121,10 +128,10 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
       take(warm);
       return leaseOf(warm, own, true);
     },
-    async close() {
+    cool,
+    close() {
       isClosed = true;
-      for (const opened of idle.keys()) void close(opened);
-      await Promise.all(closing);
+      return cool();
     },
   };
 }

@@ -12,6 +12,8 @@ export interface RunnerPool {
   /** Returns the idle runner of this key that was used last, or else a new one. */
   acquire(key: string, start: () => Runner): Runner;
   release(key: string, runner: Runner): void;
+  /** Stops all idle runners. */
+  cool(): Promise<void>;
   /** Stops all idle runners, and those that are released later. */
   close(): Promise<void>;
 }
@@ -38,6 +40,11 @@ export function createRunnerPool(scheduler: Pick<Scheduler, 'after'>): RunnerPoo
     stopping.add(stopped);
   }
 
+  async function cool(): Promise<void> {
+    for (const entry of idle) stop(remove(entry));
+    await Promise.all(stopping);
+  }
+
   return {
     acquire(key, start) {
       const warm = idle.findLast((each) => each.key === key && each.runner.isAlive);
@@ -51,10 +58,10 @@ export function createRunnerPool(scheduler: Pick<Scheduler, 'after'>): RunnerPoo
       const entry: Idle = { key, runner, timer: scheduler.after(IDLE_MS, () => stop(remove(entry))) };
       idle.push(entry);
     },
-    async close() {
+    cool,
+    close() {
       isClosed = true;
-      for (const entry of idle) stop(remove(entry));
-      await Promise.all(stopping);
+      return cool();
     },
   };
 }

@@ -34,6 +34,7 @@ export function createWasmDriver(place: Place): Required<Driver> {
     kind: 'wasm',
     fingerprint: () => Promise.resolve({ state: 'healthy' }),
     run: (request) => completeOutput(request, () => runModule(place, pool, request)),
+    cool: () => pool.cool(),
     close: () => pool.close(),
   };
 }

@@ -18,6 +18,7 @@ import { LimitSets } from '../machine-limits.ts';
 import { STAGE_COMMANDS } from '../stage-link.ts';
 import { Disturbance } from '../vitals.ts';
 import { GpuIndices } from './hello.ts';
+import { DataTerms, EraseMessage } from '../erasure-link.ts';
 
 /** The messages from a coordinator to an agent. */
 
@@ -95,6 +96,8 @@ export const AttemptSpec = z.strictObject({
   codes: z.literal(true).optional(),
   /** The coordinator accepts the declared outputs of a failed attempt. For agents with the feature `failed-files`. */
   failedFiles: z.literal(true).optional(),
+  /** For agents with the feature `erasure`. */
+  terms: DataTerms.optional(),
   /** The coordinator accepts `report` in a vote. For agents with the feature `vote-reports`. */
   voteReports: z.literal(true).optional(),
   /**
@@ -241,6 +244,7 @@ export const ToAgent = z.discriminatedUnion('type', [
   ReattachMessage,
   UpdateMessage,
   RestartMessage,
+  EraseMessage,
   ...STAGE_COMMANDS,
   z.strictObject({ type: z.literal('cancelGeneration'), generation: GenerationId }),
   /** The policies of the machine's pools; they replace those sent before. For agents with the feature `machine-limits`. */

@@ -8,6 +8,7 @@ import { AccessOffer } from '../access-order.ts';
 import { Installation } from '../agent-update.ts';
 import { StageInventory } from '../stage-link.ts';
 import { UNKNOWN_VITALS, Vitals } from '../vitals.ts';
+import { DataScope, MAX_HELD_SCOPES } from '../erasure-link.ts';
 
 /** What an agent says about itself when it connects. */
 
@@ -103,5 +104,7 @@ export const AgentHello = z.object({
   /** The running or recently ended generations whose logs the agent keeps. A restarted coordinator may reattach to them. */
   generations: z.array(GenerationId).max(10_000).optional(),
   stages: StageInventory.optional(),
+  /** Whose data the machine holds. */
+  scopes: z.array(DataScope).max(MAX_HELD_SCOPES).optional(),
 });
 export type AgentHello = z.infer<typeof AgentHello>;

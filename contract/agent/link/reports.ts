@@ -14,6 +14,7 @@ import { AttemptReportMessage, FailureCause, Fault, VoteReport } from '../attemp
 import { STAGE_REPORTS } from '../stage-link.ts';
 import { Vitals } from '../vitals.ts';
 import { GpuIndices } from './hello.ts';
+import { ErasedMessage } from '../erasure-link.ts';
 
 /** The messages from an agent to a coordinator. */
 
@@ -95,6 +96,7 @@ export const FromAgent = z.discriminatedUnion('type', [
   }),
   AttemptReportMessage,
   UpdateStateMessage,
+  ErasedMessage,
   /**
    * Hands back an unfinished attempt, because the machine is draining or is needed by its user. Sent only to a coordinator that has sent
    * `graceSeconds` or `through`.

@@ -35,7 +35,7 @@ export const ACCESS = {
 export const OPEN_TO = {
   inference: /^\w+ \/(v1\/|api\/(whoami|sign-out|receipts\/:id)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|environments|builders|log|receipts|cluster|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|erasures|environments|builders|log|receipts|cluster|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
 } as const;
 
 /** The rows that leave no entry in the audit log. */
@@ -90,6 +90,9 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs': { access: 'anyKey', query: { limit: '100' } },
   'GET /api/jobs/:id': job,
   'DELETE /api/jobs/:id': { ...job, of: the.cancelledJob },
+  'POST /api/jobs/:id/erase': { ...job, of: the.cancelledJob },
+  'GET /api/erasures': { access: 'anyKey', query: { limit: '100', open: 'false', tenant: TENANT } },
+  'GET /api/erasures/:id': { access: 'tenantOrAdmin', of: the.erasure },
   'POST /api/jobs/:id/pause': { ...job, of: the.openJob },
   'POST /api/jobs/:id/resume': { ...job, status: 409 },
   'POST /api/jobs/:id/cancel': { ...job, of: the.openJob },
@@ -181,7 +184,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/tokens': { access: 'admin' },
   'POST /api/tokens/:id/revoke': { access: 'admin', of: the.token },
   'GET /api/tenants': { access: 'admin' },
-  'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1, allowHosts: ['api.test'], pools: [] } },
+  'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1, cacheSeconds: 60, eraseAfterJob: true, allowHosts: ['api.test'], pools: [] } },
   'GET /api/secrets': { access: 'namedTenant', query: { tenant: TENANT } },
   'PUT /api/secrets/:name': { access: 'namedTenant', of: () => 'TOKEN', body: { value: 'secret value', tenant: TENANT } },
   'DELETE /api/secrets/:name': { access: 'namedTenant', of: the.secret, query: { tenant: TENANT } },

@@ -27,6 +27,8 @@ export const cancelledJob: Resource = async (scene) => {
   return id;
 };
 
+export const erasure: Resource = async (scene) => (await scene.owner.eraseJob(await cancelledJob(scene))).id;
+
 /** No connected device is a builder, so its build never starts. */
 export const unbuiltEnvironment: Resource = async ({ owner }) => {
   const spec = { version: 1, name: 'secret-job', run: ['true'], shards: { count: 1 }, environment: { conda: [`secret-${randomUUID()}`] } };

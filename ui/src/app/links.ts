@@ -8,6 +8,10 @@ export function deviceHref(device: string): string {
   return `/devices/${encodeURIComponent(device)}`;
 }
 
+export function erasureHref(id: string): string {
+  return `/erasures/${encodeURIComponent(id)}`;
+}
+
 export function modelHref(model: string): string {
   return `/models/${encodeURIComponent(model)}`;
 }

@@ -17,6 +17,9 @@ export const PAGES: readonly Page[] = [
   { path: '/jobs/new', title: 'New job', needs: 'POST /api/jobs', load: () => import('../routes/jobs/new/NewJobPage.svelte'),
     commands: [{ label: 'Submit a job', href: '/jobs/new', needs: 'POST /api/jobs' }] },
   { path: '/jobs/:job', title: 'Job', needs: 'GET /api/jobs/:id', load: () => import('../routes/job/JobPage.svelte') },
+  { path: '/erasures', title: 'Erasures', needs: 'GET /api/erasures', load: () => import('../routes/erasures/ErasuresPage.svelte'),
+    commands: [{ label: 'Show the erasures of job data', href: '/erasures', needs: 'GET /api/erasures' }] },
+  { path: '/erasures/:erasure', title: 'Erasure', needs: 'GET /api/erasures/:id', load: () => import('../routes/erasures/ErasurePage.svelte') },
 
   // Devices
   { path: '/devices', title: 'Devices', nav: { label: 'Devices', key: 'd' }, needs: 'GET /api/devices', load: () => import('../routes/devices/DevicesPage.svelte') },

@@ -46,7 +46,7 @@ async function raced(seed: number): Promise<{ old: boolean; young: boolean }> {
   await submitter.moveJob(old, epochs.get(partitionOf(old)) ?? 0, ['queued'], 'cancelled', null, 0);
   async function remove(): Promise<void> {
     for (let n = random() * 10; n > 0; n--) await linger();
-    await subject.deleteJobs({ finishedBefore: NOW, limit: 9 });
+    await subject.deleteJobs({ finishedBefore: NOW, limit: 9 }, 0);
   }
   const [made] = await Promise.allSettled([create(young, [old]), remove()]);
   if (made.status === 'rejected') expect(made.reason).toMatchObject({ code: 'NOT_FOUND' });
@@ -77,7 +77,7 @@ describe('a sweep', () => {
 
   it('keeps everything by default, and purges what users have deleted', async () => {
     const store = await withJobs([9_000, 9_000]);
-    await store.deleteJobs({ ids: [jobId(0)] });
+    await store.deleteJobs({ ids: [jobId(0)] }, 0);
     expect(await previewSweep({ store, at: NOW })).toMatchObject({ jobs: 0 });
     expect(await sweep({ store, at: NOW, objects: memoryObjects(), shouldContinue })).toMatchObject({ jobs: 0, answers: 0 });
     expect((await store.listJobs({ tenant: null, limit: 9 }, NOW)).map(({ id }) => id)).toEqual([jobId(1)]);

@@ -155,6 +155,7 @@ export async function openScene({
           return {
             load: () => undefined,
             unload: () => undefined,
+            unloadNow: () => undefined,
             unloadAll: () => void (machine.unloads += 1),
             unloadIdle: () => undefined,
             limited: () => undefined,

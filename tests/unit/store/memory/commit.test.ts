@@ -12,7 +12,7 @@ it('a commit stores refusals by one snapshot of the jobs, so a job that is creat
   await scene.runningJob({ shards: { count: 2 }, quorum: 1 });
   const leases = await scene.claim(['x']);
   await scene.move(['running'], 'cancelled');
-  await scene.store.deleteJobs({ ids: [JOB] });
+  await scene.store.deleteJobs({ ids: [JOB] }, 0);
   while (await scene.store.clearDeleted(10));
 
   let rows = 0;

@@ -6,7 +6,7 @@
   import { fileNameOf } from '#contract/jobs/results-layout.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
-  import { jobHref } from '../../app/links.ts';
+  import { erasureHref, jobHref } from '../../app/links.ts';
   import { isStopped } from '../../charts/cell-kinds.ts';
   import { acceptedOf } from '../../charts/job-segments.ts';
   import type { Action } from '../../parts/action.svelte.ts';
@@ -23,6 +23,7 @@
   const may = useMay();
   let cancelDialog: Dialog;
   let retryDialog: RetryDialog;
+  let eraseDialog: Dialog;
 
   const isOpen = $derived(['queued', 'running', 'paused'].includes(summary.state));
   const toggle = $derived(summary.state === 'paused' ? 'resume' : 'pause');
@@ -44,6 +45,12 @@
   async function retry(failed: boolean, changes: RetryChanges = {}): Promise<void> {
     const { id } = await http.request<JobSummary>('POST', `/api/jobs/${summary.id}/retry`, { failed, ...changes });
     router.go(jobHref(id));
+  }
+
+  async function erase(method: 'POST' | 'DELETE', path: string): Promise<void> {
+    const { id } = summary;
+    await http.request(method, path);
+    router.go(erasureHref(id));
   }
 
   /** The browser streams the archive to disk from a signed link. */
@@ -70,6 +77,7 @@
     <Button busy={action.busy} onclick={() => retryDialog.open()}>Retry with changes</Button>
     <Button busy={action.busy} onclick={() => action.run(() => retry(false))}>Run again</Button>
   {/if}
+  {#if (stopped || summary.state === 'done') && may('DELETE /api/jobs/:id')}<Button onclick={() => eraseDialog.open()}>Erase</Button>{/if}
   {#if summary.hasMerge && summary.state === 'done'}<Button busy={action.busy} onclick={() => action.run(saveMerged)}>Save merged result</Button>{/if}
   <Button look="solid" disabled={!hasResults} busy={action.busy} title={hasResults ? undefined : stopped ? 'The job ended before any shard was accepted.' : 'Results are available when the job has ended.'} onclick={() => action.run(download)}>
     Download results
@@ -77,6 +85,20 @@
 </div>
 
 <RetryDialog bind:this={retryDialog} {summary} onretry={(changes) => void action.run(() => retry(true, changes))} />
+<Dialog bind:this={eraseDialog} title="Erase {summary.name}?">
+  {#snippet children(close)}
+    {@const choose = (method: 'POST' | 'DELETE', path: string): void => {
+      close();
+      void action.run(() => erase(method, path));
+    }}
+    <p>The machines that ran the job erase their copies of its data. Deleting the job also removes its results, logs and receipts from the grid, and cannot be undone.</p>
+    <div class="actions end">
+      <Button onclick={close}>Keep everything</Button>
+      <Button onclick={() => choose('POST', `/api/jobs/${summary.id}/erase`)}>Erase from machines</Button>
+      <Button look="danger" onclick={() => choose('DELETE', `/api/jobs/${summary.id}`)}>Delete the job</Button>
+    </div>
+  {/snippet}
+</Dialog>
 
 <!-- It closes before the request, so that the focus is back on the button when the state changes. -->
 <Dialog bind:this={cancelDialog} title="Cancel {summary.name}?">

@@ -65,6 +65,7 @@
       <FindField label="Find a job" value={find} onfind={(words) => query.set({ find: words })} />
     {/if}
     <div class="end">
+      <a class="desktop-only" href="/erasures">Erasures</a>
       {#if fleet.devices > 0}
         <p class="fleet desktop-only"><a href="/devices">{count(fleet.connected)} of {counted(fleet.devices, 'device')}</a> present, {count(fleet.running)} of {counted(fleet.slots, 'slot')} in use</p>
       {/if}

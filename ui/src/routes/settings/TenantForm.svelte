@@ -5,6 +5,7 @@
 
   import { useSession } from '../../app/context.ts';
   import { GridProblem } from '../../live/problem.ts';
+  import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import TextField from '../../parts/TextField.svelte';
@@ -14,6 +15,8 @@
   const { http } = useSession();
 
   const draft = $state({ name: '', weight: 1, maxRunning: null, maxGpus: null, ...untrack(() => tenant) });
+  let cacheHours = $state(draft.cacheSeconds === undefined ? null : draft.cacheSeconds / 3_600);
+  let eraseAfterJob = $state(draft.eraseAfterJob === true);
 
   /** The route creates and changes tenants alike, so a name in use would overwrite that tenant's quotas. */
   async function checkNewName(name: string): Promise<void> {
@@ -29,7 +32,7 @@
   async function save(): Promise<void> {
     const { name, ...policy } = draft;
     if (tenant === null) await checkNewName(name.trim());
-    await http.request('PUT', `/api/tenants/${name.trim()}`, policy);
+    await http.request('PUT', `/api/tenants/${name.trim()}`, { ...policy, cacheSeconds: cacheHours === null ? null : Math.round(cacheHours * 3_600), eraseAfterJob });
     onsaved();
     onclose();
   }
@@ -40,4 +43,6 @@
   <NumberField label="Weight" name="weight" hint="The tenant’s relative share of a fully used grid." required min={0.001} max={1_000} step="any" bind:value={draft.weight} />
   <NumberField label="Max running" name="maxRunning" hint="Concurrent attempts." placeholder="no limit" min={0} max={1_000_000} bind:value={draft.maxRunning} />
   <NumberField label="Max GPUs" name="maxGpus" placeholder="no limit" min={0} max={100_000} bind:value={draft.maxGpus} />
+  <NumberField label="Cache time in hours" name="cacheSeconds" hint="How long machines keep job data after its last use." placeholder="24" min={1 / 60} max={8_760} step="any" bind:value={cacheHours} />
+  <CheckField label="Erase from machines when a job ends" name="eraseAfterJob" bind:checked={eraseAfterJob} />
 </Form>

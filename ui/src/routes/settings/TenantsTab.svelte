@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { cacheWords } from '#contract/api/cache-words.ts';
   import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 
   import { usePolled } from '../../app/polled.svelte.ts';
@@ -33,6 +34,7 @@
         <th scope="col" class="n" style:width="16%">Weight</th>
         <th scope="col" class="n" style:width="16%">Max running</th>
         <th scope="col" class="n" style:width="16%">Max GPUs</th>
+        <th scope="col" class="n" style:width="16%">Cached data</th>
         <th scope="col" style:width="88px"><span class="hidden">Actions</span></th>
       </tr>
     </thead>
@@ -43,6 +45,7 @@
           <td data-label="Weight" class="n">{tenant.weight}</td>
           <td data-label="Max running" class="n">{quota(tenant.maxRunning)}</td>
           <td data-label="Max GPUs" class="n">{quota(tenant.maxGpus)}</td>
+          <td data-label="Cached data" class="n">{cacheWords(tenant)}</td>
           <td class="row-actions"><Button aria-label="Edit {tenant.name}" onclick={() => (edited = tenant)}>Edit</Button></td>
         </tr>
       {/each}

@@ -1,0 +1,142 @@
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { z } from 'zod';
+
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import { DataTerms, DEFAULT_CACHE_SECONDS, scopeText, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
+import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
+
+export const UNKNOWN_TERMS: DataTerms = { scope: UNKNOWN_SCOPE, cacheSeconds: DEFAULT_CACHE_SECONDS };
+
+const Saved = z.object({
+  /** `job`: its cache entries and votes. `environment`: one environment, which does not expire. `unknown`: an entry of no known job. */
+  kind: z.enum(['job', 'environment', 'unknown']),
+  terms: DataTerms,
+  /** Wall clock, ms. */
+  usedAt: z.number(),
+  /** Each is `CACHE/NAME`. */
+  entries: z.array(z.string()),
+});
+type Saved = z.infer<typeof Saved>;
+
+export interface Holding extends Saved {
+  /** For the kind `job`, that of the job. */
+  readonly id: string;
+  /** One for each attempt that may still read or write its files. */
+  readonly uses: Set<Promise<void>>;
+  /** The removals of attempts' folders that have failed. */
+  readonly leftovers: Set<() => Promise<void>>;
+}
+
+/** Ends a use. `cleanUp` resolves when the attempt has no files left; if it rejects, it is called again before an erasure. */
+export type EndUse = (cleanUp: () => Promise<void>) => void;
+
+/**
+ * Records whose data this machine holds, in one small file for each holding. The files are not flushed and no attempt waits for them: data
+ * that has no holding after a crash gets one of the kind `unknown`, which every erasure removes.
+ */
+export class Holdings {
+  readonly #folder: string;
+  readonly #now: () => number;
+  readonly #all = new Map<string, Holding>();
+  readonly #unsaved = new Set<Holding>();
+  /** Files are written and removed one at a time. */
+  #last: Promise<void> = Promise.resolve();
+
+  /** @param now wall clock, ms */
+  constructor(folder: string, now: () => number) {
+    this.#folder = folder;
+    this.#now = now;
+  }
+
+  /** Reads the holdings of earlier runs. It works on a full disk. */
+  async open(): Promise<void> {
+    for (const id of await readdir(this.#folder).catch(() => [])) {
+      const file = path.join(this.#folder, id);
+      try {
+        this.add(id, Saved.parse(JSON.parse(await readFile(file, 'utf8'))));
+      } catch {
+        await rm(file, { force: true, recursive: true });
+      }
+    }
+    this.#unsaved.clear();
+  }
+
+  all(): Holding[] {
+    return [...this.#all.values()];
+  }
+
+  /** Returns the existing holding of this id, if there is one. */
+  add(id: string, saved: Saved): Holding {
+    const holding = this.#all.get(id) ?? { ...saved, id, uses: new Set(), leftovers: new Set() };
+    this.#all.set(id, holding);
+    if (saved.kind !== 'unknown') this.#unsaved.add(holding);
+    return holding;
+  }
+
+  /** Call it before the attempt fetches anything. */
+  use({ job, terms = UNKNOWN_TERMS, module, process }: AttemptSpec): EndUse {
+    const bundles = (process?.bundles ?? []).map(({ body }) => `bundles/${body.sha256}-${body.size}`);
+    const entries = process?.argv === undefined ? [...bundles, `modules/${module.sha256}`] : bundles;
+    const held = [this.#hold(job, 'job', terms, entries)];
+    if (process?.environment !== undefined) {
+      const key = cacheKeyOf(process.environment.tenant, process.environment.id);
+      held.push(this.#hold(cacheKeyOf(scopeText(terms.scope), key), 'environment', terms, [`environments/${key}`]));
+    }
+    const { promise, resolve } = Promise.withResolvers<void>();
+    for (const { uses } of held) uses.add(promise);
+    return (cleanUp) =>
+      void cleanUp()
+        .catch(() => held[0]?.leftovers.add(cleanUp))
+        .then(() => {
+          for (const holding of held) this.#touch(holding).uses.delete(promise);
+          resolve();
+        });
+  }
+
+  /** Writes the holdings that have changed. Never rejects: one that cannot be written is tried again at the next call. */
+  save(): Promise<void> {
+    return this.#inTurn(async () => {
+      const changed = [...this.#unsaved];
+      for (const holding of changed) {
+        const { id, kind, terms, usedAt, entries } = holding;
+        this.#unsaved.delete(holding);
+        try {
+          await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+          await writeFile(path.join(this.#folder, id), JSON.stringify({ kind, terms, usedAt, entries }), { mode: 0o600 });
+        } catch {
+          if (this.#all.get(id) === holding) this.#unsaved.add(holding);
+        }
+      }
+    });
+  }
+
+  remove(holding: Holding): Promise<void> {
+    this.#all.delete(holding.id);
+    this.#unsaved.delete(holding);
+    return holding.kind === 'unknown' ? Promise.resolve() : this.#inTurn(() => rm(path.join(this.#folder, holding.id), { force: true }));
+  }
+
+  #hold(id: string, kind: Saved['kind'], terms: DataTerms, entries: readonly string[]): Holding {
+    const isNew = !this.#all.has(id);
+    const holding = this.#touch(this.add(id, { kind, terms, usedAt: 0, entries: [] }));
+    const added = entries.filter((entry) => !holding.entries.includes(entry));
+    holding.entries.push(...added);
+    holding.terms = terms;
+    if (isNew || added.length > 0) void this.save();
+    return holding;
+  }
+
+  #touch(holding: Holding): Holding {
+    holding.usedAt = this.#now();
+    this.#unsaved.add(holding);
+    return holding;
+  }
+
+  #inTurn(work: () => Promise<void>): Promise<void> {
+    const done = this.#last.then(work);
+    this.#last = done.catch(() => undefined);
+    return done;
+  }
+}

@@ -1,0 +1,148 @@
+import type { CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
+import type { Journal } from '#agent/session/journal.ts';
+import { type DataScope, type EraseOrder, scopeText } from '#contract/agent/erasure-link.ts';
+import { isOutOfSpace } from '#runtime/os/disk-space.ts';
+
+import { type Holding, Holdings, UNKNOWN_TERMS } from './holdings.ts';
+
+export interface JobDataOptions {
+  /** For the records of the holdings. */
+  readonly folder: string;
+  /** Wall clock, ms. */
+  readonly now: () => number;
+  readonly caches: Readonly<Record<'bundles' | 'modules' | 'environments', Pick<SharedCache, 'entries'>>>;
+  readonly journal: Pick<Journal, 'jobs' | 'pending' | 'erase'>;
+  /** Ends the idle sandboxes, which have files of their jobs. */
+  readonly cool: () => Promise<void>;
+}
+
+type NamedEntry = Required<CacheEntry>;
+
+/** A cache that cannot make its folder has no entries. */
+function noneIfFull(error: unknown): CacheEntry[] {
+  if (isOutOfSpace(error)) return [];
+  throw error;
+}
+
+/** Whether one of the orders is about this job or scope. */
+export function concernOf(orders: readonly EraseOrder[]): (job: string, scope: DataScope) => boolean {
+  const names = new Set(orders.map((order) => ('job' in order ? order.job : scopeText(order.scope))));
+  return (job, scope) => names.has(job) || names.has(scopeText(scope));
+}
+
+/**
+ * The data of jobs on this machine's disk. An order of the grid and the end of the cache time both select holdings, and then remove their
+ * cache entries and their votes.
+ */
+export class JobData {
+  readonly holdings: Holdings;
+  readonly #options: JobDataOptions;
+  /** Removals run one at a time. */
+  #last: Promise<unknown> = Promise.resolve();
+
+  private constructor(options: JobDataOptions) {
+    this.#options = options;
+    this.holdings = new Holdings(options.folder, options.now);
+  }
+
+  /** What an older agent or a crash has left without a holding gets one whose tenant is unknown. */
+  static async open(options: JobDataOptions): Promise<JobData> {
+    const data = new JobData(options);
+    const { holdings } = data;
+    await holdings.open();
+    const held = new Set(holdings.all().flatMap(({ id, entries }) => [id, ...entries]));
+    for (const job of options.journal.jobs())
+      if (!held.has(job)) holdings.add(job, { kind: 'job', terms: UNKNOWN_TERMS, usedAt: options.now(), entries: [] });
+    for (const { name, usedAt } of await data.#entries()) {
+      if (held.has(name)) continue;
+      const [cache, key = ''] = name.split('/');
+      const [id, kind] = cache === 'environments' ? ([key, 'environment'] as const) : ([name, 'unknown'] as const);
+      holdings.add(id, { kind, terms: UNKNOWN_TERMS, usedAt, entries: [name] });
+    }
+    return data;
+  }
+
+  scopes(): DataScope[] {
+    return [...new Map(this.holdings.all().map(({ terms: { scope } }) => [scopeText(scope), scope])).values()];
+  }
+
+  /** The jobs that these orders are about. */
+  jobsOf(orders: readonly EraseOrder[]): Set<string> {
+    const named = orders.flatMap((order) => ('job' in order ? [order.job] : []));
+    return new Set([...named, ...this.#chosenBy(orders).flatMap(({ id, kind }) => (kind === 'job' ? [id] : []))]);
+  }
+
+  /**
+   * Call it when the attempts of these orders were told to stop. A cache entry stays only if an attempt of other work has it in use, because
+   * it is the data of that work too. It may be called again after it has rejected.
+   */
+  erase(orders: readonly EraseOrder[]): Promise<void> {
+    const [chosen, jobs] = [this.#chosenBy(orders), this.jobsOf(orders)];
+    const ended = Promise.all(chosen.flatMap(({ uses }) => [...uses]));
+    return this.#inTurn(async () => {
+      await ended;
+      if (chosen.length > 0) await this.#options.cool();
+      await this.#remove(chosen, jobs, ({ uses }) => uses.size > 0);
+    });
+  }
+
+  /** Removes the data whose cache time is over, and saves the times of the other holdings. */
+  expire(): Promise<void> {
+    return this.#inTurn(async () => {
+      const { now, journal } = this.#options;
+      const stored = new Set((await this.#entries()).map(({ name }) => name));
+      const inUse = new Set(this.holdings.all().flatMap(({ uses, entries }) => (uses.size > 0 ? entries : [])));
+      const voting = new Set(journal.pending().map(({ job }) => job));
+      const isOver = ({ id, kind, terms, usedAt, entries }: Holding): boolean => {
+        // An environment that another scope has in use is not listed.
+        if (kind !== 'job' && !entries.some((name) => inUse.has(name)) && !entries.some((name) => stored.has(name))) return true;
+        // The clock may have been set back.
+        return kind !== 'environment' && !voting.has(id) && Math.abs(now() - usedAt) >= terms.cacheSeconds * 1_000;
+      };
+      const over = new Set(this.holdings.all().filter((holding) => holding.uses.size === 0 && isOver(holding)));
+      const jobs = new Set([...over].flatMap(({ id, kind }) => (kind === 'job' ? [id] : [])));
+      await this.holdings.save();
+      if (over.size > 0)
+        await this.#remove([...over], jobs, (holding) => holding.uses.size > 0 || (holding.kind !== 'unknown' && !over.has(holding)));
+    });
+  }
+
+  /** Resolves when nothing is being written or removed. Never rejects. */
+  async close(): Promise<void> {
+    await this.#last;
+    await this.holdings.save();
+  }
+
+  #chosenBy(orders: readonly EraseOrder[]): Holding[] {
+    const concerns = concernOf(orders);
+    return this.holdings.all().filter(({ id, kind, terms }) => kind === 'unknown' || concerns(id, terms.scope));
+  }
+
+  /** @param keeps whether a holding keeps its cache entries, even if a chosen one has them too */
+  async #remove(chosen: readonly Holding[], jobs: ReadonlySet<string>, keeps: (holding: Holding) => boolean): Promise<void> {
+    const lastUses = chosen.map(({ usedAt }) => usedAt);
+    const names = new Set(chosen.flatMap(({ entries }) => entries));
+    const mustGo = ({ name }: NamedEntry): boolean =>
+      names.has(name) && !this.holdings.all().some((one) => keeps(one) && one.entries.includes(name));
+    // The caches go first, because replacing the journal needs free space.
+    for (const entry of await this.#entries()) if (mustGo(entry)) await entry.evict();
+    await this.#options.journal.erase(jobs);
+    for (const { leftovers } of chosen) for (const cleanUp of leftovers) await cleanUp().then(() => leftovers.delete(cleanUp));
+    if ((await this.#entries()).some(mustGo)) throw Object.assign(new Error('a cache entry could not be removed'), { code: 'EBUSY' });
+    for (const [at, holding] of chosen.entries())
+      if (holding.uses.size === 0 && holding.usedAt === lastUses[at]) await this.holdings.remove(holding);
+  }
+
+  async #entries(): Promise<NamedEntry[]> {
+    const lists = Object.entries(this.#options.caches).map(async ([cache, one]) =>
+      (await one.entries().catch(noneIfFull)).map((entry) => ({ ...entry, name: `${cache}/${entry.name ?? ''}` })),
+    );
+    return (await Promise.all(lists)).flat();
+  }
+
+  #inTurn(work: () => Promise<void>): Promise<void> {
+    const done = this.#last.then(work);
+    this.#last = done.catch(() => undefined);
+    return done;
+  }
+}

@@ -1,0 +1,95 @@
+import { withoutJobData } from '#agent/attempt/without-job-data.ts';
+import { concernOf } from '#agent/erasure/job-data.ts';
+import type { GenerationLogs } from '#agent/models/generation-logs.ts';
+import type { ModelsRef } from '#agent/models/models.protocol.ts';
+import type { AgentHello } from '#contract/agent/agent-link.ts';
+import { type EraseOrder, MAX_HELD_SCOPES, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
+
+import type { SessionArgs } from './session-args.ts';
+import type { SessionAttempts } from './session-attempts.ts';
+import type { SessionResults } from './session-results.ts';
+import type { SessionContext } from './session.protocol.ts';
+import type { Uplink } from './uplink.ts';
+
+/** The interval for removing job data whose cache time is over. */
+const EXPIRE_MS = 20_000;
+const UNLOAD = { timeoutMs: 120_000 };
+/** Usually the grid has taken the work back before, and ignores this. */
+const ERASED = { reason: 'its machine was ordered to erase the data of the job', fault: 'machine' } as const;
+
+interface Parts {
+  readonly uplink: Uplink;
+  readonly attempts: SessionAttempts;
+  readonly results: SessionResults;
+  readonly models: ModelsRef;
+  readonly logs: GenerationLogs;
+}
+
+/** Carries out the grid's orders to erase: it ends the work that they concern, has its data removed, and then confirms. */
+export class SessionErasures {
+  readonly #context: SessionContext;
+  readonly #args: SessionArgs;
+  readonly #parts: Parts;
+  /** By tenant: the models whose engines may have its prompts in their memory. */
+  readonly #prompted = new Map<string, Set<string>>();
+
+  constructor(context: SessionContext, args: SessionArgs, parts: Parts) {
+    const { jobData, log } = args;
+    this.#context = context;
+    this.#args = args;
+    this.#parts = parts;
+    if (jobData === undefined) return;
+    const expire = (): void =>
+      context.pipe(jobData.expire(), (result) => {
+        if (!result.ok) log.warn({ error: withoutJobData(result.error) }, 'expired job data was not removed');
+      });
+    expire();
+    context.every(EXPIRE_MS, expire);
+  }
+
+  inventory(): Pick<AgentHello, 'scopes'> {
+    const scopes = [...(this.#args.jobData?.scopes() ?? []), ...Array.from(this.#prompted.keys(), (tenant) => ({ tenant }))];
+    return scopes.length === 0 ? {} : { scopes: scopes.slice(0, MAX_HELD_SCOPES) };
+  }
+
+  prompted(model: string, tenant = UNKNOWN_SCOPE.tenant): void {
+    this.#prompted.set(tenant, (this.#prompted.get(tenant) ?? new Set<string>()).add(model));
+  }
+
+  erase(orders: readonly EraseOrder[]): void {
+    const { jobData, log } = this.#args;
+    const { uplink, attempts, results } = this.#parts;
+    if (jobData === undefined) return;
+    const concerns = concernOf(orders);
+    for (const command of attempts.commands()) {
+      if (!concerns(command.job, command.terms?.scope ?? UNKNOWN_SCOPE)) continue;
+      uplink.failed(command, ERASED);
+      attempts.stop(command.fence);
+    }
+    const jobs = jobData.jobsOf(orders);
+    // A vote that is being written must be in the journal before that is replaced.
+    this.#context.pipe(results.written(), () => {
+      results.drop(jobs, ERASED);
+      const tenants = orders.flatMap((order) => ('scope' in order ? [order.scope.tenant] : []));
+      this.#context.pipe(Promise.all([jobData.erase(orders), ...tenants.map((tenant) => this.#erasePrompts(tenant))]), (result) => {
+        if (!result.ok) return log.warn({ error: withoutJobData(result.error) }, 'job data was not erased; the grid will ask again');
+        log.info({ orders: orders.length }, 'erased job data');
+        uplink.send({ type: 'erased', ids: orders.map(({ id }) => id) });
+      });
+    });
+  }
+
+  /** Only the end of an engine's process removes all that it has of a prompt. */
+  async #erasePrompts(tenant: string): Promise<void> {
+    const names = [...(this.#prompted.get(tenant) ?? [])];
+    if (names.length === 0) return;
+    this.#prompted.delete(tenant);
+    try {
+      await this.#parts.models.unloadNow(names, UNLOAD);
+    } catch (error) {
+      for (const model of names) this.prompted(model, tenant);
+      throw error;
+    }
+    this.#parts.logs.forgetModels(names);
+  }
+}

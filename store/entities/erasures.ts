@@ -1,0 +1,30 @@
+import { defineEntity, p } from '@mikro-orm/core';
+
+import type { DataScope } from '#contract/agent/erasure-link.ts';
+
+/** An order to erase data from machines. It outlives its job. */
+export const Erasure = defineEntity({
+  name: 'Erasure',
+  tableName: 'erasures',
+  properties: {
+    /** The id of the job, unless there is a scope. */
+    id: p.text().primary(),
+    tenant: p.text(),
+    reason: p.text(),
+    /** Not `jsonb`, which rejects some valid JSON strings that an agent could send. */
+    scope: p.json<DataScope>().columnType('json').nullable(),
+    orderedAt: p.bigint('number'),
+  },
+  indexes: [
+    { name: 'erasures_recent', properties: ['orderedAt'] },
+    { name: 'erasures_of_tenant', properties: ['tenant', 'orderedAt'] },
+  ],
+});
+
+/** A machine that held the data of an erasure. */
+export const ErasureDevice = defineEntity({
+  name: 'ErasureDevice',
+  tableName: 'erasure_devices',
+  properties: { erasure: p.text().primary(), device: p.text().primary(), confirmedAt: p.bigint('number').nullable() },
+  indexes: [{ name: 'erasure_devices_open', properties: ['device'], where: 'confirmed_at is null' }],
+});

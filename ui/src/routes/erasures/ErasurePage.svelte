@@ -1,0 +1,53 @@
+<script lang="ts">
+  import { CAUSE_WORDS, type ErasureDetail, REASON_WORDS, STATE_WORDS } from '#contract/api/erasures.ts';
+
+  import { useNow } from '../../app/context.ts';
+  import { deviceHref } from '../../app/links.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
+  import { clock, count, counted, DASH } from '../../parts/format.ts';
+  import Problem from '../../parts/Problem.svelte';
+  import Skeleton from '../../parts/Skeleton.svelte';
+
+  /** The machines of one erasure. Those that have not confirmed come first. */
+  const { erasure: id }: { erasure: string } = $props();
+  const SHOWN = 500;
+  const now = useNow();
+  const polled = usePolled<ErasureDetail>(() => `/api/erasures/${encodeURIComponent(id)}`, 2_000);
+</script>
+
+<div class="page">
+  <header class="toolbar">
+    <h1 tabindex="-1">Erasure</h1>
+    <div class="end"><a href="/erasures">All erasures</a></div>
+  </header>
+  {#if polled.problem}
+    <Problem problem={polled.problem} title="The erasure could not be read." again />
+  {:else if polled.value === null}
+    <Skeleton label="The erasure is loading" />
+  {:else}
+    {@const { reason, orderedAt, confirmed, machines } = polled.value}
+    <p class="quiet"><span class="mono">{id}</span>: {REASON_WORDS[reason]}, {clock(orderedAt, now.current, 'seconds')}</p>
+    <p role="status">{machines.length === 0 ? 'No machine had its data.' : `Confirmed by ${count(confirmed)} of ${counted(machines.length, 'machine')}.`}</p>
+    {#if machines.length > 0}
+      <table class="data-table stacked">
+        <thead>
+          <tr>
+            <th scope="col" style:width="30%">Machine</th>
+            <th scope="col" style:width="20%">State</th>
+            <th scope="col">Detail</th>
+          </tr>
+        </thead>
+        <tbody>
+          {#each machines.slice(0, SHOWN) as { device, name, state, cause, confirmedAt } (device)}
+            <tr>
+              <th scope="row"><a href={deviceHref(device)}>{name}</a></th>
+              <td data-label="State">{STATE_WORDS[state]}</td>
+              <td data-label="Detail" class="wrap"><span>{confirmedAt !== null ? clock(confirmedAt, now.current, 'seconds') : cause ? CAUSE_WORDS[cause] : DASH}</span></td>
+            </tr>
+          {/each}
+        </tbody>
+      </table>
+      {#if machines.length > SHOWN}<p class="quiet"><code>corpgrid erasures {id}</code> lists the other {counted(machines.length - SHOWN, 'machine')}.</p>{/if}
+    {/if}
+  {/if}
+</div>

@@ -1,0 +1,62 @@
+<script lang="ts">
+  import { type ErasureSummary, REASON_WORDS } from '#contract/api/erasures.ts';
+
+  import { useNow } from '../../app/context.ts';
+  import { erasureHref } from '../../app/links.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
+  import { param } from '../../app/query-params.ts';
+  import { useQuery } from '../../app/query.svelte.ts';
+  import CheckField from '../../parts/CheckField.svelte';
+  import { clock, count, DASH } from '../../parts/format.ts';
+  import Problem from '../../parts/Problem.svelte';
+  import Skeleton from '../../parts/Skeleton.svelte';
+
+  /** The orders to erase data from machines, newest first. */
+  const LIMIT = 200;
+  const now = useNow();
+  const query = useQuery({ open: param.flag() });
+  const { open } = $derived(query.current);
+  const polled = usePolled<readonly ErasureSummary[]>(() => `/api/erasures?limit=${LIMIT}&open=${open}`, 5_000);
+</script>
+
+<div class="page">
+  <header class="toolbar">
+    <h1 tabindex="-1">Erasures</h1>
+    <CheckField label="Unconfirmed only" bind:checked={() => open, (checked) => query.set({ open: checked })} />
+  </header>
+  {#if polled.problem}
+    <Problem problem={polled.problem} title="The erasures could not be read." again />
+  {:else if polled.value === null}
+    <Skeleton label="The erasures are loading" />
+  {:else if polled.value.length === 0}
+    <p class="quiet">{open ? 'Every machine has confirmed.' : 'No erasures yet. When a job is deleted, its machines erase their copies of its data and confirm that here.'}</p>
+  {:else}
+    <table class="data-table stacked">
+      <thead>
+        <tr>
+          <th scope="col">Job or erasure</th>
+          <th scope="col" style:width="132px">Ordered</th>
+          <th scope="col" style:width="12%">Tenant</th>
+          <th scope="col" style:width="15%">Reason</th>
+          <th scope="col" class="n" style:width="10%">Confirmed</th>
+          <th scope="col" class="n" style:width="10%">Waiting</th>
+          <th scope="col" class="n" style:width="10%">Unable</th>
+        </tr>
+      </thead>
+      <tbody>
+        {#each polled.value as erasure (erasure.id)}
+          <tr>
+            <th scope="row"><a class="mono" href={erasureHref(erasure.id)}>{erasure.id}</a></th>
+            <td data-label="Ordered">{clock(erasure.orderedAt, now.current, 'seconds')}</td>
+            <td data-label="Tenant">{erasure.tenant || DASH}</td>
+            <td data-label="Reason">{REASON_WORDS[erasure.reason]}</td>
+            <td data-label="Confirmed" class="n">{count(erasure.confirmed)}</td>
+            <td data-label="Waiting" class="n">{count(erasure.waiting)}</td>
+            <td data-label="Unable" class="n">{count(erasure.unable)}</td>
+          </tr>
+        {/each}
+      </tbody>
+    </table>
+    {#if polled.value.length === LIMIT}<p class="quiet">These are the newest {LIMIT}. <code>corpgrid erasures --limit 1000</code> lists more.</p>{/if}
+  {/if}
+</div>
