@@ -21,7 +21,7 @@ export const ModelsProtocol = protocol('agent-models', {
   load: tell<LoadOrder>(),
   unload: tell<string>(),
   /** Ends the generations of these models, and replies when their engines have exited. */
-  unloadNow: ask<readonly string[], void>(),
+  unloadNow: ask<readonly string[]>(),
   /** Unloads all models, and ends their generations. The text says why, such as that the user has paused the machine. */
   unloadAll: tell<string>(),
   /** Unloads the models that serve no request, so that their files can be deleted. */
