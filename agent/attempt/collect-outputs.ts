@@ -1,9 +1,10 @@
-import { lstat, rename, writeFile } from 'node:fs/promises';
+import { lstat, rename } from 'node:fs/promises';
 
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 import { encodeListing, type FileEntry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
-import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
+import { describeFile } from '#runtime/files/file-set-disk.ts';
+import { writeFileSet } from '#runtime/files/write-file-set.ts';
 import { outputPathProblem } from '#runtime/files/relative-path.ts';
 
 import { BadOutput, OutputFinder, quoted, readable, type Search } from './find-outputs.ts';
@@ -35,10 +36,7 @@ export async function collectOutputs(collection: Collection): Promise<string | n
     const { entries, locations } = await describeOutputs(collection, leaveOut);
     if (leftOut > MAX_NOTES) collection.note?.(`warning: ${leftOut - MAX_NOTES} more outputs are left out`);
     if (collection.isPartial === true && entries.length === 0) return 'there are no outputs';
-    await writeFile(
-      collection.outputPath,
-      fileSetBytes(entries, (entry) => locations.get(entry.path) ?? ''),
-    );
+    await writeFileSet(collection.outputPath, entries, (entry) => locations.get(entry.path) ?? '');
     return null;
   } catch (error) {
     if (error instanceof BadOutput) return error.message;
@@ -81,7 +79,7 @@ async function describeOutputs(
     }
     // Before hashing: a sparse file can claim any size.
     if (!mayBeUnchanged) checkSize(bytes + size);
-    const entry = await readable(name, describeFile(location, name));
+    const entry = await readable(name, describeFile(location, name, { hashes: mayBeUnchanged }));
     if (mayBeUnchanged && original.sha256 === entry.sha256) continue;
     const problem = outputPathProblem(name);
     if (problem !== null) throw new BadOutput(`the output ${quoted(name)} cannot be collected: ${problem}`);

@@ -4,7 +4,7 @@ import { mkdir, readdir, rename, rm, stat, utimes, writeFile } from 'node:fs/pro
 import path from 'node:path';
 
 import type { Body } from '#contract/primitives.ts';
-import { encodeListing, type Entry, readFileSet } from '#runtime/files/file-set.ts';
+import { encodeListing, type Entry, FileSetError, readFileSet } from '#runtime/files/file-set.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
@@ -12,7 +12,7 @@ import { diskOf } from '#runtime/os/disk-space.ts';
 import type { Admit, CacheEntry, SharedCache } from './caches.ts';
 import { requireRoom } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
-import { downloadTo } from './fetch-object.ts';
+import { objectBytes } from './fetch-object.ts';
 import type { Transfer } from './transfer.ts';
 
 /** An extracted file set. */
@@ -45,16 +45,20 @@ interface Cached {
 const NAME = /^[0-9a-f]{64}-(\d+)$/;
 const TOUCH_EVERY_MS = 60_000;
 
-/** Downloads a file set, checks its SHA-256, and extracts it into the new folder `target`. */
+/** Extracts a file set into the new folder `target` while it downloads, and checks its SHA-256. After a failure the caller removes the folder. */
 export async function fetchTree(body: Body, target: string, transfer: Transfer): Promise<Tree> {
-  await requireRoom(2 * body.size, () => diskOf(path.dirname(target)));
-  const packed = `${target}.download`;
+  await requireRoom(body.size, () => diskOf(path.dirname(target)));
+  await mkdir(target, { mode: 0o755 });
+  const bytes = objectBytes(body, transfer);
   try {
-    await downloadTo(packed, body, transfer);
-    await mkdir(target, { mode: 0o755 });
-    return { folder: target, entries: await extractFileSet(createReadStream(packed, { highWaterMark: 512 * 1024 }), target) };
+    // This view has no `return`, so a failed extraction leaves the download open.
+    return { folder: target, entries: await extractFileSet({ [Symbol.asyncIterator]: () => ({ next: () => bytes.next() }) }, target) };
+  } catch (error) {
+    // Only the hash of the whole shows whether the store has damaged the set. The download throws at its end if so.
+    if (error instanceof FileSetError) while ((await bytes.next()).done !== true);
+    throw error;
   } finally {
-    await rm(packed, { force: true });
+    await bytes.return(undefined);
   }
 }
 

@@ -1,10 +1,11 @@
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
 import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
+import { diskFile } from '#runtime/files/disk-file.ts';
+import { writeChunks } from '#runtime/files/write-chunks.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { type Span, type Try, withRetries } from '#runtime/net/resumable.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
@@ -17,6 +18,8 @@ import { expectOk, retryPolicy, storedBytes, type Transfer, TransferError } from
  */
 const ANSWER_MS = { least: 10_000, most: 120_000 };
 const SLOW_DISK_BYTES_PER_MS = 10_000;
+/** Little enough that a slow link sends it before the upload counts as stalled. */
+const SEND_BYTES = 64 * 1024;
 
 function bytesOf({ sha256, size, bytes, get }: Body, transfer: Transfer): AsyncIterable<Uint8Array> | Uint8Array[] {
   if (bytes !== undefined) return [bytes];
@@ -46,11 +49,10 @@ export async function* objectBytes(body: Body, transfer: Transfer): AsyncGenerat
 
 /** Appends an object to an open file. */
 export async function appendObject(body: Body, file: FileHandle, transfer: Transfer): Promise<void> {
-  for await (const chunk of objectBytes(body, transfer)) {
-    await file.writeFile(chunk).catch((cause: unknown) => {
-      throw new TransferError(`object ${body.sha256} cannot be written`, { cause });
-    });
-  }
+  await writeChunks(file, objectBytes(body, transfer)).catch((cause: unknown) => {
+    const isWrite = cause instanceof Error && 'syscall' in cause;
+    throw isWrite ? new TransferError(`object ${body.sha256} cannot be written`, { cause }) : cause;
+  });
 }
 
 /** Downloads an object into a new file. After a failure the caller removes the file. */
@@ -81,8 +83,9 @@ export async function downloadRange(
 }
 
 export async function hashFile(file: string): Promise<string> {
+  const { size } = await stat(file);
   const hash = createHash('sha256');
-  for await (const chunk of createReadStream(file)) hash.update(chunk as Uint8Array);
+  for await (const chunk of diskFile(file, size).read(0, size)) hash.update(chunk);
   return hash.digest('hex');
 }
 
@@ -105,9 +108,11 @@ export async function uploadFile(file: string, put: SignedRequest, transfer: Tra
 }
 
 async function* readSending(file: string, size: number, one: Try): AsyncGenerator<Uint8Array> {
-  for await (const chunk of createReadStream(file)) {
-    one.progressed();
-    yield chunk as Uint8Array;
+  for await (const chunk of diskFile(file, size).read(0, size)) {
+    for (let at = 0; at < chunk.length; at += SEND_BYTES) {
+      one.progressed();
+      yield chunk.subarray(at, at + SEND_BYTES);
+    }
   }
   one.progressed(Math.min(ANSWER_MS.most, ANSWER_MS.least + size / SLOW_DISK_BYTES_PER_MS));
 }

@@ -1,7 +1,8 @@
-import { mkdir, symlink, writeFile } from 'node:fs/promises';
+import { mkdir, symlink } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type Entry, FileSetError, readFileSet } from './file-set.ts';
+import { writeNewFile } from './write-chunks.ts';
 
 /**
  * Creates the entries of a file set in an empty folder that no other process writes to, and returns them. Files get the mode 644 or 755
@@ -26,7 +27,7 @@ export function extractFileSet(source: AsyncIterable<Uint8Array>, folder: string
     for (const entry of reader.entries) {
       const location = await prepare(entry);
       if (entry.type === 'link') links.push({ target: entry.target, location });
-      if (entry.type === 'file') await writeFile(location, reader.contents(entry), { flag: 'wx', mode: entry.executable ? 0o755 : 0o644 });
+      if (entry.type === 'file') await writeNewFile(location, reader.contents(entry), entry.executable ? 0o755 : 0o644);
     }
     await reader.finish();
     // Links come last, so nothing is created through one, even where the file system ignores letter case.

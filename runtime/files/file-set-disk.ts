@@ -16,14 +16,19 @@ async function* chunksOf(handle: OpenFile, size: number): AsyncGenerator<Uint8Ar
   }
 }
 
-/** Hashes the regular file at `location` and returns its entry under the path `name`. @throws if it is a link or not a regular file */
-export async function describeFile(location: string, name: string): Promise<FileEntry> {
+/**
+ * Hashes the regular file at `location` and returns its entry under the path `name`. Without `hashes` its contents are not read, and the
+ * entry has a placeholder for `writeFileSet`.
+ *
+ * @throws if it is a link or not a regular file
+ */
+export async function describeFile(location: string, name: string, { hashes = true } = {}): Promise<FileEntry> {
   const handle = await open(location, 'regular');
   try {
     const stats = await handle.stat();
     if (!stats.isFile()) throw new FileSetError(`${JSON.stringify(name)} is not a regular file`);
     const hash = createSha256();
-    for await (const chunk of chunksOf(handle, stats.size)) hash.update(chunk);
+    for await (const chunk of chunksOf(handle, hashes ? stats.size : 0)) hash.update(chunk);
     return { type: 'file', path: name, size: stats.size, sha256: hash.digest('hex'), executable: isExecutable(location, stats.mode) };
   } finally {
     await handle.close();
@@ -39,16 +44,28 @@ export async function* fileSetBytes(entries: readonly Entry[], locate: (entry: F
   yield encodeListing(entries);
   for (const entry of entries) {
     if (entry.type !== 'file' || entry.size === 0) continue;
-    const handle = await open(locate(entry), 'regular');
-    const hash = createSha256();
-    try {
-      for await (const chunk of chunksOf(handle, entry.size)) {
-        hash.update(chunk);
-        yield chunk;
-      }
-    } finally {
-      await handle.close();
-    }
-    if (hash.digest('hex') !== entry.sha256) throw new FileSetError(`${JSON.stringify(entry.path)} changed while it was being read`);
+    if ((yield* hashedContents(entry, locate(entry))) !== entry.sha256) throw changedError(entry);
   }
+}
+
+/** Yields the contents of an entry's file, and returns their SHA-256. @throws FileSetError if the file has become shorter */
+export async function* hashedContents(entry: FileEntry, location: string): AsyncGenerator<Uint8Array, string> {
+  const handle = await open(location, 'regular');
+  const hash = createSha256();
+  let missing = entry.size;
+  try {
+    for await (const chunk of chunksOf(handle, entry.size)) {
+      hash.update(chunk);
+      missing -= chunk.length;
+      yield chunk;
+    }
+  } finally {
+    await handle.close();
+  }
+  if (missing > 0) throw changedError(entry);
+  return hash.digest('hex');
+}
+
+function changedError({ path }: FileEntry): FileSetError {
+  return new FileSetError(`${JSON.stringify(path)} changed while it was being read`);
 }

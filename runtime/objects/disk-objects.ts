@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+import { writeChunks } from '#runtime/files/write-chunks.ts';
 import { objectReserve } from '#runtime/os/disk-space.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { rename } from '#runtime/os/rename.ts';
@@ -125,7 +126,7 @@ export async function openDiskObjects({
 
   const objects: Objects = {
     ...diskReader(folder),
-    put: async (source, expected) => (await store(source, expected)).ref,
+    put: async (source, expected) => (await store(source instanceof Uint8Array ? source : copied(source), expected)).ref,
 
     async verify(sha256) {
       const file = await openToRead(fileOf(sha256));
@@ -211,6 +212,11 @@ async function prepare(folder: string, uploads: string, stored: string): Promise
   for (const path of [stored, folder]) await syncFolder(path);
 }
 
+/** The source of `put` may reuse its buffer. */
+async function* copied(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  for await (const chunk of source) yield Buffer.from(chunk);
+}
+
 interface Writing {
   readonly expected: Partial<ObjectRef>;
   readonly limit: number;
@@ -223,10 +229,9 @@ async function writeSynced(
   source: AsyncIterable<Uint8Array> | Uint8Array,
   { expected, limit, checkFreeSpace }: Writing,
 ): Promise<ObjectRef> {
-  const file = await open(path, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, 0o600);
-  try {
-    const hash = createHash('sha256');
-    let size = 0;
+  const hash = createHash('sha256');
+  let size = 0;
+  async function* checked(): AsyncGenerator<Uint8Array> {
     let nextCheckAt = 0;
     for await (const chunk of source instanceof Uint8Array ? [source] : source) {
       size += chunk.length;
@@ -236,9 +241,12 @@ async function writeSynced(
         nextCheckAt = size + SPACE_CHECK_BYTES;
       }
       hash.update(chunk);
-      // Not write(), which may write only part of the chunk.
-      await file.writeFile(chunk);
+      yield chunk;
     }
+  }
+  const file = await open(path, 'wx', 0o600);
+  try {
+    await writeChunks(file, checked(), { flushesEarly: true });
     const ref = { sha256: hash.digest('hex'), size };
     checkReceived(ref, expected);
     await file.sync();

@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
-import { writeFile } from 'node:fs/promises';
 
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { undeclaredOutput } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
+import { writeNewFile } from '#runtime/files/write-chunks.ts';
 
 /** Opens the output of a shard that is too large to be in its report. */
 export type OpenOutput = (shard: number) => Promise<AsyncIterable<Uint8Array>>;
@@ -60,7 +60,7 @@ export async function stageFiles(
           report.outputPatterns ?? [],
         );
       if (problem !== null) throw new FileSetError(problem);
-      for (const file of files) await writeFile(file.staged, reader.contents(file), { flag: 'wx', mode: file.executable ? 0o777 : 0o666 });
+      for (const file of files) await writeNewFile(file.staged, reader.contents(file), file.executable ? 0o777 : 0o666);
       await reader.finish();
       return files;
     });

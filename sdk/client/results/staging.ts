@@ -1,6 +1,6 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { existsSync, readlinkSync, rmSync } from 'node:fs';
-import { lstat, mkdir, readdir, rm, writeFile } from 'node:fs/promises';
+import { lstat, mkdir, readdir, rm } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import path from 'node:path';
 
@@ -8,6 +8,7 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { STAGING_PREFIX } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { FileEntry } from '#runtime/files/file-set.ts';
+import { writeNewFile } from '#runtime/files/write-chunks.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
@@ -128,7 +129,7 @@ export class Staging {
     const newFile = (): string => path.join(folder, String((this.#names += 1)));
     const output: StagedOutput =
       report.outputPatterns === undefined ? { sha256, stdout: newFile() } : { sha256, files: await stageFiles(report, open, newFile) };
-    if (output.stdout !== undefined) await writeFile(output.stdout, outputBytes(report, open), { flag: 'wx' });
+    if (output.stdout !== undefined) await writeNewFile(output.stdout, outputBytes(report, open));
     this.#outputs.set(report.shard, output);
     return output;
   }

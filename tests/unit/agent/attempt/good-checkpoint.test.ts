@@ -72,7 +72,7 @@ it('a checkpoint is kept when the disk has no space for it', async () => {
   const handle = await open(path.join(await temporaryFolder('any'), 'file'), 'w');
   await handle.close();
   const full = Object.assign(new Error('ENOSPC: no space left on device, write'), { code: 'ENOSPC', syscall: 'write' });
-  const write = vi.spyOn(Object.getPrototypeOf(handle) as typeof handle, 'writeFile').mockRejectedValueOnce(full);
+  const write = vi.spyOn(Object.getPrototypeOf(handle) as typeof handle, 'writev').mockRejectedValueOnce(full);
   onTestFinished(() => write.mockRestore());
   const { events, reason } = await outputOf({ ok: false, reason: 'it ran' });
   expect(events).toEqual([]);
