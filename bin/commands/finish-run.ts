@@ -14,7 +14,6 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { ResultsChanged } from '#sdk/client/job-updates.ts';
 import { followLogs } from '#sdk/client/read-logs.ts';
 import { type FetchedResults, fetchResults, outputOpener, shardReportsOf } from '#sdk/client/results/fetch-results.ts';
-import { resumingOpener } from '#sdk/client/results/resume-output.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
 import { type Destinations, type Following, returnCommand, whileFollowing } from './way-back.ts';
@@ -52,7 +51,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
   await whileFollowing(client, submitted, options, async (signal) => {
     const open = outputOpener(client, submitted.id, signal);
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
-    const printer = prints ? new OutputPrinter(resumingOpener(open, { untilOver, signal }), signal) : undefined;
+    const printer = prints ? new OutputPrinter(outputOpener(client, submitted.id, signal, untilOver), signal) : undefined;
     async function onReports(reports: readonly ShardReport[], job: JobSummary): Promise<void> {
       await printer?.print(reports);
       if (!isOver(job)) await staging?.addEarly(reports, open, signal);

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 
-import type { FastifyInstance, FastifyReply } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 
 import { whyNotReused } from '#actors/job/explain-reuse.ts';
@@ -13,6 +13,7 @@ import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { parseRange } from '#runtime/objects/byte-range.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { jsonArray } from '../http/json-array.ts';
@@ -208,8 +209,17 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, host,
       .header('content-security-policy', "sandbox; default-src 'none'")
       .header('etag', `"${ref.sha256}"`);
     if (bytes !== null) return reply.send(Buffer.from(bytes));
-    const opened = await objects.open(ref.sha256);
+    const range = wantedPart(reply.request, ref);
+    const opened = await objects.open(ref.sha256, range);
     if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is missing from the store`);
-    return reply.header('content-length', opened.size).send(opened.stream satisfies Readable);
+    if (range !== undefined) void reply.code(206).header('content-range', `bytes ${range.first}-${range.last}/${ref.size}`);
+    const length = range === undefined ? opened.size : range.last - range.first + 1;
+    return reply.headers({ 'accept-ranges': 'bytes', 'content-length': length }).send(opened.stream satisfies Readable);
   }
+}
+
+/** The proper part of an object that a request asks for. Any other `Range` is ignored, as is one for an output that has changed. */
+function wantedPart({ headers }: FastifyRequest, { sha256, size }: ObjectRef): { first: number; last: number } | undefined {
+  const range = (headers['if-range'] ?? `"${sha256}"`) === `"${sha256}"` ? parseRange(headers.range, size) : null;
+  return range === null || range === 'unsatisfiable' || range.last - range.first + 1 === size ? undefined : range;
 }

@@ -45,7 +45,7 @@ export interface GridClient extends GridApi {
 
 type Fetch<R extends Reply> = (url: URL, init: RequestInit) => Promise<R>;
 
-const TIMERS: Pick<Host['scheduler'], 'after'> = {
+export const TIMERS: Pick<Host['scheduler'], 'after'> = {
   after(ms, run) {
     const timer = setTimeout(run, ms);
     return { cancel: () => clearTimeout(timer) };
@@ -87,7 +87,7 @@ function isForOthers(error: unknown, { method = 'GET', body }: RequestInit): boo
   return !(body instanceof ReadableStream) && code !== undefined && NOT_DELIVERED.has(String((code as NodeJS.ErrnoException).code));
 }
 
-function brokenOff(cause: unknown): GridError {
+export function brokenOff(cause: unknown): GridError {
   const what = isSilence(cause) ? 'the grid sent nothing for five minutes' : 'the connection broke before the response was complete';
   return new GridError('UNREACHABLE', what, { fix: 'run the command again', cause });
 }

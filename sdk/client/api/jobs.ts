@@ -42,9 +42,12 @@ export function jobRoutes({ get, post, remove, open }: Verbs) {
     outputs: (id: string) => get<{ index: number; ref: ObjectRef }[]>(`${job(id)}/outputs`),
     /** One page of reports, starting at the shard `from`. */
     shardReports: (id: string, from: number, limit?: number) => get<ShardReport[]>(`${job(id)}/shards`, { from, limit }),
-    output: (id: string, index: number, signal?: AbortSignal) => open({ path: `${job(id)}/shards/${index}/output`, signal }),
+    /** A released coordinator ignores `range`, and sends the whole output. */
+    output: (id: string, index: number, signal?: AbortSignal, range?: string) =>
+      open({ path: `${job(id)}/shards/${index}/output`, signal, range }),
     /** The file set of the declared outputs that a failed shard left. */
-    failedFiles: (id: string, index: number, signal?: AbortSignal) => open({ path: `${job(id)}/shards/${index}/failed-files`, signal }),
+    failedFiles: (id: string, index: number, signal?: AbortSignal, range?: string) =>
+      open({ path: `${job(id)}/shards/${index}/failed-files`, signal, range }),
     /** The parameters, outcomes and results of the first shards. */
     table: (id: string, limit: number) => get<ResultTable>(`${job(id)}/table`, { limit }),
     /** The same for all shards: a `ResultTable`, or a CSV file. */

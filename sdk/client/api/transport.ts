@@ -6,6 +6,8 @@ export interface ApiRequest {
   /** Sent as JSON, unless it is a `FormData`. */
   readonly body?: unknown;
   readonly signal?: AbortSignal | undefined;
+  /** The value of a `Range` header. */
+  readonly range?: string | undefined;
   /** The grid may take up to an hour before it responds. */
   readonly isSlow?: boolean;
 }
@@ -18,8 +20,8 @@ export interface Transport {
 }
 
 /** The request as the options of `fetch`. */
-export function requestInit({ method = 'GET', body, signal }: ApiRequest, key: string): RequestInit {
-  const headers = { authorization: `Bearer ${key}` };
+export function requestInit({ method = 'GET', body, signal, range }: ApiRequest, key: string): RequestInit {
+  const headers = { authorization: `Bearer ${key}`, ...(range !== undefined && { range }) };
   const init = { method, headers, ...(signal && { signal }) };
   if (body === undefined) return init;
   // The tag is compared because reading the global `FormData` makes Node load `fetch`, which slows down a short command.

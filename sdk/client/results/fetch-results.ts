@@ -45,8 +45,8 @@ export async function* shardReportsOf(
   for (let from = 0; from < job.shards; from += MAX_SHARD_REPORTS) yield await retrying(() => client.shardReports(job.id, from), signal);
 }
 
-export function outputOpener(client: GridClient, job: string, signal?: AbortSignal): OpenOutput {
-  return async (shard) => bytesOf(await client.output(job, shard), signal);
+export function outputOpener(client: GridClient, job: string, signal?: AbortSignal, untilOver?: () => Promise<unknown>): OpenOutput {
+  return resumingOpener((shard, ended, range) => client.output(job, shard, ended, range), { untilOver, signal });
 }
 
 export function notFinalError(job: JobSummary): GridError {
@@ -76,11 +76,8 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     aliases: [job.module, job.inherited?.job ?? []].flat(),
     mergeShard: job.hasMerge ? job.shards - 1 : null,
     pages: shardReportsOf(client, job, signal),
-    open: resumingOpener(outputOpener(client, job.id, signal), { untilOver: () => followJob(client, job.id, {}, signal), signal }),
-    openFailed: resumingOpener(async (shard) => bytesOf(await client.failedFiles(job.id, shard), signal), {
-      untilOver: () => Promise.resolve(),
-      signal,
-    }),
+    open: outputOpener(client, job.id, signal, () => followJob(client, job.id, {}, signal)),
+    openFailed: resumingOpener((shard, ended, range) => client.failedFiles(job.id, shard, ended, range), { signal }),
     record(outputs, missing) {
       if (hasReceipts) return { name: 'receipts', write: writeReceipts };
       return { name: 'partial', write: (file) => writeFile(file, partialRecord(job, outputs, missing)) };

@@ -1,50 +1,37 @@
 import { GridError } from '#runtime/errors.ts';
+import { download } from '#runtime/net/resumable.ts';
 
 import { retrying } from '../follow.ts';
+import { brokenOff, TIMERS } from '../grid-client.ts';
 import type { OpenOutput } from './shard-output.ts';
 
 /** A download fails when it has broken off this many times in a row without a new byte. */
 const MAX_FRUITLESS = 5;
+const STALL = { ...TIMERS, stallMs: 300_000, stallMessage: (ms: number) => `the grid sent nothing for ${ms} ms` };
 
 export interface ResumeOptions {
-  /** Resolves when the job has ended. */
-  readonly untilOver: () => Promise<unknown>;
+  /** Resolves when the job has ended. With it, the download of a result that was withdrawn waits for that, and tries once more. */
+  readonly untilOver?: (() => Promise<unknown>) | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
-/**
- * Opens the outputs of a job that may still run, for a reader that cannot take bytes back. A download that breaks off continues behind its
- * last byte, and one of a result that was withdrawn waits for the job's end. The reader checks the hash of the whole.
- */
-export function resumingOpener(open: OpenOutput, { untilOver, signal }: ResumeOptions): OpenOutput {
-  function reopen(shard: number): Promise<AsyncIterable<Uint8Array>> {
-    const opened = (): Promise<AsyncIterable<Uint8Array>> => retrying(() => open(shard), signal);
-    return opened().catch((error: unknown) => {
-      if (!(error instanceof GridError) || error.code !== 'NOT_FOUND') throw error;
-      return untilOver().then(opened);
-    });
-  }
-
-  async function* bytesOf(shard: number): AsyncGenerator<Uint8Array> {
-    let delivered = 0;
-    for (let fruitless = 1; ; fruitless += 1) {
-      const body = await reopen(shard);
-      let offset = 0;
-      try {
-        for await (const chunk of body) {
-          const rest = chunk.subarray(delivered - offset);
-          offset += chunk.length;
-          if (rest.length === 0) continue;
-          delivered = offset;
-          fruitless = 0;
-          yield rest;
-        }
-        return;
-      } catch (error) {
-        if (!(error instanceof GridError) || error.code !== 'UNREACHABLE' || fruitless >= MAX_FRUITLESS) throw error;
+/** Opens outputs whose download continues behind its last byte after an outage of the grid. The reader checks the hash of the whole. */
+export function resumingOpener(
+  request: (shard: number, signal: AbortSignal, range: string) => Promise<Response>,
+  { untilOver, signal = new AbortController().signal }: ResumeOptions,
+): OpenOutput {
+  return async (shard, size) => {
+    let hasWaited = false;
+    async function recover(error: unknown, failures: number): Promise<void> {
+      if (!(error instanceof GridError)) {
+        if (failures < MAX_FRUITLESS) return;
+        throw brokenOff(error);
       }
+      if (error.code !== 'NOT_FOUND' || untilOver === undefined || hasWaited) throw error;
+      hasWaited = true;
+      await untilOver();
     }
-  }
-
-  return async (shard) => bytesOf(shard);
+    const whole = { start: 0, end: size, size };
+    return download({ ...STALL, signal, recover }, (range, ended) => retrying(() => request(shard, ended, range), ended), whole);
+  };
 }

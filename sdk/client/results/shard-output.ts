@@ -8,7 +8,7 @@ import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runt
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 
 /** Opens the output of a shard that is too large to be in its report. */
-export type OpenOutput = (shard: number) => Promise<AsyncIterable<Uint8Array>>;
+export type OpenOutput = (shard: number, size: number) => Promise<AsyncIterable<Uint8Array>>;
 
 export type AcceptedShard = ShardReport & { readonly output: ObjectRef };
 
@@ -20,7 +20,7 @@ export function isAccepted(report: ShardReport): report is AcceptedShard {
 export async function* outputBytes({ shard, output, outputBase64 }: AcceptedShard, open: OpenOutput): AsyncGenerator<Uint8Array> {
   const hash = createHash('sha256');
   let size = 0;
-  for await (const chunk of outputBase64 === undefined ? await open(shard) : [Buffer.from(outputBase64, 'base64')]) {
+  for await (const chunk of outputBase64 === undefined ? await open(shard, output.size) : [Buffer.from(outputBase64, 'base64')]) {
     size += chunk.length;
     if (size > output.size) break;
     hash.update(chunk);

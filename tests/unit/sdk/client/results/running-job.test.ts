@@ -1,5 +1,6 @@
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+import { ReadableStream } from 'node:stream/web';
 import { text } from 'node:stream/consumers';
 
 import { describe, expect, it } from 'vitest';
@@ -14,31 +15,32 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 /** A `!` breaks the download off. */
 async function* body(...chunks: string[]) {
   for (const chunk of chunks) {
-    if (chunk === '!') throw new GridError('UNREACHABLE', 'broken off');
+    if (chunk === '!') throw new TypeError('terminated');
     yield Buffer.from(chunk);
   }
 }
 
 describe('the output of a running job', () => {
-  const untilOver = async () => {};
+  /** The response of a released coordinator, which ignores ranges. */
+  const whole = (...chunks: string[]) => new Response(ReadableStream.from(body(...chunks)));
 
   it('has each byte once although its download breaks off', async () => {
-    const bodies = [body('ab', 'c', '!'), body('a', '!'), body('ab', 'cde', '!'), body('abcd', 'e', 'fg')];
-    const open = resumingOpener(async () => bodies.shift() ?? body(), { untilOver });
-    expect(await text(await open(0))).toBe('abcdefg');
+    const responses = [whole('ab', 'c', '!'), whole('a', '!'), whole('ab', 'cde', '!'), whole('abcd', 'e', 'fg')];
+    const open = resumingOpener(async () => responses.shift() ?? whole(), {});
+    expect(await text(await open(0, 7))).toBe('abcdefg');
   });
 
   it('fails if its download never gets further', async () => {
-    const open = resumingOpener(async () => body('a', '!'), { untilOver });
-    await expect(text(await open(0))).rejects.toMatchObject({ code: 'UNREACHABLE' });
+    const open = resumingOpener(async () => whole('a', '!'), {});
+    await expect(text(await open(0, 7))).rejects.toMatchObject({ code: 'UNREACHABLE' });
   });
 
   it('is fetched after the end of the job if it was withdrawn', async () => {
     let isOver = false;
-    const open = resumingOpener(async () => (isOver ? body('again') : Promise.reject(new GridError('NOT_FOUND', 'no output'))), {
+    const open = resumingOpener(async () => (isOver ? whole('again') : Promise.reject(new GridError('NOT_FOUND', 'no output'))), {
       untilOver: async () => (isOver = true),
     });
-    expect(await text(await open(0))).toBe('again');
+    expect(await text(await open(0, 5))).toBe('again');
   });
 });
 
