@@ -9,7 +9,7 @@ import { CACHE_FOLDERS } from '#agent/bundle/caches.ts';
 import { uploadFile } from '#agent/bundle/fetch-object.ts';
 import { sharedObjects } from '#agent/bundle/object-cache.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import { changeLimits } from '#agent/control/limits-file.ts';
+import { changeLimits, readLimits } from '#agent/control/limits-file.ts';
 import { LocalControl } from '#agent/control/local-control.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
 import { createDrivers, selectDrivers } from '#agent/drivers/registry.ts';
@@ -207,7 +207,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       const until = paused.until === null ? {} : { until: new Date(paused.until).toISOString() };
       log.warn(until, 'this machine is paused by its owner; resume it with `corpgrid agent resume`');
     }
-    const saveOwnerAny = async (): Promise<unknown> => options.ownerAny && changeLimits(folder.root, { ownerAny: options.ownerAny });
+    const saveOwnerAny = async (): Promise<unknown> =>
+      // Only `agent set` replaces limits that cannot be read, which keep the machine paused.
+      options.ownerAny && (await readLimits(folder.root)) && changeLimits(folder.root, { ownerAny: options.ownerAny });
     if (options.checkOnly !== true) await saveOwnerAny();
     const limits = await control.readLimits(pausedBy(sensed, paused));
     const epochs = await openEpochs(folder.root);

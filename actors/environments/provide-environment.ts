@@ -12,9 +12,10 @@ const URL_TTL_SECONDS = 24 * 3600;
 export async function provideEnvironment(
   resolver: Resolver,
   asker: Omit<Asker, 'spec'>,
-  { environment, platform }: WantedEnvironment,
+  { environment, platform, pools }: WantedEnvironment,
 ): Promise<ProvidedEnvironment> {
-  const job = { version: 1, name: 'local', run: ['true'], shards: { count: 1 }, environment, constraints: { arch: [archOf(platform)] } };
+  const constraints = { arch: [archOf(platform)], ...(pools && { pools }) };
+  const job = { version: 1, name: 'local', run: ['true'], shards: { count: 1 }, environment, constraints };
   const parsed = JobSpec.safeParse(job);
   if (!parsed.success) throw new GridError('BAD_SPEC', explainIssues(parsed.error).message, { path: 'environment' });
   const { builtEnvironment: built, environmentBuild } = (await resolveEnvironment(resolver, { ...asker, spec: parsed.data })).spec;

@@ -93,8 +93,18 @@ export async function unusableBecause(earlier: JobSpec, spec: JobSpec, objects: 
 
 /** The demands on machines that can change a result or the trust in it. A program gets its cores in variables such as OMP_NUM_THREADS. */
 function machinesOf({ constraints, resources }: JobSpec): unknown[] {
-  const { os, arch, sites, excludeDevices, spread } = constraints ?? {};
-  return [os, arch, sites, excludeDevices, spread, Math.ceil(resources?.cores ?? 1), resources?.gpu?.count, resources?.gpu?.backend];
+  const { os, arch, sites, excludeDevices, spread, pools } = constraints ?? {};
+  return [
+    os,
+    arch,
+    sites,
+    excludeDevices,
+    spread,
+    pools?.toSorted(),
+    Math.ceil(resources?.cores ?? 1),
+    resources?.gpu?.count,
+    resources?.gpu?.backend,
+  ];
 }
 
 /** Returns a function that hashes what one shard gets besides the job's command, environment and shared files. */

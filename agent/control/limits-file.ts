@@ -15,9 +15,9 @@ export async function readLimits(folder: string): Promise<MachineLimits | null> 
   }
 }
 
-/** The limits survive a restart and a power cut. */
+/** The limits survive a restart and a power cut. A change replaces a file that cannot be read, and then forbids `owner: any` unless it says otherwise. */
 export async function changeLimits(folder: string, change: LimitsChange): Promise<MachineLimits> {
-  const limits = MachineLimits.parse(limitsAfter((await readLimits(folder)) ?? {}, change));
+  const limits = MachineLimits.parse(limitsAfter((await readLimits(folder)) ?? { ownerAny: 'forbid' }, change));
   await writeDurably(fileIn(folder), JSON.stringify(limits));
   return limits;
 }

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { BuiltEnvironment, EnvironmentOrder, EnvironmentPlatform } from '../environments/built-environment.ts';
 import { EnvironmentRequest } from '../environments/environment-request.ts';
+import { MAX_JOB_POOLS, PoolName } from '../pools/pool-names.ts';
 import { DeviceId, JobId, Sha256 } from '../primitives.ts';
 
 /** An entry of a tenant's cache of environments. */
@@ -25,7 +26,12 @@ export const EnvironmentSummary = z.strictObject({
 export type EnvironmentSummary = z.infer<typeof EnvironmentSummary>;
 
 /** The body of `POST /api/environments`. */
-export const WantedEnvironment = z.strictObject({ environment: EnvironmentRequest, platform: EnvironmentPlatform });
+export const WantedEnvironment = z.strictObject({
+  environment: EnvironmentRequest,
+  platform: EnvironmentPlatform,
+  /** The pools of the job, whose builders alone may see the request. */
+  pools: z.array(PoolName).min(1).max(MAX_JOB_POOLS).optional(),
+});
 export type WantedEnvironment = z.infer<typeof WantedEnvironment>;
 
 /** `order` has the address of the archive. It is absent until the job `build` is done. */

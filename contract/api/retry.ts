@@ -1,7 +1,5 @@
 import { z } from 'zod';
 
-import type { Entry } from '#runtime/files/file-set.ts';
-
 import { Limits } from '../jobs/job-spec.ts';
 import { Bundle, MAX_BUNDLES, type Run } from '../jobs/process-fields.ts';
 import { Resources } from '../jobs/requirements.ts';
@@ -26,6 +24,13 @@ export const RetryChanges = z.strictObject({
   table: ShardTable.optional(),
 });
 export type RetryChanges = z.infer<typeof RetryChanges>;
+
+/** An entry of a file set (runtime/files/file-set.ts). */
+type Entry = { path: string } & (
+  | { type: 'file'; size: number; sha256: string; executable: boolean }
+  | { type: 'folder' }
+  | { type: 'link'; target: string }
+);
 
 /** What `GET /api/jobs/ID/files` returns: the files that a job was submitted with. */
 export interface JobFiles {

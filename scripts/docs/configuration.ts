@@ -119,7 +119,8 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
 };
 
 /** Variables of the operating system and of npm, which the product reads but which are not settings. */
-const NOT_SETTINGS = /^(PATH|PYTHONPATH|HOME|APPDATA|USER|TERM|TZ|DBUS_SYSTEM_BUS_ADDRESS|TMPDIR|INIT_CWD|NODE_ENV|LOCALAPPDATA|USERDOMAIN|PROCESSOR_\w+|XDG_\w+)$/;
+const NOT_SETTINGS =
+  /^(PATH|PYTHONPATH|HOME|APPDATA|USER|TERM|TZ|DBUS_SYSTEM_BUS_ADDRESS|TMPDIR|INIT_CWD|NODE_ENV|LOCALAPPDATA|USERDOMAIN|PROCESSOR_\w+|XDG_\w+)$/;
 /** The settings of package managers, which a builder follows (docs/environments.md). */
 const OF_PACKAGE_MANAGERS = /^((UV|PIP)_\w+|CONDARC|MAMBARC|MAMBA_ROOT_PREFIX|NETRC|DOCKER_CONFIG|REGISTRY_AUTH_FILE)$/;
 const READ = /\b(?:env|environment)(?:\['([A-Z][A-Z0-9_]+)'\]|\.([A-Z][A-Z0-9_]+)\b)(?! =[^=])|\bvariable: '([A-Z][A-Z0-9_]+)'/g;

@@ -35,7 +35,8 @@ export async function withLocalEnvironment<T>(
   }
   note(`the environment (${name}) comes from the grid`);
   const client = clientOf(grid);
-  const { id, archive, tenant } = await obtain(client, { environment: spec.environment, platform: `linux-${arch}` }, signal);
+  const wanted = { environment: spec.environment, platform: `linux-${arch}`, pools: spec.constraints?.pools } as const;
+  const { id, archive, tenant } = await obtain(client, wanted, signal);
   note(`downloading the environment: ${sizeText(archive.size)}`);
   const { scheduler, clock } = realHost();
   const transfer = { gridUrl: client.url, signal, after: (ms: number, run: () => void) => scheduler.after(ms, run), random: Math.random };
