@@ -167,9 +167,13 @@ export class EnvironmentCache implements SharedCache {
   }
 
   #onThread(task: (thread: DiskThread) => Promise<void>): Promise<void> {
-    return this.#space.run(() => {
+    return this.#space.run(async () => {
       const thread = new DiskThread();
-      return task(thread).finally(() => thread.close());
+      try {
+        await task(thread);
+      } finally {
+        await thread.close();
+      }
     });
   }
 
