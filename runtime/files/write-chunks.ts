@@ -48,5 +48,9 @@ export async function writeChunks(file: FileHandle, chunks: Chunks, { flushesEar
 /** `writeChunks` for a file that does not exist yet. After a failure the caller removes it. */
 export async function writeNewFile(path: string, chunks: Chunks, mode = 0o666): Promise<void> {
   const file = await open(path, 'wx', mode);
-  await writeChunks(file, chunks).finally(() => file.close());
+  try {
+    await writeChunks(file, chunks);
+  } finally {
+    await file.close();
+  }
 }
