@@ -82,7 +82,7 @@ async function outcomeLines(client: GridClient, steps: readonly JobSummary[], { 
   for (const step of steps) {
     if (step.state === 'done' && step.warning !== undefined) lines.push(onOneLine(`warning: ${step.name}: ${step.warning}`));
     if (step.state === 'done' || blockerOf(step, steps) !== undefined) continue;
-    lines.push(...jobLines(step), ...(await failureSummary(client, step)).lines);
+    lines.push(...jobLines(step), ...(await failureSummary(client, step, { isStep: steps.length > 1 })).lines);
   }
   if (steps.length === 1 || steps.every(({ state }) => state === 'done')) return lines;
   const again = `corpgrid submit ${shellWord(file)}${out === undefined ? '' : ` --out ${shellWord(out)}`} --cache`;

@@ -59,7 +59,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
     try {
       const followed = await followToEnd(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
       const job = followed instanceof ResultsChanged ? followed.job : followed;
-      const failures = await failureSummary(client, job, options.localCommand);
+      const failures = await failureSummary(client, job, { localCommand: options.localCommand });
       const saves = staging !== undefined && (failures.hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
       for (const line of [...jobLines(job), ...failures.lines, ...(results === undefined ? [] : resultsLines(results))]) note(line);

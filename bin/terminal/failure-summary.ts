@@ -78,11 +78,17 @@ export interface FailureSummary {
   readonly hasFiles: boolean;
 }
 
-/** `localCommand` gives the command that runs a shard on this machine, if the caller knows one. */
+interface Hints {
+  /** Gives the command that runs a shard on this machine, if the caller knows one. */
+  readonly localCommand?: ((shard: number) => string | undefined) | undefined;
+  /** A step of a pipeline gets no hint to retry it, because the later steps would stay failed. */
+  readonly isStep?: boolean;
+}
+
 export async function failureSummary(
   client: GridClient,
   job: JobSummary,
-  localCommand?: (shard: number) => string | undefined,
+  { localCommand, isStep = false }: Hints = {},
 ): Promise<FailureSummary> {
   const failed = job.state === 'failed' ? await firstFailures(client, job) : [];
   const [first] = failed;
@@ -100,7 +106,7 @@ export async function failureSummary(
     await lastWords(client, job.id, first),
     `  logs:  corpgrid logs ${job.id} --stdout --stderr --shard ${first.shard}`,
     local === undefined ? [] : `  here:  ${local}`,
-    `  retry: corpgrid retry ${job.id} --failed${raisedLimits(failed.map(({ reason }) => reason ?? ''))}`,
+    isStep ? [] : `  retry: corpgrid retry ${job.id} --failed${raisedLimits(failed.map(({ reason }) => reason ?? ''))}`,
   ];
   return { lines: lines.flat(), hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined) };
 }
