@@ -7,7 +7,7 @@ import type { ObjectReader } from '#runtime/objects/objects.ts';
 /** Lists the files of a job. Only the listing at the start of each bundle is read. @throws GridError OBJECT_MISSING, BAD_BUNDLE */
 export async function readJobFiles(
   objects: Pick<ObjectReader, 'open'>,
-  { bundles = [], shards, run, outputs, from }: JobSpec,
+  { bundles = [], shards, run, outputs, stdin, from }: JobSpec,
 ): Promise<JobFiles> {
   const listed: JobFiles['bundles'][number][] = [];
   for (const bundle of bundles) {
@@ -22,5 +22,5 @@ export async function readJobFiles(
   }
   // With `from`, a table of files was made from the outputs of other jobs.
   const isReceived = from !== undefined && 'table' in shards && shards.table.placeFiles === true;
-  return { bundles: listed, ...('table' in shards && !isReceived && { table: shards.table }), run, outputs };
+  return { bundles: listed, ...('table' in shards && !isReceived && { table: shards.table }), run, outputs, stdin };
 }

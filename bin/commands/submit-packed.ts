@@ -5,8 +5,8 @@ import { createProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
-import { listed, sizeText } from '#sdk/client/pack/amounts.ts';
-import type { LeftOut } from '#sdk/client/pack/packing.ts';
+import { sizeText } from '#sdk/client/pack/amounts.ts';
+import { leftOutLines } from '#sdk/client/pack/packing.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
 import { submitPacked, type Uploaded } from '#sdk/client/submit-job.ts';
 
@@ -60,17 +60,6 @@ export async function showSubmission(client: GridClient, jobs: readonly PackedJo
   );
   for (const [n, { id, module }] of submitted.entries()) await protectInputs(jobs[n]?.locations ?? [], [id, module]);
   return submitted;
-}
-
-/** One line for each reason. */
-function leftOutLines(leftOut: readonly LeftOut[]): string[] {
-  return Array.from(
-    Map.groupBy(leftOut, ({ reason }) => reason),
-    ([reason, entries]) => {
-      const paths = listed(entries.map(({ path }) => path));
-      return entries.length === 1 ? `left out: ${paths} ${reason}` : `left out: ${paths} (each ${reason})`;
-    },
-  );
 }
 
 function partLine({ label, contents, bytes, sentBytes }: Uploaded['parts'][number]): string {

@@ -4,6 +4,7 @@ import { Limits } from '../jobs/job-spec.ts';
 import { Bundle, MAX_BUNDLES, type Run } from '../jobs/process-fields.ts';
 import { Resources } from '../jobs/requirements.ts';
 import { ShardTable } from '../jobs/shard-table.ts';
+import type { ObjectRef } from '../primitives.ts';
 
 /** What a retry does differently from its job. */
 export const RetryChanges = z.strictObject({
@@ -40,4 +41,6 @@ export interface JobFiles {
   /** Absent if the job runs a module. */
   readonly run?: Run | undefined;
   readonly outputs?: readonly string[] | undefined;
+  /** The standard input that all shards share. A retry cannot replace it. */
+  readonly stdin?: ObjectRef | undefined;
 }

@@ -2,6 +2,7 @@ import { GridError } from '#runtime/errors.ts';
 import { nextTurn } from '#runtime/files/file-platform.ts';
 import { Spool } from '#runtime/files/spool.ts';
 
+import { listed } from './amounts.ts';
 import { type PackedObject, streamedObject } from './packed-object.ts';
 
 export interface PackOptions {
@@ -26,6 +27,17 @@ export interface PackOptions {
 export interface LeftOut {
   readonly path: string;
   readonly reason: string;
+}
+
+/** One line for each reason. */
+export function leftOutLines(leftOut: readonly LeftOut[]): string[] {
+  return Array.from(
+    Map.groupBy(leftOut, ({ reason }) => reason),
+    ([reason, entries]) => {
+      const paths = listed(entries.map(({ path }) => path));
+      return entries.length === 1 ? `left out: ${paths} ${reason}` : `left out: ${paths} (each ${reason})`;
+    },
+  );
 }
 
 /** One thing that the user asked to upload: the module, the working directory, a shared input, or the inputs of the shards. */

@@ -24,6 +24,8 @@ import { shardReportsOf } from '../results/fetch-results.ts';
 /**
  * Packs the files of an earlier job again, as they are now. The grid knows the path of each file in a shard's working directory, and that
  * is its path below the folder from which the job was submitted. So this needs no record of the submission, and works on any machine.
+ * An input from outside the folder has only its base name there, so a local namesake can be mistaken for it. Where the job's listing shows
+ * that, the input stays as submitted. Otherwise a warning names each replacement.
  */
 
 export interface Place extends PackOptions {
@@ -37,8 +39,8 @@ export interface PresentFiles {
   readonly changes: Pick<RetryChanges, 'bundles' | 'table'>;
   /** Phrases such as `step.sh changed`. Empty if the files are those of the job. */
   readonly differences: readonly string[];
-  /** The parts of the job that are not here, and therefore stay as they were submitted. */
-  readonly absent: readonly string[];
+  /** The parts of the job that are not here, and therefore stay as they were submitted, each with the reason. */
+  readonly kept: readonly string[];
   /** Holds the objects to upload. The caller closes it. */
   readonly packing: Packing;
 }
@@ -47,6 +49,8 @@ type Listed = JobFiles['bundles'][number];
 
 /** A working directory that was this large at the submission is not held to the limit of a default one. */
 const LARGE = { bytes: 50 * MIB, entries: 5_000 };
+
+const SHARD_FILES = 'the input files of the shards';
 
 /** @throws GridError BAD_REQUEST if the place is not that of the job; what packing a job throws */
 export async function packPresentFiles(client: GridClient, job: JobSummary, files: JobFiles, place: Place): Promise<PresentFiles> {
@@ -58,16 +62,23 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
   const workdir = own.find(({ readOnly }) => readOnly !== true);
   if (place.workdir === undefined && workdir !== undefined) checkFolder(folder, workdir, isHere);
   const inputs = new Map(own.flatMap((bundle) => (bundle.readOnly === true ? [[bundle, rootOf(bundle)] as const] : [])));
-  const presentInputs = [...inputs].filter(([, name]) => name !== '' && isHere(name));
+  // The working directory lacks the inputs that are inside it. So what it holds under the name of an input is something else.
+  const isWorkdir = withRealParent(path.resolve(folder, place.workdir ?? '.')) === folder;
+  const namesakes = pathsOf(isWorkdir ? filesOf(workdir) : []);
+  const presentInputs = [...inputs].filter(
+    ([bundle, name]) => name !== '' && isHere(name) && !namesakes.has(name) && hasMost(filesOf(bundle), isHere),
+  );
   const shardFiles = files.table?.placeFiles === true ? await shardFilesOf(client, job) : [];
-  const presentShards = shardFiles.filter(isHere).map((name) => (isFolder(path.join(folder, name)) ? `${name}/` : name));
+  const presentShards = shardFiles
+    .filter((name) => isHere(name) && !namesakes.has(name))
+    .map((name) => (isFolder(path.join(folder, name)) ? `${name}/` : name));
 
   const outFolders = [...(place.outFolders ?? []), ...resultsFoldersIn(folder)].map(withRealParent);
   const known = new Set(workdir?.entries.flatMap((entry) => [entry.path, ...parentsOf(entry.path)].map((name) => path.join(folder, name))));
   const packing = new Packing(folder, { ...place, outFolders: outFolders.filter((location) => !known.has(location)) });
   try {
     const matches = await findEach(packing, presentShards);
-    const work = { workdir: place.workdir ?? defaultWorkdir(workdir), inputs: presentInputs.map(([, name]) => name) };
+    const work = { workdir: place.workdir ?? defaultWorkdir(workdir, place), inputs: presentInputs.map(([, name]) => name) };
     const file = JobFile.parse({ version: 1, name: 'retry', run: files.run ?? 'true', outputs: files.outputs, workdir: work.workdir });
     const items = await listShardFolders(packing, matches);
     const packed = await packBundles(packing, { ...file, inputs: work.inputs }, items);
@@ -81,6 +92,11 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     const bundles = [...packed.filter(({ readOnly }) => readOnly !== true), ...others];
     const entries = await Promise.all(bundles.map((bundle) => entriesOf(bundle, packing)));
     const hasOtherTable = table !== undefined && table.object.sha256 !== files.table?.object.sha256;
+    const changed = presentInputs.filter(([bundle]) => replaced.get(bundle)?.object.sha256 !== bundle.object.sha256);
+    warnOfReplaced(packing, [...changed.map(([, name]) => `the input ${name}`), ...(hasOtherTable ? [SHARD_FILES] : [])]);
+    warnOfUnsent(packing, work.inputs, pathsOf([...entries.flat().map((entry) => entry.path), ...shardFiles]));
+    const why = (names: readonly string[]): string =>
+      names.every(isHere) ? 'this folder has other files under that name' : 'not in this folder';
     return {
       changes: {
         bundles: bundles.map(({ object, readOnly }) => ({ object, ...(readOnly && { readOnly }) })),
@@ -93,9 +109,9 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
         ),
         ...(hasOtherTable ? ['input files of the shards changed'] : []),
       ],
-      absent: [
-        ...[...inputs].flatMap(([bundle, name]) => (replaced.has(bundle) ? [] : `the input ${name}`)),
-        ...(shardFiles.length > 0 && !hasAllShards ? ['the input files of the shards'] : []),
+      kept: [
+        ...[...inputs].flatMap(([bundle, name]) => (replaced.has(bundle) ? [] : `the input ${name} (${why([name])})`)),
+        ...(shardFiles.length > 0 && !hasAllShards ? [`${SHARD_FILES} (${why(shardFiles)})`] : []),
       ],
       packing,
     };
@@ -105,17 +121,60 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
   }
 }
 
-function checkFolder(folder: string, { entries }: Listed, isHere: (name: string) => boolean): void {
-  const names = entries.flatMap((entry) => (entry.type === 'file' ? entry.path : []));
+function filesOf(bundle: Listed | undefined): string[] {
+  return bundle?.entries.flatMap((entry) => (entry.type === 'file' ? entry.path : [])) ?? [];
+}
+
+/** These paths and the folders above them. */
+function pathsOf(names: readonly string[]): Set<string> {
+  return new Set(names.flatMap((name) => [name, ...parentsOf(name)]));
+}
+
+function hasMost(names: readonly string[], isHere: (name: string) => boolean): boolean {
+  return names.filter(isHere).length >= names.length / 2;
+}
+
+function warnOfReplaced({ folder, warnings }: Packing, parts: readonly string[]): void {
+  if (parts.length === 0) return;
+  warnings.push(
+    `files in ${folder} replace ${parts.join(', ')}; if you submitted them from outside this folder, cancel the retry and submit a new job`,
+  );
+}
+
+/** An input folder with a single entry has the same listing as that entry, so what is new beside the entry may belong to the input. */
+function warnOfUnsent({ folder, leftOut, warnings }: Packing, roots: readonly string[], sent: ReadonlySet<string>): void {
+  const reported = new Set(leftOut.map((entry) => entry.path.replace(/\/$/, '')));
+  for (const root of roots) {
+    const unsent = parentsOf(root)
+      .flatMap((parent) => namesIn(path.join(folder, parent)).map((name) => `${parent}/${name}`))
+      .filter((name) => !sent.has(name) && !reported.has(name));
+    if (unsent.length === 0) continue;
+    warnings.push(`not sent: ${listed(unsent)}; the retry takes ${root} as the input, so if you gave a folder above it, submit a new job`);
+  }
+}
+
+function namesIn(folder: string): string[] {
+  try {
+    return readdirSync(folder);
+  } catch {
+    // A user may be allowed to enter a folder and not to list it. It was then no input.
+    return [];
+  }
+}
+
+function checkFolder(folder: string, workdir: Listed, isHere: (name: string) => boolean): void {
+  const names = filesOf(workdir);
+  if (hasMost(names, isHere)) return;
   const missing = names.filter((name) => !isHere(name));
-  if (missing.length <= names.length / 2) return;
   throw new GridError('BAD_REQUEST', `${folder} lacks most files of the job’s working directory: ${listed(missing)}`, {
     fix: 'retry from the folder where the job was submitted, and name the working directory if that was another folder: --workdir DIR',
   });
 }
 
-function defaultWorkdir(workdir: Listed | undefined): string | false | undefined {
+function defaultWorkdir(workdir: Listed | undefined, { pipeline }: Place): string | false | undefined {
   if (workdir === undefined) return false;
+  // The filter of a step applies only to a default working directory.
+  if (pipeline !== undefined) return undefined;
   return workdir.object.size > LARGE.bytes || workdir.entries.length > LARGE.entries ? '.' : undefined;
 }
 

@@ -4,6 +4,7 @@ import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
+import { leftOutLines } from '../pack/packing.ts';
 import { protectInputs } from '../results/used-results.ts';
 import { type SubmitListener, uploadAll } from '../submit-job.ts';
 import { packPresentFiles, type Place } from './present-files.ts';
@@ -40,7 +41,7 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
       fix: files.run === undefined ? 'to run a changed module, submit the job’s file again' : 'to give it this folder, add --workdir .',
     });
   }
-  const { changes, differences, absent, packing } = await packPresentFiles(client, job, files, order);
+  const { changes, differences, kept, packing } = await packPresentFiles(client, job, files, order);
   try {
     await uploadAll(
       client,
@@ -49,12 +50,14 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
     );
     const retried = await retry(changes);
     await protectInputs(packing.locations, [retried.id, retried.module]);
-    const fixed = [...fixedParts(job, files), ...absent.map((name) => `${name} (not in this folder)`)];
+    const fixed = [...fixedParts(job, files), ...kept];
     const notes = [
       differences.length === 0
         ? 'the present files are the same as those of the job'
         : `the retry uses the present files: ${differences.join('; ')}`,
       ...(fixed.length === 0 ? [] : [`as submitted: ${fixed.join(', ')}; only a new job changes them`]),
+      ...leftOutLines([...new Map(packing.leftOut.map((entry) => [entry.path, entry])).values()]),
+      ...packing.warnings,
     ];
     return { job: retried, notes };
   } finally {
@@ -67,12 +70,19 @@ function hasLocalFiles({ bundles, table }: JobFiles): boolean {
 }
 
 /** What was made from local files at the submission, and is not made again. */
-function fixedParts({ environment }: JobSummary, { table, run }: JobFiles): string[] {
+function fixedParts({ environment }: JobSummary, { table, run, stdin }: JobFiles): string[] {
   return [
     run === undefined ? 'the module' : [],
     table === undefined || table.placeFiles === true ? [] : 'the rows of the shards',
+    stdin === undefined ? [] : 'the standard input',
     environment === undefined ? [] : 'the packages of the environment',
   ].flat();
+}
+
+/** Only the job file says which files of the folder belong to other steps. So a step is compared by the files that it was given. */
+function asStep({ name }: JobSummary, { bundles }: JobFiles): Pick<Place, 'pipeline'> {
+  const submitted = new Set(bundles.flatMap(({ entries }) => entries.map(({ path }) => path)));
+  return { pipeline: { step: name, file: null, isOfOthers: (file) => !submitted.has(file), mayEnter: () => true } };
 }
 
 /** Empty only if the job's files are known to be the present ones, or it has none. */
@@ -86,11 +96,13 @@ async function staleFilesNotes(client: GridClient, job: JobSummary, order: Retry
     if (!hasLocalFiles(files)) return ofModule;
     const objects = [...files.bundles.map(({ object }) => object), ...(files.table?.packs ?? [])];
     if (objects.reduce((total, { size }) => total + size, 0) > MAX_COMPARED_BYTES) return [notCompared, ...ofModule];
-    const { differences, packing } = await packPresentFiles(client, job, files, order);
+    const isStep = job.from !== undefined || (await client.pipeline(job.id)).some(({ from }) => from !== undefined);
+    const { differences, kept, packing } = await packPresentFiles(client, job, files, { ...order, ...(isStep && asStep(job, files)) });
     packing.close();
-    if (differences.length === 0) return ofModule;
+    if (differences.length === 0) return [...kept.map((part) => `as submitted: ${part}`), ...ofModule];
     return [
       `the retry uses the files as they were submitted (since then: ${differences.join('; ')}); for the present ones, ${advice}`,
+      ...(files.stdin === undefined ? [] : ['only a new job changes the standard input']),
       ...ofModule,
     ];
   } catch (error) {
