@@ -48,14 +48,16 @@ async function sceneOf(stage: Stage) {
   };
 }
 
-function scenario(title: string, play: (grid: Awaited<ReturnType<typeof sceneOf>>, stage: Stage) => Promise<void>): void {
-  it(title, () =>
-    withSystem(async (stage) => {
-      const grid = await sceneOf(stage);
-      await play(grid, stage);
-      await grid.close();
-    }),
-  );
+function inScene(play: (grid: Awaited<ReturnType<typeof sceneOf>>, stage: Stage) => Promise<void>) {
+  return withSystem(async (stage) => {
+    const grid = await sceneOf(stage);
+    await play(grid, stage);
+    await grid.close();
+  });
+}
+
+function scenario(title: string, play: Parameters<typeof inScene>[0]): void {
+  it(title, () => inScene(play));
 }
 
 scenario('a command continues past failed shards, and retries inherit results whose receipts verify', async (grid, stage) => {
@@ -114,22 +116,23 @@ async function failedWithOldFiles(grid: Awaited<ReturnType<typeof sceneOf>>, fie
   return { job, fixed, ran };
 }
 
-scenario('a retry with other files or limits never seals inherited results as its own', async (grid, stage) => {
-  const { fixed, ran } = await failedWithOldFiles(grid);
-  await grid.jobService.retry(JOB, RETRY, BY, true, { bundles: fixed });
-  await stage.host.advance(10_000);
-  await grid.jobService.retry(RETRY, THIRD, BY, true, { limits: { memoryMiB: 2 } });
-  await stage.host.advance(10_000);
-  expect(ran).toEqual(['1 fixed', '1 fixed']);
-  const [first] = await grid.receiptsOf(JOB);
-  const receipts = await grid.receiptsOf(THIRD);
-  const earlier = { job: JOB, module: first?.manifest.module };
-  expect(receipts.map(earlierRunIn)).toEqual([earlier, undefined, earlier]);
-  const { earlierRuns: _earlierRuns, ...manifest } = receipts[0]?.manifest ?? expect.unreachable();
-  expect(manifest.module).not.toBe(earlier.module);
-  const { checks } = verifyReceipt({ ...receipts[0], manifest }, { sha256, verify });
-  expect(checks).toContainEqual(expect.objectContaining({ name: 'vote-signatures', ok: false }));
-});
+it('a retry with other files or limits never seals inherited results as its own', () =>
+  inScene(async (grid, stage) => {
+    const { fixed, ran } = await failedWithOldFiles(grid);
+    await grid.jobService.retry(JOB, RETRY, BY, true, { bundles: fixed });
+    await stage.host.advance(10_000);
+    await grid.jobService.retry(RETRY, THIRD, BY, true, { limits: { memoryMiB: 2 } });
+    await stage.host.advance(10_000);
+    expect(ran).toEqual(['1 fixed', '1 fixed']);
+    const [first] = await grid.receiptsOf(JOB);
+    const receipts = await grid.receiptsOf(THIRD);
+    const earlier = { job: JOB, module: first?.manifest.module };
+    expect(receipts.map(earlierRunIn)).toEqual([earlier, undefined, earlier]);
+    const { earlierRuns: _earlierRuns, ...manifest } = receipts[0]?.manifest ?? expect.unreachable();
+    expect(manifest.module).not.toBe(earlier.module);
+    const { checks } = verifyReceipt({ ...receipts[0], manifest }, { sha256, verify });
+    expect(checks).toContainEqual(expect.objectContaining({ name: 'vote-signatures', ok: false }));
+  }));
 
 scenario('a retry that changes nothing has a manifest in the released form', async (grid, stage) => {
   await failedWithOldFiles(grid);
@@ -139,18 +142,19 @@ scenario('a retry that changes nothing has a manifest in the released form', asy
   expect(Object.keys(after?.manifest ?? {})).toEqual(Object.keys(before?.manifest ?? { none: 0 }));
 });
 
-scenario('a job with cache takes no result that a retry inherited from other files', async (grid, stage) => {
-  const { job, fixed, ran } = await failedWithOldFiles(grid, { cache: true });
-  await grid.jobService.retry(JOB, RETRY, BY, true, { bundles: fixed, limits: { memoryMiB: 2 } });
-  await stage.host.advance(10_000);
-  await grid.jobService.submit(
-    { id: THIRD, spec: JobSpec.parse({ version: 1, name: 'again', ...job, bundles: fixed, limits: { memoryMiB: 2 } }) },
-    BY,
-  );
-  await stage.host.advance(10_000);
-  expect(ran.sort()).toEqual(['0 fixed', '1 fixed', '2 fixed']);
-  expect((await grid.receiptsOf(THIRD)).map(({ leaf }) => leaf.reusedFrom?.job)).toEqual([undefined, RETRY, undefined]);
-});
+it('a job with cache takes no result that a retry inherited from other files', () =>
+  inScene(async (grid, stage) => {
+    const { job, fixed, ran } = await failedWithOldFiles(grid, { cache: true });
+    await grid.jobService.retry(JOB, RETRY, BY, true, { bundles: fixed, limits: { memoryMiB: 2 } });
+    await stage.host.advance(10_000);
+    await grid.jobService.submit(
+      { id: THIRD, spec: JobSpec.parse({ version: 1, name: 'again', ...job, bundles: fixed, limits: { memoryMiB: 2 } }) },
+      BY,
+    );
+    await stage.host.advance(10_000);
+    expect(ran.sort()).toEqual(['0 fixed', '1 fixed', '2 fixed']);
+    expect((await grid.receiptsOf(THIRD)).map(({ leaf }) => leaf.reusedFrom?.job)).toEqual([undefined, RETRY, undefined]);
+  }));
 
 scenario('a retry refuses files that its tenant has not uploaded, and a table for a job without one', async (grid) => {
   await failedWithOldFiles(grid);

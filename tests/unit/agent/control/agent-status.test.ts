@@ -42,7 +42,7 @@ it('applies the hours with each reading, and pauses the machine while its limits
   limits.setOwn(await readLimits(folder));
   expect(limits.vitals.paused).toEqual({ until: null });
   limits.setOwn(await changeLimits(folder, { cores: null }));
-  expect(limits.vitals).toEqual(AWAY);
+  expect(limits.vitals).toEqual({ ...AWAY, limits: [{ ownerAny: 'forbid' }] });
 });
 
 it('answers concurrent requests, ignores files that name no verb, and leaves nothing behind', async () => {
