@@ -19,6 +19,13 @@ const FitsKind = z.custom<JobSpec>().superRefine(fitsKind);
 
 /** @throws GridError BAD_SPEC */
 export function withChanges(spec: JobSpec, { limits = {}, resources, bundles = spec.bundles, table }: RetryChanges): JobSpec {
+  // The receipts of the retry name the same sources, so its shards must be the files of those sources.
+  if (table !== undefined && spec.received?.each !== undefined) {
+    throw new GridError('BAD_SPEC', 'table: the shards of this job are the outputs of the jobs in its `from`', {
+      path: 'table',
+      fix: 'leave out `table`, or submit a new job for other files',
+    });
+  }
   const { bundles: _bundles, ...rest } = spec;
   const given = Object.fromEntries(Object.entries(limits).filter(([, value]) => value !== undefined));
   const changed: JobSpec = {
