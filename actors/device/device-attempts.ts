@@ -3,7 +3,7 @@ import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.p
 import type { AgentHello, FromAgent, AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
-import { fenceText, type Fence } from '#contract/primitives.ts';
+import { fenceText, type Fence, type ObjectRef } from '#contract/primitives.ts';
 import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
 import { RECLAIMED } from '#store/history.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
@@ -216,6 +216,10 @@ export class DeviceAttempts {
 
   offerAnswered(fence: Fence): void {
     this.#held.answered(fence);
+  }
+
+  failedFilesPermitted(fence: Fence, files: ObjectRef): void {
+    this.#reports?.permitted(fence, files);
   }
 
   /** Passes a message of the agent to its job. */

@@ -414,6 +414,10 @@ export const deviceActor = defineActor({
         attempts.offerAnswered(fence);
         command({ type: 'upload', fence, ...(put === undefined ? {} : { put }) });
       },
+      uploadFailedFiles({ files, ...permit }) {
+        attempts.failedFilesPermitted(permit.fence, files);
+        command({ type: 'uploadCheckpoint', ...permit, sha256: files.sha256 });
+      },
       uploadCheckpoint: (permit) => void command({ type: 'uploadCheckpoint', ...permit }),
       fromAgent({ message, consumed }) {
         if (isStageMessage(message)) return stages.fromAgent(message, consumed);

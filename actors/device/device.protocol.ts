@@ -9,7 +9,7 @@ import type { DeviceSummary } from '#contract/api/live.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import type { WorkScope } from '#contract/pools/pool-rules.ts';
-import type { Fence, SignedRequest } from '#contract/primitives.ts';
+import type { Fence, ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
@@ -73,6 +73,8 @@ export const DeviceProtocol = protocol('device', {
   /** Sent to itself, behind the queued messages, so that the commands of one turn are sent together and the feed is notified once. */
   turnEnded: tell(),
   upload: tell<{ fence: Fence; put?: SignedRequest }>(),
+  /** The job accepted the offer of a failed attempt's files. */
+  uploadFailedFiles: tell<{ fence: Fence; files: ObjectRef; put?: SignedRequest }>(),
   uploadCheckpoint: tell<{ fence: Fence; sha256: string; put?: SignedRequest }>(),
   /** From the link: a validated message. Calling `consumed` returns its flow-control credit to the agent. */
   fromAgent: tell<{ message: FromAgent; consumed: () => void }>(),

@@ -1,6 +1,6 @@
 import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { AttemptReportMessage, LogStream } from '#contract/agent/attempt-report.ts';
-import { fenceText } from '#contract/primitives.ts';
+import { type Fence, fenceText, type ObjectRef } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { HeldAttempt } from './held-attempts.ts';
@@ -11,6 +11,8 @@ const MAX_RELEASED = 4_096;
 interface Reporting extends HeldAttempt {
   /** The offset up to which each stream has arrived. */
   readonly ends: Record<LogStream, number>;
+  /** The only object that its last report may refer to. */
+  permitted?: ObjectRef;
 }
 
 /** Passes a device's attempt reports to their jobs. A device can report only on its own attempts, and only append to their logs. */
@@ -38,10 +40,17 @@ export class ReportRelay {
     evictOldest(this.#released, MAX_RELEASED, (oldest) => this.#forget(oldest));
   }
 
+  /** The job accepted this offer of the files that the attempt left. */
+  permitted(fence: Fence, files: ObjectRef): void {
+    const attempt = this.#reporting.get(fenceText(fence));
+    if (attempt !== undefined) attempt.permitted = files;
+  }
+
   received({ fence, logs: chunks, progress, usage, failedFiles }: AttemptReportMessage): void {
     const attempt = this.#reporting.get(fenceText(fence));
     if (attempt === undefined) return;
-    const { job, index, ends } = attempt;
+    const { job, index, ends, permitted } = attempt;
+    const isPermitted = permitted !== undefined && permitted.sha256 === failedFiles?.sha256 && permitted.size === failedFiles.size;
     const logs = chunks.filter(({ stream, offset, bytes }) => {
       if (offset < ends[stream]) return false;
       ends[stream] = offset + bytes.length;
@@ -56,7 +65,7 @@ export class ReportRelay {
       logs,
       progress,
       usage,
-      ...(usage && failedFiles && { failedFiles }),
+      ...(usage && isPermitted && { failedFiles }),
     });
   }
 

@@ -22,6 +22,6 @@ export function failedFilesPermits(
     offered.set(attempt, sha256);
     await store.recordObjects([files], at);
     const put = (await objects.head(sha256)) === null ? { put: await objects.presignPut(files, UPLOAD_TTL_SECONDS) } : {};
-    from.uploadCheckpoint({ fence, sha256, ...put });
+    from.uploadFailedFiles({ fence, files, ...put });
   };
 }

@@ -180,6 +180,37 @@ scenario('a failed attempt may upload one object within the output limit', async
   expect(recorded.mock.calls.map(([object]) => object)).toEqual([offers[1]]);
 });
 
+const LEFT = { sha256: 'a'.repeat(64), size: 5 };
+const TOO_LARGE = { ...LEFT, size: 2 ** 20 + 1 };
+
+for (const [title, offer, failedFiles, kept] of [
+  ['keeps the files of its permitted offer', LEFT, LEFT, LEFT],
+  ['cannot name another hash than its offer', LEFT, { ...LEFT, sha256: 'b'.repeat(64) }, undefined],
+  ['cannot name another size than its offer', LEFT, { ...LEFT, size: 6 }, undefined],
+  ['cannot name files whose offer was refused', TOO_LARGE, TOO_LARGE, undefined],
+  ['cannot name files without an offer', undefined, LEFT, undefined],
+] as const) {
+  scenario(`the report of a failed attempt ${title}`, async (grid, stage) => {
+    const started: AttemptSpec[] = [];
+    const answer: Answer = (command) => {
+      started.push(command);
+      return null;
+    };
+    const device = await grid.addDevice('only', answer, { ...CURRENT, features: [...CURRENT.features, FAILED_FILES] });
+    await grid.run({ run: ['work'], outputs: ['*.log'], limits: { memoryMiB: 1, outputMiB: 1 } }, 1_000);
+    for (const command of started.splice(0)) {
+      const { fence } = command;
+      if (offer !== undefined) device.send({ type: 'offerFailedFiles', fence, files: offer });
+      await stage.host.advance(100);
+      device.send({ type: 'attemptReport', fence, logs: [], usage: { exitCode: 1, seconds: 1, peakMemoryBytes: 1 }, failedFiles });
+      fails(command, device);
+    }
+    await stage.host.advance(2_000);
+    const reports = await grid.store.attemptReports(JOB, { from: 0, to: 1 });
+    expect(reports.map((report) => report.failedFiles)).toEqual([kept]);
+  });
+}
+
 scenario('a retry does not seal an inherited result whose device was revoked while it ran', async (grid, stage) => {
   const answer: Answer = (command, device) => (command.shard === 0 ? says('wrong') : command.job === JOB ? fails(command, device) : null);
   const bad = await grid.addDevice('bad', answer, CURRENT);
