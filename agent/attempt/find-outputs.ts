@@ -65,6 +65,9 @@ export class OutputFinder implements WorkView {
   readonly workdir: string;
   readonly #given: ReadonlyMap<string, { readonly entry: Entry; readonly layer: Layer }>;
   readonly #plans = new Map<Layer, WorkPlan>();
+  readonly #layers: readonly Layer[];
+  /** The limit of mounts applies to all layers together. */
+  #wholePlan: WorkPlan | undefined;
   readonly #matches: (name: string) => boolean;
   readonly #literals: ReadonlySet<string>;
   /** The folders that patterns name before their first wildcard. */
@@ -78,6 +81,7 @@ export class OutputFinder implements WorkView {
 
   constructor({ workdir, layers, patterns }: Search, leaveOut: (name: string, reason: string) => void) {
     this.workdir = workdir;
+    this.#layers = layers;
     this.#given = new Map(layers.flatMap((layer) => layer.entries.map((entry) => [entry.path, { entry, layer }] as const)));
     this.#matches = globMatcher(patterns);
     this.#literals = new Set(patterns.flatMap((pattern) => literalOf(pattern) ?? []));
@@ -101,12 +105,19 @@ export class OutputFinder implements WorkView {
   mountedAt(name: string, isPresent: boolean): string | undefined {
     const { entry, layer } = this.#given.get(name) ?? {};
     if (layer === undefined || entry?.type !== 'file') return undefined;
+    // A reference is a symbolic link, which a program such as `sed -i` replaces with a file.
+    if (isPresent && layer.readOnly && this.#isReference(name)) return undefined;
     if (layer.readOnly) return path.join(layer.folder, name);
     if (isPresent) return undefined;
     const plan = this.#plans.get(layer) ?? planLayers([layer]);
     this.#plans.set(layer, plan);
     // A copy that is missing was deleted by the program.
     return plan.entries.get(name)?.kind === 'copy' ? undefined : path.join(layer.folder, name);
+  }
+
+  #isReference(name: string): boolean {
+    this.#wholePlan ??= planLayers(this.#layers);
+    return this.#wholePlan.entries.get(name)?.kind === 'reference';
   }
 
   #add(name: string, location: string, original: Entry | undefined, isLinked: boolean): void {

@@ -74,6 +74,13 @@ it('follows a link that a pattern names as a folder, and no other on the way', a
   expect(await collect(['**/*.csv'], left, { prepare })).toEqual(fileSetOf(left));
 });
 
+it('does not lose the edit of a read-only input that was a link, beyond the limit of mounts', async () => {
+  const mounted = Object.fromEntries(Array.from({ length: 256 }, (_, n) => [`${n}.txt`, 'larger']));
+  const options = { given: { ...mounted, 'small.txt': 'old' }, readOnly: true };
+  for (const pattern of ['*.txt', 'small.txt'])
+    expect(await collect([pattern], { '0.txt': '', 'small.txt': 'new' }, options)).toEqual(fileSetOf({ 'small.txt': 'new' }));
+});
+
 it('copies a linked read-only input, not its empty mount point', async () => {
   const options = { given: { 'in.txt': 'data' }, readOnly: true, prepare: linking({ 'out.txt': 'in.txt' }) };
   expect(await collect(['*.txt'], { 'in.txt': '' }, options)).toEqual(fileSetOf({ 'out.txt': 'data' }));
