@@ -21,11 +21,15 @@ const HIDDEN_PREFIX = '.corpgrid-';
 export const STAGING_PREFIX = `${HIDDEN_PREFIX}download-`;
 export const KEPT_RECORD = `${HIDDEN_PREFIX}kept.json`;
 export const INPUTS_RECORD = `${HIDDEN_PREFIX}inputs`;
+/** An empty file in a results folder that jobs get as an empty folder, because it existed before the first download. */
+export const OUTPUT_FOLDER_RECORD = `${HIDDEN_PREFIX}output-folder`;
 export const SOURCE_PREFIX = `${HIDDEN_PREFIX}source-`;
 
 /** Whether a file or folder with this name is one that the client keeps in a results folder for itself. */
 export function isClientRecord(name: string): boolean {
-  return name === KEPT_RECORD || name === INPUTS_RECORD || name.startsWith(STAGING_PREFIX) || name.startsWith(SOURCE_PREFIX);
+  return (
+    [KEPT_RECORD, INPUTS_RECORD, OUTPUT_FOLDER_RECORD].includes(name) || name.startsWith(STAGING_PREFIX) || name.startsWith(SOURCE_PREFIX)
+  );
 }
 
 export function shardName(shard: number): string {

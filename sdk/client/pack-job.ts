@@ -42,7 +42,7 @@ export interface PackedJob {
   /** The number of the shards' input files, and their total size in bytes. */
   readonly files: number;
   readonly bytes: number;
-  /** The absolute paths of the local files that the job reads. */
+  /** The absolute paths of the local files that the job reads, and of the records that `protectInputs` creates for its output folders. */
   readonly locations: readonly string[];
   /** Files that the user may have expected in the job, each with the reason why it is not. */
   readonly leftOut: readonly LeftOut[];

@@ -152,7 +152,7 @@ async function packWorkdir(
         (given === undefined && isKeptFromStep(packing, location, file, entry.isDirectory())),
       check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
     });
-    addOutputFolders(tree, root, job);
+    addOutputFolders(packing, tree, root, job);
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? packing.unreadable(name, 'workdir', error) : error;
   }
@@ -160,15 +160,18 @@ async function packWorkdir(
   return isEmpty(tree) ? null : packTree(packing, WORKDIR, tree);
 }
 
-/** With `cache`, each of these would make a step run again although nothing that it reads has changed. */
+/** With `cache`, each of these would make a step run again although nothing that it reads has changed, or add stale files to its input. */
 function isKeptFromStep({ options: { pipeline }, leftOut }: Packing, location: string, name: string, isFolder: boolean): boolean {
   if (pipeline === undefined) return false;
   if (name === pipeline.file) return true;
   const has = (record: string): boolean => existsSync(path.join(location, record));
+  const source = isFolder ? undefined : pipeline.sourceOf(name);
   if (isFolder && has(RECORDS.shards) && (has(RECORDS.receipts) || has(RECORDS.partial)) && !pipeline.mayEnter(name))
     leftOut.push({ path: `${name}/`, reason: 'holds the results of an earlier job' });
   else if (!isFolder && pipeline.isOfOthers(name))
     leftOut.push({ path: name, reason: `is used only by other steps, so ${pipeline.step} does not get it` });
+  else if (source !== undefined)
+    leftOut.push({ path: name, reason: `matches the outputs of ${source}, so ${pipeline.step} does not get the local file` });
   else return false;
   return true;
 }

@@ -17,6 +17,8 @@ export interface PackOptions {
     readonly step: string;
     readonly file: string | null;
     readonly isOfOthers: (file: string) => boolean;
+    /** The source step whose `outputs` match this local file, unless the step names the file exactly. */
+    readonly sourceOf: (file: string) => string | undefined;
     readonly mayEnter: (folder: string) => boolean;
   };
   /** Called a few times a second during long work, with a description of the current step. */
@@ -58,7 +60,7 @@ export class Packing {
   readonly parts: PackedPart[] = [];
   readonly leftOut: LeftOut[] = [];
   readonly warnings: string[] = [];
-  /** The absolute paths of the files that were read. */
+  /** The absolute paths of the files that were read, and of the records of output folders. */
   readonly locations: string[] = [];
   /** The current step, for progress reports. */
   step = '';

@@ -1,6 +1,8 @@
 import type { JobsFile } from '#contract/jobs/job-file.ts';
 import { stdoutName } from '#contract/jobs/results-layout.ts';
 import { path } from '#runtime/files/file-platform.ts';
+import { globMatcher } from '#runtime/files/glob.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { PackOptions } from './packing.ts';
 import { type StepFiles, stepFilesOf, usedOnlyByOthers } from './step-files.ts';
@@ -22,14 +24,23 @@ export async function optionsOfSteps(file: string, { jobs }: JobsFile, warnings:
       if (shards !== undefined && 'each' in shards && shards.each.some((pattern) => /^(shard-|\*)/.test(pattern))) continue;
       warnings.push(`jobs.${source}.outputs is missing, so ${key} gets only the standard output of ${source}, as the file ${stdout}`);
     }
+    const sources = from.map((source) => ({ source, writes: outputTest(steps.get(source)?.outputs ?? []) }));
     options.set(key, {
       pipeline: {
         step: key,
         file: own.uses(name) ? null : name,
         isOfOthers: usedOnlyByOthers(own, files.values()),
+        sourceOf: (local) => (own.uses(local) ? undefined : sources.find(({ writes }) => writes(local))?.source),
         mayEnter: own.mayEnter,
       },
     });
   }
   return options;
+}
+
+/** A placeholder stands for any text. A pattern of wildcards alone, such as `*`, does not tell outputs from code and data, and is ignored. */
+function outputTest(outputs: readonly string[]): (file: string) => boolean {
+  const patterns = outputs.map((pattern) => pattern.replaceAll(/\*?(\{[\w ]+\}\*?)+/g, '*'));
+  const matches = globMatcher(patterns.filter((pattern) => /[^*?./]/.test(pattern)));
+  return (file) => [file, ...parentsOf(file)].some(matches);
 }

@@ -2,7 +2,7 @@ import { constants, existsSync } from 'node:fs';
 import { appendFile, readFile, rm } from 'node:fs/promises';
 import path from 'node:path';
 
-import { INPUTS_RECORD, RECORDS } from '#contract/jobs/results-layout.ts';
+import { INPUTS_RECORD, OUTPUT_FOLDER_RECORD, RECORDS } from '#contract/jobs/results-layout.ts';
 
 import { downloadsIn } from './folder-history.ts';
 
@@ -36,8 +36,11 @@ async function linesIn(folder: string): Promise<string[]> {
   return (await readFile(path.join(folder, INPUTS_RECORD), 'utf8').catch(() => '')).split('\n');
 }
 
-/** Records the downloaded results among a job's local files, given as absolute paths. Never rejects. */
+/** Records the downloaded results among a job's local files, given as absolute paths, and marks its output folders. Never rejects. */
 export async function protectInputs(locations: readonly string[], users: readonly string[]): Promise<void> {
+  for (const record of locations.filter((location) => path.basename(location) === OUTPUT_FOLDER_RECORD))
+    // No download can write to a read-only folder either.
+    await appendFile(record, '', { flag: APPEND }).catch(() => undefined);
   const ancestors = new Set<string>();
   for (const location of locations) for (let at = path.dirname(location); !ancestors.has(at); at = path.dirname(at)) ancestors.add(at);
   const folders = [...ancestors].filter((folder) => Object.values(RECORDS).some((name) => existsSync(path.join(folder, name))));

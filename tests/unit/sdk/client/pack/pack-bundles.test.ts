@@ -5,6 +5,8 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import type { PackedJob } from '#sdk/client/pack-job.ts';
+import { protectInputs } from '#sdk/client/results/used-results.ts';
+import { writeFiles } from '#tests/support/file-sets.ts';
 import { bundlesOf, folderWith, packIn, refusalOf } from '#tests/support/packed-jobs.ts';
 
 const RUN = { run: 'ls' };
@@ -37,6 +39,16 @@ describe('the working directory', () => {
     expect(await namesOf(await packIn(folder, { ...RUN, outputs }))).toEqual([['kept/a', 'logs/', 'out/figs/', 'results/']]);
     const run = 'mkdir results "logs/" && mkdir -p out';
     expect(await namesOf(await packIn(folder, { run, outputs }))).toEqual([['kept/a', 'out/figs/']]);
+  });
+
+  it.each([[[]], [['results/']]])('does not change with the first download, if it had the folders %j', async (folders: string[]) => {
+    const folder = await folderWith({ 'a.sh': '', ...Object.fromEntries(folders.map((name) => [name, ''])) });
+    const job = { run: 'sh a.sh', outputs: ['results/*'] };
+    const first = await packIn(folder, job);
+    expect(await namesOf(first)).toEqual([['a.sh', ...folders]]);
+    await protectInputs(first.locations, [first.id]);
+    await writeFiles(folder, { 'results/shards.json': '[]', 'results/receipts.json': '[]', 'results/results/m': '' });
+    expect((await packIn(folder, job)).spec.bundles).toEqual(first.spec.bundles);
   });
 
   it('is not sent with `workdir: false`, if it is empty, or by default with `module`', async () => {

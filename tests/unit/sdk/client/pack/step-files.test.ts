@@ -61,6 +61,16 @@ describe('the default working directory of a step', () => {
     expect(await workdirsOf(jobs, files)).toEqual([[], Object.keys(files)]);
   });
 
+  it.each(['parts/*', 'parts', 'parts/{shard}.txt', '**/*.txt'])(
+    'lacks stale files that match the output %s of a source',
+    async (output) => {
+      const jobs = { split: { run: 'true', outputs: [output] }, merge: { from: 'split', run: 'cat parts/head.txt parts/*' } };
+      const [, merge] = await pack(jobs, { 'parts/old.txt': '', 'parts/head.txt': '' });
+      expect(merge && (await bundlesOf(merge))).toEqual([{ 'parts/head.txt': '' }]);
+      expect(merge?.leftOut).toEqual([{ path: 'parts/old.txt', reason: expect.stringContaining('matches the outputs of split') }]);
+    },
+  );
+
   it('is the whole folder with `workdir`, and in a file without `from`', async () => {
     const a = { run: 'sh a.sh', outputs: ['*'] };
     for (const b of [{ from: 'a', workdir: '.' }, { needs: ['a'] }])
