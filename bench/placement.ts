@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { PlacementState } from '#actors/placement/placement.state.ts';
+import type { Membership } from '#contract/pools/pool-rules.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import type { Candidate } from '#store/claims.ts';
 
@@ -14,6 +15,7 @@ const TRACES = path.resolve(import.meta.dirname, '../../shared/traces');
 const NODES = 1_213;
 const PENDING = 10_000;
 const PASSES = 5;
+const POOLED = { nodes: 10_000, pools: 100, decisions: 2_000 };
 
 /** Measures placement's time per decision, its GPU allocation compared with best-fit, and its fairness between tenants. */
 export const placement: Benchmark = {
@@ -27,9 +29,11 @@ export const placement: Benchmark = {
       return generatedTrace();
     });
     note(`deciding on ${PENDING} pending shards over ${trace.nodes.length} machines`);
-    // Each pass makes the same decisions. Other load only adds time, so the minimum of each decision is its own cost.
     const passes = Array.from({ length: PASSES }, () => decide(trace, PENDING));
-    const pending = (passes[0] ?? []).map((_, n) => Math.min(...passes.map((pass) => pass[n] ?? Number.NaN)));
+    const pending = leastOf(passes);
+    note(`deciding over ${POOLED.nodes} machines in ${POOLED.pools} pools`);
+    const nodes = Array.from({ length: POOLED.nodes }, (_, n) => trace.nodes[n % trace.nodes.length] ?? []).flat();
+    const pooled = leastOf(Array.from({ length: PASSES }, () => decide({ ...trace, nodes }, POOLED.decisions, POOLED.pools)));
 
     const ratios: number[] = [];
     const ours: number[] = [];
@@ -52,6 +56,9 @@ export const placement: Benchmark = {
         decisionP50Ms: rounded(percentile(pending, 0.5)),
         decisionP99Ms: rounded(percentile(pending, 0.99)),
         decisionDisturbedP99Ms: rounded(percentile(passes[0] ?? [], 0.99)),
+        pooledDecisions: pooled.length,
+        pooledDecisionP50Ms: rounded(percentile(pooled, 0.5)),
+        pooledDecisionP99Ms: rounded(percentile(pooled, 0.99)),
         replays: ours.length,
         gpusAllocatedPercent: rounded(median(ours)),
         bestFitAllocatedPercent: rounded(median(best)),
@@ -63,6 +70,7 @@ export const placement: Benchmark = {
       ratios: { 'bestFit/ours': rounded(1 / Math.min(...ratios)) },
       targets: {
         decisionP99Ms: { atMost: 1.3 },
+        pooledDecisionP99Ms: { atMost: 1.3 },
         'bestFit/ours': { atMost: 1 },
         jainShortfall60s: { atMost: 0.05 },
         priorityInversions: { atMost: 0 },
@@ -72,13 +80,30 @@ export const placement: Benchmark = {
   },
 };
 
+/** Each pass makes the same decisions. Other load only adds time, so the minimum of each decision is its own cost. */
+function leastOf(passes: readonly (readonly number[])[]): number[] {
+  return (passes[0] ?? []).map((_, n) => Math.min(...passes.map((pass) => pass[n] ?? Number.NaN)));
+}
+
+/** Each of the ten tenants is bound to a tenth of the pools. */
+function membershipsOf(count: number): Membership[] {
+  const names = Array.from({ length: count }, (_, n) => `pool-${n}`);
+  const bound = Map.groupBy(names, (_, n) => `tenant-${n % 10}`);
+  const rules = { admitted: new Map(names.map((name, n) => [name, [`tenant-${n % 10}`]])), bound };
+  return names.map((name) => ({ pools: [name], rules }));
+}
+
 /**
  * Times single decisions (draw, place and settle) with all shards pending. The fleet fills up, so later decisions find few machines with
  * capacity.
  */
-function decide({ nodes, tasks }: Trace, pending: number): number[] {
+function decide({ nodes, tasks }: Trace, pending: number, pools = 0): number[] {
   const state = new PlacementState();
-  for (const node of fleetOf(nodes)) state.addNode(node);
+  const memberships = membershipsOf(pools);
+  for (const [n, node] of fleetOf(nodes).entries()) {
+    node.membership = memberships[n % pools] ?? node.membership;
+    state.addNode(node);
+  }
   const random = seededRandom(3);
   const shards = new Map<string, number[]>();
   let ids = 0;

@@ -15,7 +15,7 @@ export interface Assignment {
 export type PoolWatchServices = Services<'poolSnapshot' | 'findJob'>;
 
 /**
- * This coordinator's copy of the pools and of the settings of devices (decision 0060). The coordinator that changes them has all others read
+ * This coordinator's copy of the pools and of the settings of devices. The coordinator that changes them has all others read
  * them again before it answers the admin. Each also polls, in case that request was lost.
  */
 export class PoolWatch {

@@ -79,6 +79,8 @@ export interface AgentWorld {
   readonly onObeyed: (agent: SimulatedAgent, command: AttemptSpec) => void;
   /** Called when the grid has accepted this vote as durable, or refused it. The agent then no longer resends it on its own. */
   readonly onSettled: (agent: SimulatedAgent, vote: VoteMessage, isAccepted: boolean) => void;
+  /** Called for each message that reaches the machine. */
+  readonly onMessage?: (agent: SimulatedAgent, message: ToAgent) => void;
   /** The agent sends an acknowledged vote again. */
   readonly onRecalled?: (agent: SimulatedAgent, vote: VoteMessage) => void;
   /** Called with a process's actor system just before the process ends. */
@@ -166,7 +168,11 @@ export class SimulatedAgent {
             key: this.key,
             serverKey,
             hello,
-            decode: readToAgent,
+            decode: (raw) => {
+              const message = readToAgent(raw);
+              this.#world.onMessage?.(this, message);
+              return message;
+            },
             lane: laneOfReport,
             limits: AGENT_LINK_LIMITS,
             entropy: random,

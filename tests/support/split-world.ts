@@ -9,6 +9,7 @@ import { generationActor } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { configureModel } from '#actors/model-pool/configure-model.ts';
 import type { FoundModel, ReplicaReport, StageHost } from '#actors/model-pool/model-pool.protocol.ts';
+import { PoolService } from '#actors/pools/pool-service.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
@@ -259,6 +260,11 @@ export class SplitWorld {
     await this.host.advance(settleMs);
   }
 
+  /** An admin's change of the device pools. */
+  async changePools(change: (pools: PoolService) => Promise<unknown>): Promise<void> {
+    await this.wait(change(new PoolService({ store: this.store, devices: this.#refs('one').allDevices, clock: this.host.clock })));
+  }
+
   /** Breaks a machine's connection, and lets it connect again after `ms`. */
   async disconnect({ name }: Machine, ms: number): Promise<void> {
     this.network.block(name, 'one-1');
@@ -292,7 +298,7 @@ export class SplitWorld {
     return { isDrained: async () => ref !== null && (await this.wait(ref.summary(undefined, ASK))).drained === true };
   }
 
-  async stream(tokens: number, { at = 'one', quorum = 1, notOn = [] as string[] } = {}): Promise<Stream> {
+  async stream(tokens: number, { at = 'one', quorum = 1, notOn = [] as string[], tenant = 'default' } = {}): Promise<Stream> {
     const { pool, model } = await this.model(at);
     const stream: Stream = { id: randomUUID(), text: '' };
     const request = { prompt: 'Count', sampling: { maxTokens: tokens, temperature: 0, topP: 1, seed: 1, stop: [] } };
@@ -303,7 +309,7 @@ export class SplitWorld {
       failed: (error) => void (stream.end = error),
       refused: ({ reason }) => void this.crashes.push(reason),
     };
-    const usage = { tenant: 'default', apiKey: 'key' };
+    const usage = { tenant, apiKey: 'key' };
     this.#generate(at, {
       generation: stream.id,
       model: MODEL,
