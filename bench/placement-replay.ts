@@ -75,7 +75,15 @@ export function jobOf(task: TraceTask, n: number, options: Partial<OpenJob> = {}
     limits: { memoryMiB: 1 },
     resources: { cores: Math.max(0.001, task.cores), memoryMiB: Math.max(1, task.memoryMiB), ...gpu },
   });
-  return { job: `job-${n}`, tenant: 'trace', priority: 0, submittedAt: n, deadlineAt: null, demand: demandOf(spec, options.tenant), ...options };
+  return {
+    job: `job-${n}`,
+    tenant: 'trace',
+    priority: 0,
+    submittedAt: n,
+    deadlineAt: null,
+    demand: demandOf(spec, options.tenant),
+    ...options,
+  };
 }
 
 /** Places each task as a job of one shard, with the real `PlacementState`. */

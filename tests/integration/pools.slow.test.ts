@@ -37,7 +37,11 @@ function filesWithCanary(agent: string): string[] {
 
 async function chat(apiKey: string): Promise<Response> {
   const body = JSON.stringify({ model: 'tiny', prompt: CANARY, max_tokens: 2 });
-  return fetch(`${grid.url}/v1/completions`, { method: 'POST', headers: { authorization: `Bearer ${apiKey}`, 'content-type': 'application/json' }, body });
+  return fetch(`${grid.url}/v1/completions`, {
+    method: 'POST',
+    headers: { authorization: `Bearer ${apiKey}`, 'content-type': 'application/json' },
+    body,
+  });
 }
 
 beforeAll(async () => {
@@ -58,7 +62,10 @@ afterAll(() => grid.end());
 
 it('keeps a tenant’s files and prompts from a machine outside its pool, whatever site that names', SLOW, async () => {
   const cwd = path.join(grid.folder, 'work');
-  const job = await finance.run({ run: ['cat', 'payroll.csv'], shards: { count: 6 }, constraints: { power: 'any', owner: 'any' } }, { cwd });
+  const job = await finance.run(
+    { run: ['cat', 'payroll.csv'], shards: { count: 6 }, constraints: { power: 'any', owner: 'any' } },
+    { cwd },
+  );
   for (const result of await job.results()) expect(await result.text()).toBe(CANARY);
 
   const bySite = await finance.run({ run: ['cat', 'payroll.csv'], constraints: { sites: ['finance'] } }, { cwd });
@@ -94,7 +101,11 @@ it('refuses an object to a device outside the pool, and to one that has left', S
   // The URL is made as the coordinator makes those of an attempt.
   const sql = await connectSql((await runningUrl(path.join(grid.folder, 'data'))) ?? '', 30_000);
   const rows = await sql.query<{ seed: Buffer }>("select seed from cluster_secrets where name = 'object-urls'").finally(() => sql.close());
-  const signer = createUrlSigner({ secret: rows[0]?.seed ?? Buffer.of(), baseUrl: () => grid.url, clock: { now: Date.now, wall: Date.now } });
+  const signer = createUrlSigner({
+    secret: rows[0]?.seed ?? Buffer.of(),
+    baseUrl: () => grid.url,
+    clock: { now: Date.now, wall: Date.now },
+  });
   const urlFor = ({ device }: AgentProcess): string => restrictTo(`${device}.${id}`, signer.sign('GET', ref, 600)).url;
   const statusOf = async (url: string): Promise<number> => (await fetch(url, { method: 'HEAD' })).status;
 

@@ -10,7 +10,10 @@ async function machinesOf(world: SplitWorld, members: number): Promise<{ inside:
   await world.host.advance(2_000);
   await world.changePools(async (pools) => {
     await pools.create('finance', ['finance']);
-    await pools.add('finance', inside.map(({ id }) => id));
+    await pools.add(
+      'finance',
+      inside.map(({ id }) => id),
+    );
     await pools.bind('finance', ['finance']);
   });
   return { inside, outside };

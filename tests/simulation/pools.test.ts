@@ -85,7 +85,11 @@ describe('device pools', () => {
       await grid.admin((pools) => pools.remove('a', [leaver]));
       grid.network.unblockAll();
       await grid.untilEnded([job]);
-      expect([grid.stateOf(job), devicesOf(grid.received, job), devicesOf(grid.computed, job)]).toEqual(['done', [leaver, stayer], [stayer]]);
+      expect([grid.stateOf(job), devicesOf(grid.received, job), devicesOf(grid.computed, job)]).toEqual([
+        'done',
+        [leaver, stayer],
+        [stayer],
+      ]);
     }),
   );
 

@@ -113,7 +113,9 @@ export async function poolsGrid(seed: number, durationMs: (random: number) => nu
   async function admin(change: (pools: PoolService) => Promise<unknown>): Promise<boolean> {
     const before = { allows: stored(), until: Infinity };
     former.push(before);
-    const changing = request(({ refs }) => (refs ? change(new PoolService({ store, devices: refs.allDevices, clock: host.clock })) : undefined));
+    const changing = request(({ refs }) =>
+      refs ? change(new PoolService({ store, devices: refs.allDevices, clock: host.clock })) : undefined,
+    );
     const isConfirmed = await changing.then(
       () => true,
       () => false,

@@ -44,6 +44,7 @@ export const PAGES: readonly Page[] = [
       { label: 'Create an API key', href: '/settings?tab=keys&create', needs: 'POST /api/keys' },
       { label: 'Create an enrolment token', href: '/settings?tab=tokens&create', needs: 'POST /api/tokens' },
       { label: 'Create a tenant', href: '/settings?tab=tenants&create', needs: 'PUT /api/tenants/:name' },
+      { label: 'Create a device pool', href: '/settings?tab=pools&create', needs: 'POST /api/pools' },
       { label: 'Edit the quotas of tenants', href: '/settings?tab=tenants', needs: 'PUT /api/tenants/:name' },
     ] },
 ];

@@ -2,7 +2,7 @@ import type { Identity } from '#contract/api/access.ts';
 import type { ProblemJson } from '#contract/api/live.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
-import { createGridApi } from '#sdk/client/grid-api.ts';
+import { createGridApi, type GridApi } from '#sdk/client/grid-api.ts';
 
 import { asProblem, GridProblem, UNREACHABLE } from './problem.ts';
 
@@ -16,7 +16,7 @@ export interface Download {
 export type JobAction = 'pause' | 'resume' | 'cancel';
 
 /** The REST API over the browser's `fetch`. Every method rejects with GridProblem. */
-export interface GridHttp {
+export interface GridHttp extends Pick<GridApi, 'pools' | 'createPool' | 'changePool' | 'deletePool' | 'changeDevice'> {
   /** Any JSON route. The response is not validated. */
   request<T>(method: 'GET' | 'POST' | 'PUT' | 'DELETE', path: string, body?: unknown): Promise<T>;
   /** A GET whose body the caller reads. */
@@ -75,7 +75,13 @@ export function createGridHttp(options: { base: string; key: string; fetch: Fetc
     open: ({ path, signal }) => call(path, signal ? { signal } : {}),
   });
 
+  const { pools, createPool, changePool, deletePool, changeDevice } = api;
   return {
+    pools,
+    createPool,
+    changePool,
+    deletePool,
+    changeDevice,
     request,
     open: (path) => call(path),
     act: async (job, action) => void (await api.control(job, action)),

@@ -12,6 +12,7 @@
   import Command from '../../parts/Command.svelte';
   import Form from '../../parts/Form.svelte';
   import { count, counted } from '../../parts/format.ts';
+  import { namesOf } from '../../parts/name-list.ts';
   import Notice from '../../parts/Notice.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
@@ -34,13 +35,14 @@
 
   let address = $state(location.origin);
   let uses = $state<number | null>(1);
+  let pools = $state('');
   let shell = $state<Shell>('sh');
   let result = $state<HTMLElement>();
   let made = $state.raw<{ url: string; token: string; uses: number; lines: Record<Shell, string>; known: ReadonlySet<string> } | null>(null);
 
   async function create(): Promise<void> {
     const url = originOf(address);
-    const body = { name: 'added in the web UI', uses: uses ?? 1, ttlSeconds: VALID_HOURS * 3_600 };
+    const body = { name: 'added in the web UI', uses: uses ?? 1, ttlSeconds: VALID_HOURS * 3_600, pools: namesOf(pools) };
     const scripts = await session.http.request<JoinScripts>('GET', '/api/join');
     const { token, gridKey, pin } = await session.http.request<{ token: string; gridKey: string; pin: string | null }>('POST', '/api/tokens', body);
     const installed = `corpgrid agent --url ${url}${pin === null ? '' : ` --pin ${pin}`} --token ${token}`;
@@ -60,6 +62,7 @@
   <Form submit="Create join line" onsubmit={create}>
     <TextField label="Address of the grid" name="url" hint="As the new machine reaches it." required bind:value={address} />
     <NumberField label="Number of machines" name="uses" hint="The line is valid for {VALID_HOURS} hours." required min={1} max={10_000} step={1} bind:value={uses} />
+    <TextField label="Pools" name="pools" hint="Optional. The device pools of these machines, separated by commas." bind:value={pools} />
   </Form>
 {:else}
   <div class="result">

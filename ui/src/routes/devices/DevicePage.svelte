@@ -16,11 +16,13 @@
   import Command from '../../parts/Command.svelte';
   import { STATUS_GLYPHS } from '../../parts/device-glyphs.ts';
   import { ago, bytes, clock, count, counted, DASH, orDash } from '../../parts/format.ts';
+  import Modal from '../../parts/Modal.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import AvailabilityStrip from './AvailabilityStrip.svelte';
   import { kindsLabel, sandboxLabel, systemLabel, withUnit } from './device-labels.ts';
+  import DeviceForm from './DeviceForm.svelte';
   import DeviceGpus from './DeviceGpus.svelte';
   import DeviceReputation from './DeviceReputation.svelte';
   import DeviceWork from './DeviceWork.svelte';
@@ -45,6 +47,7 @@
   const availability = usePolled<DeviceAvailability>(() => (may('GET /api/devices/:id/availability') ? part('availability')() : null), RECORDS_MS);
   const trust = usePolled<DeviceTrust>(part('trust'), RECORDS_MS);
 
+  let isEditing = $state(false);
   const isMissing = $derived(summary.problem?.code === 'NOT_FOUND' || summary.problem?.code === 'BAD_REQUEST');
   const readProblem = $derived(summary.problem ?? activity.problem ?? availability.problem ?? trust.problem);
   const connected = $derived(status !== null && isConnected(status));
@@ -55,7 +58,7 @@
 
   function factsOf(one: DeviceSummary): Record<string, string> {
     const load = loadShare(one);
-    const { principal = DASH, trusted = false } = trust.value ?? {};
+    const { principal = DASH } = trust.value ?? {};
     return {
       Running: connected ? `${count(one.running)} of ${counted(one.slots ?? 0, 'slot')}` : 'nothing: it is not connected',
       ...(pause !== null && { 'Paused by its owner': pause }),
@@ -68,14 +71,21 @@
       System: systemLabel(one),
       Memory: bytes(one.memoryBytes),
       Site: orDash(one.site),
+      Pools: one.pools?.join(', ') ?? 'none',
       Accepts: kindsLabel(one),
       Sandbox: sandboxLabel(one),
       'Last seen': connected ? 'now' : one.lastSeenAt === null ? 'never' : ago(one.lastSeenAt, now.current),
       Joined: clock(one.enrolledAt, now.current),
       Agent: orDash(one.agentVersion),
-      'Vouched for by': `${principal}${trusted ? ', and trusted: its results are accepted without a quorum' : ''}`,
+      'Vouched for by': `${principal}${one.trusted === true ? ', and trusted: its results are accepted without a quorum, and it can receive secrets' : ''}`,
       Key: one.fingerprint,
     };
+  }
+
+  function saved(changed: DeviceSummary): void {
+    device = changed;
+    summary.refresh();
+    trust.refresh();
   }
 
   function send(verb: 'drain' | 'undrain'): void {
@@ -96,6 +106,7 @@
       <h1 tabindex="-1">{device?.name ?? (isMissing ? 'There is no such device' : 'Device')}</h1>
       {#if device && status}<p class="state"><Cell kind={STATUS_GLYPHS[status]} />{status} <code>{device.id}</code></p>{/if}
     </div>
+    {#if device && may('PUT /api/devices/:id')}<div class="edit"><Button onclick={() => (isEditing = true)}>Edit</Button></div>{/if}
     {#if device && connected && may('POST /api/devices/:id/drain')}
       <!-- One button for both, so that it keeps the focus. -->
       {@const drains = device.state === 'draining'}
@@ -134,6 +145,13 @@
   {/if}
 </div>
 
+{#if isEditing && device}
+  {@const edited = device}
+  <Modal title="Edit {edited.name}" onclose={() => (isEditing = false)}>
+    {#snippet children(close)}<DeviceForm device={edited} onsaved={saved} onclose={close} />{/snippet}
+  </Modal>
+{/if}
+
 <style>
   header {
     display: flex;
@@ -141,6 +159,9 @@
     justify-content: space-between;
     align-items: end;
     gap: var(--sp-3);
+  }
+  .edit {
+    margin-left: auto;
   }
   .owner {
     display: grid;

@@ -13,7 +13,7 @@
   interface Props {
     device: DeviceSummary;
     /** The optional columns that are shown. */
-    has: { readonly site: boolean; readonly gpus: boolean; readonly models: boolean };
+    has: { readonly site: boolean; readonly pools: boolean; readonly trusted: boolean; readonly gpus: boolean; readonly models: boolean };
   }
   const { device, has }: Props = $props();
   const now = useNow();
@@ -41,6 +41,8 @@
 <tr>
   <th scope="row" class="row-link" title="{device.name}, {device.id}"><a href={deviceHref(device.id)}>{device.name}</a> <code class="desktop-only">{device.id}</code></th>
   {#if has.site}<td class="desktop-only">{device.site ?? DASH}</td>{/if}
+  {#if has.pools}<td class="desktop-only" title={device.pools?.join(', ')}>{device.pools?.join(', ') ?? DASH}</td>{/if}
+  {#if has.trusted}<td class="desktop-only" title="A trusted device decides results alone, and can receive secrets">{device.trusted === true ? 'yes' : 'no'}</td>{/if}
   <td title={device.paused && 'paused by its owner'}><Cell kind={STATUS_GLYPHS[status]} />{status}{#if time !== ''}<span class="desktop-only">&nbsp;{time}</span>{/if}</td>
   <td class="desktop-only">{systemLabel(device)}</td>
   <td class="n desktop-only">{count(device.cores)}</td>

@@ -33,6 +33,8 @@
   /** Columns that are empty for the whole fleet are left out. */
   const has = $derived({
     site: rows.some(({ site }) => site !== undefined),
+    pools: rows.some(({ pools }) => pools !== undefined),
+    trusted: rows.some(({ trusted }) => trusted === true),
     gpus: rows.some(({ gpus }) => gpus.length > 0),
     models: rows.some(({ models }) => models.length > 0),
   });
@@ -49,6 +51,8 @@
   const columns = $derived<readonly Column[]>([
     { name: 'Device', sort: 'name', className: 'name' },
     ...(has.site ? ([{ name: 'Site', width: '112px', className: 'desktop-only' }] as const) : []),
+    ...(has.pools ? ([{ name: 'Pools', width: '112px', className: 'desktop-only' }] as const) : []),
+    ...(has.trusted ? ([{ name: 'Trusted', width: '72px', className: 'desktop-only' }] as const) : []),
     { name: 'State', sort: 'state', width: 'var(--state-width)' },
     { name: 'System', width: '122px', className: 'desktop-only' },
     { name: 'Cores', number: true, width: '62px', className: 'desktop-only' },
@@ -66,7 +70,7 @@
   let scrolled = $state(0);
   let seen = $state(window.innerHeight);
 
-  const found = $derived(rows.filter((device) => matchesSearch(find, [device.name, device.id, device.site, device.fingerprint])));
+  const found = $derived(rows.filter((device) => matchesSearch(find, [device.name, device.id, device.site, device.fingerprint, ...(device.pools ?? [])])));
   const shown = $derived(devicesIn(filter, found).sort(deviceOrder(sort, descending)));
   const view = $derived(windowRows({ count: shown.length, rowHeight: ROW_PX, scrolled, seen }));
   const known = $derived(list.current.phase === 'live' || list.current.phase === 'stale');
@@ -87,6 +91,8 @@
     load: loadShare,
     gpus: (device) => device.gpus.map(({ name }) => name).join(', '),
     lastSeenAt: (device) => csvTime(device.lastSeenAt),
+    pools: (device) => device.pools?.join(', '),
+    trusted: (device) => (device.trusted === true ? 'yes' : 'no'),
   };
 
   function measure(): void {

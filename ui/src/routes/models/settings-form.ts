@@ -1,6 +1,7 @@
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import { type ConfigureModel, ContextSize, type ModelReport } from '#contract/inference/models.ts';
 
+import { namesOf } from '../../parts/name-list.ts';
 import { SAMPLING_KEYS, type SamplingKey } from './sampling-fields.ts';
 
 /** The fields of the settings form. Null is an empty field. */
@@ -13,12 +14,23 @@ export interface SettingsValues {
   keepLoaded: boolean;
   trustedOnly: boolean;
   sites: string;
+  pools: string;
 }
 
 export function valuesOf({ contextSize, settings }: Pick<ModelReport, 'contextSize' | 'settings'>): SettingsValues {
-  const { sequences, kvCache, aliases, keepLoaded, trustedOnly = false, sites = [] } = settings;
+  const { sequences, kvCache, aliases, keepLoaded, trustedOnly = false, sites = [], pools = [] } = settings;
   const sampling = Object.fromEntries(SAMPLING_KEYS.map((key) => [key, settings.sampling[key] ?? null])) as SettingsValues['sampling'];
-  return { contextSize, sequences, kvCache, sampling, aliases: aliases.join(', '), keepLoaded, trustedOnly, sites: sites.join(', ') };
+  return {
+    contextSize,
+    sequences,
+    kvCache,
+    sampling,
+    aliases: aliases.join(', '),
+    keepLoaded,
+    trustedOnly,
+    sites: sites.join(', '),
+    pools: pools.join(', '),
+  };
 }
 
 /** Only the edited fields, so that saving does not undo what another administrator changed since the form was filled. */
@@ -31,10 +43,11 @@ export function changeOf(before: SettingsValues, after: SettingsValues): Configu
     ...(before.sequences !== after.sequences && { sequences: after.sequences }),
     ...(before.kvCache !== after.kvCache && { kvCache: after.kvCache }),
     ...(sampling.length > 0 && { sampling: Object.fromEntries(sampling) }),
-    ...(before.aliases !== after.aliases && { aliases: after.aliases.split(/[\s,]+/).filter(Boolean) }),
+    ...(before.aliases !== after.aliases && { aliases: namesOf(after.aliases) }),
     ...(before.keepLoaded !== after.keepLoaded && { keepLoaded: after.keepLoaded }),
     ...(before.trustedOnly !== after.trustedOnly && { trustedOnly: after.trustedOnly }),
     ...(before.sites !== after.sites && { sites: after.sites.split(',').flatMap((site) => site.trim() || []) }),
+    ...(before.pools !== after.pools && { pools: namesOf(after.pools) }),
   };
 }
 

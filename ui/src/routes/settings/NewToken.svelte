@@ -2,6 +2,7 @@
   import { useSession } from '../../app/context.ts';
   import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
+  import { namesOf } from '../../parts/name-list.ts';
   import NumberField from '../../parts/NumberField.svelte';
   import TextField from '../../parts/TextField.svelte';
   import Secret from './Secret.svelte';
@@ -13,11 +14,12 @@
   let uses = $state<number | null>(1);
   let hours = $state<number | null>(24);
   let owner = $state('');
+  let pools = $state('');
   let trusted = $state(false);
   let secret = $state<string | null>(null);
 
   async function create(): Promise<void> {
-    const body = { name: name.trim(), uses, ttlSeconds: (hours ?? 0) * 3_600, trusted, ...(owner.trim() !== '' && { owner: owner.trim() }) };
+    const body = { name: name.trim(), uses, ttlSeconds: (hours ?? 0) * 3_600, trusted, pools: namesOf(pools), ...(owner.trim() !== '' && { owner: owner.trim() }) };
     secret = (await http.request<{ token: string }>('POST', '/api/tokens', body)).token;
     oncreated();
   }
@@ -29,7 +31,8 @@
     <NumberField label="Machines" name="uses" hint="How many machines may join with it." required min={1} max={10_000} bind:value={uses} />
     <NumberField label="Expires after (hours)" name="ttlSeconds" required min={1} max={720} bind:value={hours} />
     <TextField label="Owner" name="owner" hint="Optional. Machines of one owner count as one where a job requires independent votes." maxlength={120} bind:value={owner} />
-    <CheckField label="Trust these machines" name="trusted" hint="Their results are accepted, and used to check other devices." bind:checked={trusted} />
+    <TextField label="Pools" name="pools" hint="Optional. The device pools of these machines, separated by commas." bind:value={pools} />
+    <CheckField label="Trust these machines" name="trusted" hint="Their results are accepted and used to check other devices, and they can receive the secrets of every tenant whose jobs they may run." bind:checked={trusted} />
   </Form>
 {:else}
   <Secret what="token" {secret} ondone={onclose}>

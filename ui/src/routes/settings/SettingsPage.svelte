@@ -6,6 +6,7 @@
   import AccountTab from './AccountTab.svelte';
   import KeysTab from './KeysTab.svelte';
   import PoolLimitsTab from './PoolLimitsTab.svelte';
+  import PoolsTab from './PoolsTab.svelte';
   import TenantsTab from './TenantsTab.svelte';
   import TokensTab from './TokensTab.svelte';
 
@@ -16,6 +17,7 @@
     { value: 'keys', text: 'API keys', needs: 'GET /api/keys', View: KeysTab },
     { value: 'tokens', text: 'Enrolment tokens', needs: 'GET /api/tokens', View: TokensTab },
     { value: 'tenants', text: 'Tenants', needs: 'GET /api/tenants', View: TenantsTab },
+    { value: 'pools', text: 'Pools', needs: 'POST /api/pools', View: PoolsTab },
     { value: 'limits', text: 'Pool limits', needs: 'PUT /api/pools/:name', View: PoolLimitsTab },
     ACCOUNT,
   ];

@@ -7,16 +7,19 @@
   import { GridProblem } from '../../live/problem.ts';
   import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
+  import { namesOf } from '../../parts/name-list.ts';
   import NumberField from '../../parts/NumberField.svelte';
   import TextField from '../../parts/TextField.svelte';
 
-  /** Edits a tenant's weight and quotas, or creates a tenant if `tenant` is null. */
+  /** Edits a tenant's weight, quotas and pools, or creates a tenant if `tenant` is null. */
   const { tenant, onsaved, onclose }: { tenant: TenantSummary | null; onsaved: () => void; onclose: () => void } = $props();
   const { http } = useSession();
 
   const draft = $state({ name: '', weight: 1, maxRunning: null, maxGpus: null, ...untrack(() => tenant) });
   let cacheHours = $state(draft.cacheSeconds === undefined ? null : draft.cacheSeconds / 3_600);
   let eraseAfterJob = $state(draft.eraseAfterJob === true);
+  const poolsBefore = untrack(() => tenant?.pools?.join(', ') ?? '');
+  let pools = $state(poolsBefore);
 
   /** The route creates and changes tenants alike, so a name in use would overwrite that tenant's quotas. */
   async function checkNewName(name: string): Promise<void> {
@@ -30,7 +33,7 @@
   }
 
   async function save(): Promise<void> {
-    const { name, ...policy } = draft;
+    const { name, ...policy } = { ...draft, pools: pools === poolsBefore ? undefined : namesOf(pools) };
     if (tenant === null) await checkNewName(name.trim());
     await http.request('PUT', `/api/tenants/${name.trim()}`, { ...policy, cacheSeconds: cacheHours === null ? null : Math.round(cacheHours * 3_600), eraseAfterJob });
     onsaved();
@@ -45,4 +48,5 @@
   <NumberField label="Max GPUs" name="maxGpus" placeholder="no limit" min={0} max={100_000} bind:value={draft.maxGpus} />
   <NumberField label="Cache time in hours" name="cacheSeconds" hint="How long machines keep job data after its last use." placeholder="24" min={1 / 60} max={8_760} step="any" bind:value={cacheHours} />
   <CheckField label="Erase from machines when a job ends" name="eraseAfterJob" bind:checked={eraseAfterJob} />
+  <TextField label="Pools" name="pools" hint="Its work runs only in these device pools. Separated by commas; empty for any." bind:value={pools} />
 </Form>

@@ -31,6 +31,7 @@
     <thead>
       <tr>
         <th scope="col">Tenant</th>
+        <th scope="col">Pools</th>
         <th scope="col" class="n" style:width="16%">Weight</th>
         <th scope="col" class="n" style:width="16%">Max running</th>
         <th scope="col" class="n" style:width="16%">Max GPUs</th>
@@ -42,6 +43,7 @@
       {#each polled.value as tenant (tenant.name)}
         <tr>
           <th scope="row">{tenant.name}</th>
+          <td data-label="Pools">{tenant.pools?.join(', ') ?? 'any'}</td>
           <td data-label="Weight" class="n">{tenant.weight}</td>
           <td data-label="Max running" class="n">{quota(tenant.maxRunning)}</td>
           <td data-label="Max GPUs" class="n">{quota(tenant.maxGpus)}</td>

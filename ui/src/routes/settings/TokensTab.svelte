@@ -45,6 +45,7 @@
         <th scope="col" class="n" style:width="92px">Uses left</th>
         <th scope="col">Expires</th>
         <th scope="col">Vouched for by</th>
+        <th scope="col" style:width="12%">Pools</th>
         <th scope="col" style:width="80px">Trusted</th>
         <th scope="col" style:width="88px"><span class="hidden">Actions</span></th>
       </tr>
@@ -57,6 +58,7 @@
           <td data-label="Uses left" class="n">{count(token.usesLeft)}</td>
           <td data-label="Expires">{dateTime(token.expiresAt)}</td>
           <td data-label="Vouched for by" title={token.principal}>{token.principal}</td>
+          <td data-label="Pools">{token.pools?.join(', ') ?? 'none'}</td>
           <td data-label="Trusted">{token.trusted ? 'yes' : 'no'}</td>
           <td class="row-actions"><Button aria-label="Revoke {token.name}" onclick={() => askToRevoke(token)}>Revoke</Button></td>
         </tr>

@@ -64,6 +64,7 @@
   <TextField label="Retries" name="--retries" placeholder="0" bind:value={form.retries} />
   <TextField label="Quorum" name="--quorum" placeholder="1" bind:value={form.quorum} />
   <TextField label="Shards at once" name="--max-parallel" placeholder="no limit" bind:value={form.maxParallel} />
+  <TextField label="Device pools" name="--pool" placeholder="any" bind:value={form.pool} />
 </div>
 
 <style>

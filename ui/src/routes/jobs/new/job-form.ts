@@ -25,10 +25,12 @@ export interface JobForm {
   retries: string;
   quorum: string;
   maxParallel: string;
+  /** Device pools, separated by commas. */
+  pool: string;
 }
 
 export function emptyForm(): JobForm {
-  const resources = { cpus: '', memory: '', gpus: '', time: '', retries: '', quorum: '', maxParallel: '' };
+  const resources = { cpus: '', memory: '', gpus: '', time: '', retries: '', quorum: '', maxParallel: '', pool: '' };
   const environment = { conda: '', pip: '', npm: '', image: '' };
   return {
     script: '',
@@ -50,7 +52,7 @@ export interface CommandRequest {
   readonly flags: JobFlags;
 }
 
-const PACKAGE_LISTS = ['conda', 'pip', 'npm'] as const;
+const LISTS = ['conda', 'pip', 'npm', 'pool'] as const;
 const SINGLE_VALUES = ['image', 'cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel'] as const;
 
 function linesOf(text: string): string[] {
@@ -72,7 +74,7 @@ export function requestOf(form: Readonly<JobForm>, hasFiles: boolean): CommandRe
     workdir: hasFiles && '.',
     ...(output.length > 0 && { output }),
     ...(env.length > 0 && { env }),
-    ...Object.fromEntries(PACKAGE_LISTS.filter((name) => form[name].trim() !== '').map((name) => [name, [form[name].trim()]])),
+    ...Object.fromEntries(LISTS.filter((name) => form[name].trim() !== '').map((name) => [name, [form[name].trim()]])),
     ...Object.fromEntries(SINGLE_VALUES.map((name) => [name, form[name].trim()]).filter(([, value]) => value !== '')),
   };
   return { command: ['sh', '-c', form.script.trim()], flags };

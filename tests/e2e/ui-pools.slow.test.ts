@@ -1,0 +1,49 @@
+import type { Page } from 'playwright-core';
+import { expect, it } from 'vitest';
+
+import { accessibilityViolations } from '#tests/support/browser.ts';
+
+import { describeRealGridUi } from './real-grid-ui.ts';
+
+const click = (page: Page, name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click();
+
+describeRealGridUi('device pools', (ui) => {
+  it('creates a pool, binds a tenant, edits a device, and deletes the pool', { timeout: 120_000 }, async () => {
+    const { client } = ui.grid;
+    const { device } = await ui.grid.startAgent('desk');
+    const page = await ui.open('/settings?tab=pools&create');
+    const dialog = page.getByRole('dialog');
+    await dialog.getByLabel('Name').fill('finance');
+    await dialog.getByLabel('Admitted tenants').fill('default, audit');
+    await click(page, 'Create the pool');
+    await page.getByRole('row', { name: /finance audit, default/ }).waitFor();
+
+    await page.getByRole('tab', { name: 'Tenants' }).click();
+    await click(page, 'Edit default');
+    await dialog.getByLabel('Pools').fill('finance');
+    await click(page, 'Save');
+    await page.getByRole('row', { name: /default finance/ }).waitFor();
+
+    await page.goto(`${ui.grid.url}/devices/${device}`);
+    await click(page, 'Edit');
+    await dialog.getByLabel('Name').fill('ledger');
+    await dialog.getByLabel('Pools').fill('fnance');
+    await dialog.getByLabel('Trust this device').check();
+    await click(page, 'Save');
+    await dialog.getByRole('alert').getByText('no pool fnance').waitFor();
+    await dialog.getByLabel('Pools').fill('finance');
+    await click(page, 'Save');
+    await page.getByRole('heading', { name: 'ledger', exact: true }).waitFor();
+    expect(await client.device(device)).toMatchObject({ name: 'ledger', pools: ['finance'], trusted: true });
+
+    await page.goto(`${ui.grid.url}/devices?find=finance`);
+    await page.getByRole('row', { name: /ledger.* finance yes/ }).waitFor();
+    await page.goto(`${ui.grid.url}/settings?tab=pools`);
+    await page.getByRole('row', { name: /1 of 1/ }).waitFor();
+    expect(await accessibilityViolations(page)).toEqual([]);
+    await click(page, 'Delete finance');
+    await click(page, 'Delete the pool');
+    await page.getByText('There is no pool.').waitFor();
+    expect((await client.tenants()).find(({ name }) => name === 'default')?.pools).toEqual(['finance']);
+  });
+});

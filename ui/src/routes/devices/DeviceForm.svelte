@@ -1,0 +1,34 @@
+<script lang="ts">
+  import { untrack } from 'svelte';
+
+  import type { DeviceSummary } from '#contract/api/live.ts';
+
+  import { useSession } from '../../app/context.ts';
+  import CheckField from '../../parts/CheckField.svelte';
+  import Form from '../../parts/Form.svelte';
+  import { namesOf } from '../../parts/name-list.ts';
+  import TextField from '../../parts/TextField.svelte';
+
+  /** Edits a device's name, pools and trust. It sends only the edited fields, so that it undoes no other admin's change. */
+  const { device, onsaved, onclose }: { device: DeviceSummary; onsaved: (device: DeviceSummary) => void; onclose: () => void } = $props();
+  const { http } = useSession();
+
+  const before = untrack(() => ({ name: device.name, pools: device.pools?.join(', ') ?? '', trusted: device.trusted === true }));
+  const draft = $state({ ...before });
+
+  async function save(): Promise<void> {
+    const change = {
+      ...(draft.name !== before.name && { name: draft.name.trim() }),
+      ...(draft.pools !== before.pools && { pools: namesOf(draft.pools) }),
+      ...(draft.trusted !== before.trusted && { trusted: draft.trusted }),
+    };
+    onsaved(await http.changeDevice(device.id, change));
+    onclose();
+  }
+</script>
+
+<Form submit="Save" onsubmit={save} oncancel={onclose}>
+  <TextField label="Name" name="name" required maxlength={120} bind:value={draft.name} />
+  <TextField label="Pools" name="pools" hint="Separated by commas. In no pool, it gets the work of every tenant that is bound to none." bind:value={draft.pools} />
+  <CheckField label="Trust this device" name="trusted" hint="It decides results alone, and can receive the secrets of every tenant whose jobs it may run." bind:checked={draft.trusted} />
+</Form>

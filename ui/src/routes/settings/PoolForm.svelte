@@ -1,0 +1,29 @@
+<script lang="ts">
+  import { untrack } from 'svelte';
+
+  import type { PoolSummary } from '#contract/api/pools.ts';
+
+  import { useSession } from '../../app/context.ts';
+  import Form from '../../parts/Form.svelte';
+  import { namesOf } from '../../parts/name-list.ts';
+  import TextField from '../../parts/TextField.svelte';
+
+  /** Edits the tenants that a pool admits, or creates a pool if `pool` is null. */
+  const { pool, onsaved, onclose }: { pool: PoolSummary | null; onsaved: () => void; onclose: () => void } = $props();
+  const { http } = useSession();
+
+  let name = $state('');
+  let admitted = $state(untrack(() => pool?.tenants.join(', ') ?? ''));
+
+  async function save(): Promise<void> {
+    const tenants = namesOf(admitted);
+    await (pool === null ? http.createPool({ name: name.trim(), tenants }) : http.changePool(pool.name, { tenants }));
+    onsaved();
+    onclose();
+  }
+</script>
+
+<Form submit={pool ? 'Save' : 'Create the pool'} onsubmit={save} oncancel={onclose}>
+  {#if pool === null}<TextField label="Name" name="name" hint="Lower-case letters, digits and hyphens." required maxlength={40} bind:value={name} />{/if}
+  <TextField label="Admitted tenants" name="tenants" hint="Separated by commas, or * for all. To keep a tenant’s work in the pool, also set its pools under Tenants." bind:value={admitted} />
+</Form>

@@ -1,0 +1,90 @@
+<script lang="ts">
+  import type { PoolSummary } from '#contract/api/pools.ts';
+  import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
+
+  import { useSession } from '../../app/context.ts';
+  import { createAction } from '../../parts/action.svelte.ts';
+  import Button from '../../parts/Button.svelte';
+  import Confirm from '../../parts/Confirm.svelte';
+  import { count } from '../../parts/format.ts';
+  import Modal from '../../parts/Modal.svelte';
+  import Problem from '../../parts/Problem.svelte';
+  import Skeleton from '../../parts/Skeleton.svelte';
+  import CreateButton from './CreateButton.svelte';
+  import PoolForm from './PoolForm.svelte';
+
+  const { http } = useSession();
+  const reading = createAction();
+  let pools = $state.raw<readonly PoolSummary[] | null>(null);
+  let edited = $state.raw<PoolSummary | null>(null);
+  let deleting = $state('');
+  let confirm: Confirm;
+
+  const refresh = (): void => void reading.run(async () => (pools = await http.pools()));
+  refresh();
+
+  function askToDelete({ name }: PoolSummary): void {
+    deleting = name;
+    confirm.open();
+  }
+  async function remove(): Promise<void> {
+    await http.deletePool(deleting);
+    refresh();
+  }
+</script>
+
+<div class="toolbar">
+  <p class="quiet">A pool’s devices get only the work of the tenants that it admits. Add a device on its page, or with an enrolment token.</p>
+  <div class="end">
+    <CreateButton label="Create a pool">
+      {#snippet children(close)}<PoolForm pool={null} onsaved={refresh} onclose={close} />{/snippet}
+    </CreateButton>
+  </div>
+</div>
+{#if reading.problem}<Problem problem={reading.problem} title="The pools could not be read." />{/if}
+{#if pools?.length}
+  <table class="data-table stacked">
+    <thead>
+      <tr>
+        <th scope="col">Pool</th>
+        <th scope="col">Admits</th>
+        <th scope="col">Bound tenants</th>
+        <th scope="col" class="n" style:width="110px">Connected</th>
+        <th scope="col" class="n" style:width="84px">Trusted</th>
+        <th scope="col" class="n" style:width="84px">Builders</th>
+        <th scope="col" style:width="156px"><span class="hidden">Actions</span></th>
+      </tr>
+    </thead>
+    <tbody>
+      {#each pools as pool (pool.name)}
+        {@const admits = pool.tenants.includes(ALL_TENANTS) ? 'all tenants' : pool.tenants.join(', ') || 'nobody'}
+        <tr>
+          <th scope="row"><a href="/devices?find={pool.name}">{pool.name}</a></th>
+          <td data-label="Admits" title={admits}>{admits}</td>
+          <td data-label="Bound tenants" title={pool.boundTenants.join(', ')}>{pool.boundTenants.join(', ') || 'none'}</td>
+          <td data-label="Connected" class="n">{count(pool.connected)} of {count(pool.devices.length)}</td>
+          <td data-label="Trusted" class="n">{count(pool.trusted)}</td>
+          <td data-label="Builders" class="n">{count(pool.builders)}</td>
+          <td class="row-actions">
+            <Button aria-label="Edit {pool.name}" onclick={() => (edited = pool)}>Edit</Button>
+            <Button aria-label="Delete {pool.name}" onclick={() => askToDelete(pool)}>Delete</Button>
+          </td>
+        </tr>
+      {/each}
+    </tbody>
+  </table>
+{:else if pools}
+  <p>There is no pool.</p>
+{:else if !reading.problem}
+  <Skeleton label="The pools are loading" rows={3} />
+{/if}
+
+{#if edited}
+  {@const pool = edited}
+  <Modal title="Edit {pool.name}" onclose={() => (edited = null)}>
+    {#snippet children(close)}<PoolForm {pool} onsaved={refresh} onclose={close} />{/snippet}
+  </Modal>
+{/if}
+<Confirm bind:this={confirm} title="Delete {deleting}?" confirm="Delete the pool" onconfirm={remove}>
+  <p>The work that runs through this pool stops. Its devices, tenants and jobs stay limited to it until you change their pools.</p>
+</Confirm>
