@@ -46,7 +46,7 @@ export async function openObjects({ s3, dataFolder, store, maxSize, clock, log }
   // Signed URLs return the bytes as stored, like those of S3. Only agents get them, and agents check the hash and report damage.
   return {
     objects: withVerifiedReads(objects, log),
-    serve: (request, response) => objects.handle(request, response),
+    serve: (request, response, mayRead) => objects.handle(request, response, mayRead),
     close: () => undefined,
   };
 }

@@ -26,7 +26,7 @@ export interface ObjectHandlerOptions {
   readonly onDefect: (error: unknown) => void;
 }
 
-/** Whether the reader of a restricted URL may still have its object. */
+/** Whether the reader of a restricted URL may still have its object. Without this function, such URLs are refused. */
 export type MayRead = (reader: string) => Promise<boolean>;
 
 /** After an early refusal, this much of the body is read and discarded, because a client that is still sending reads no response. */
@@ -106,7 +106,7 @@ export function createObjectHandler({ objects, store, signer, onDefect }: Object
     try {
       const method = request.method ?? '';
       const ref = signer.check(method, request.url ?? '');
-      if (ref.reader !== undefined && (await mayRead?.(ref.reader)) === false)
+      if (ref.reader !== undefined && (await mayRead?.(ref.reader)) !== true)
         throw new GridError('FORBIDDEN', 'this URL was given to a device that may no longer have the object');
       await (method === 'PUT' ? put(request, response, ref) : get(request, response, ref));
     } catch (error) {

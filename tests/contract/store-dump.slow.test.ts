@@ -63,6 +63,9 @@ async function exported(withObjects = true) {
   const grid = { devices: 1, cores: 8, coresClaimed: 0.1, gpus: 0, gpusBusy: 0 };
   await runner.store.recordSample({ at: 10, grid, tenants: new Map() }, [10, 100]);
   await runner.store.recordAvailability(0, new Map([['dev-1', '1']]));
+  await runner.store.createPool('finance', ['acme'], 1);
+  await runner.store.bindTenant('acme', ['finance']);
+  await runner.store.changeDevices((await runner.store.listDevices()).map(({ id }) => id), { join: 'finance' });
   const objects = memoryObjects();
   const large = objects.keep(Buffer.alloc(2_000_000, 'large '));
   await runner.store.recordObjects([large, objects.keep(Buffer.from('small')), { sha256: 'f'.repeat(64), size: 9 }], 5);
@@ -122,6 +125,9 @@ describe('an export', () => {
     expect(missing).toContainEqual({ sha256: 'f'.repeat(64), usedBy: ['file file-1'] });
     expect(report.objects).toBe(2);
     expect(await contents(target)).toEqual(await contents(orm));
+    const pools = await createPostgresStore(target).poolSnapshot('');
+    expect(pools?.rules.bound.get('acme')).toEqual(['finance']);
+    expect(pools).toEqual(await createPostgresStore(orm).poolSnapshot(''));
     expect(await store.verify(large.sha256)).toBe(true);
     expect(await objects.head(large.sha256)).toEqual(await store.head(large.sha256));
     // The new installation must not reuse a fence.
