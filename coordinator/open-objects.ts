@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import type { Clock } from '#runtime/actor/host.ts';
 import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
+import type { MayRead } from '#runtime/objects/object-handler.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
@@ -24,7 +25,7 @@ export interface ObjectsChoice {
 export interface OpenedObjects {
   readonly objects: Objects;
   /** Serves `/objects/...` for the disk store. Undefined with S3, which serves its own URLs. */
-  readonly serve: ((request: IncomingMessage, response: ServerResponse) => Promise<void>) | undefined;
+  readonly serve: ((request: IncomingMessage, response: ServerResponse, mayRead: MayRead) => Promise<void>) | undefined;
   readonly close: () => void;
 }
 

@@ -65,7 +65,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at }: Ro
     return first === undefined ? [] : [{ tenant, jobs, demand: first.demand, usage: { ...fleet.tenants.usageOf(tenant) }, limit: 0 }];
   });
 
-  aside.seesAll = tenants.length > 0 && fleet.held.vacated === 0 && [...fleet.nodes.values()].every((node) => fleet.hasSlot(node));
+  aside.seesAll = tenants.length > 0 && fleet.held.vacated === 0 && fleet.allHaveSlots();
   divide(room, tenants, ({ tenant, usage }) => fleet.shareOf(tenant, usage));
   const asked = waited.length === 0 ? null : least(waited, ({ tenant }) => fleet.shareOf(tenant));
   reservation.ask(asked);

@@ -31,6 +31,8 @@ export class Fleet {
   readonly now: () => number;
   /** The node on which the job last found capacity. */
   readonly #lastWithCapacity = new WeakMap<OpenJob, FleetNode>();
+  /** The node that `allHaveSlots` last found without one. */
+  #lastFull: FleetNode | undefined;
 
   constructor(now: () => number = () => 0) {
     this.now = now;
@@ -49,6 +51,17 @@ export class Fleet {
 
   hasSlot(node: FleetNode): boolean {
     return node.freeSlots > 0 && !node.draining && !node.suspended && !this.reservation.isEmptying(node);
+  }
+
+  allHaveSlots(): boolean {
+    if (this.#lastFull !== undefined && this.nodes.get(this.#lastFull.device) === this.#lastFull && !this.hasSlot(this.#lastFull))
+      return false;
+    for (const node of this.nodes.values()) {
+      if (this.hasSlot(node)) continue;
+      this.#lastFull = node;
+      return false;
+    }
+    return true;
   }
 
   /** The tenant's weighted dominant share. The tenant with the smallest is served next. */

@@ -199,7 +199,7 @@ export class PlacementState extends Fleet {
       for (const { list } of queues.values()) list.sort((a, b) => (a.job === b.job ? 0 : byUrgency(a.job, b.job)));
     for (const tenant of queues.keys()) this.tenants.setRoom(tenant, rooms?.get(tenant));
     const asked = candidates.reduce((sum, { wanted }) => sum + wanted, 0);
-    this.#filling = asked >= Math.min(limit, this.#drawnFor, this.freeSlots()) ? new Map() : null;
+    this.#filling = asked >= this.freeSlots(Math.min(limit, this.#drawnFor)) ? new Map() : null;
     const tenants = [...queues].map(([tenant, queue]) => ({ tenant, usage: this.tenants.usageOf(tenant), queue }));
     tenants.sort((a, b) => this.tenants.servedAt(a.tenant) - this.tenants.servedAt(b.tenant));
     const assigned = this.#provisional;

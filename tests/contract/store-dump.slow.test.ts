@@ -65,7 +65,10 @@ async function exported(withObjects = true) {
   await runner.store.recordAvailability(0, new Map([['dev-1', '1']]));
   await runner.store.createPool('finance', ['acme'], 1);
   await runner.store.bindTenant('acme', ['finance']);
-  await runner.store.changeDevices((await runner.store.listDevices()).map(({ id }) => id), { join: 'finance' });
+  await runner.store.changeDevices(
+    (await runner.store.listDevices()).map(({ id }) => id),
+    { join: 'finance' },
+  );
   const objects = memoryObjects();
   const large = objects.keep(Buffer.alloc(2_000_000, 'large '));
   await runner.store.recordObjects([large, objects.keep(Buffer.from('small')), { sha256: 'f'.repeat(64), size: 9 }], 5);

@@ -10,7 +10,9 @@ it('restricts every download of a command to its device and job, and changes no 
   const command = { job: 'job', module: body, input: [body], checkpoint: { from: body }, process: { bundles: [{ object: body }] } };
   for (const device of ['one', 'two']) {
     const urls = Array.from(JSON.stringify(restrictUrls(command as never, device)).matchAll(/"url":"([^"]*)"/g), ([, url = '']) => url);
-    expect(urls.map((url) => parseReader(signer.check('GET', url).reader ?? ''))).toEqual(Array.from({ length: 4 }, () => ({ device, job: 'job' })));
+    expect(urls.map((url) => parseReader(signer.check('GET', url).reader ?? ''))).toEqual(
+      Array.from({ length: 4 }, () => ({ device, job: 'job' })),
+    );
   }
   expect(body.get.url).not.toContain('for=');
 });
