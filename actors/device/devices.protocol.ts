@@ -32,7 +32,7 @@ export const DevicesProtocol = protocol('devices', {
   /** A job's actor has stopped: the slots that were leased for it become free. */
   jobEnded: tell<string>(),
   /** Reads the pools and the settings of devices again. The reply comes when the sessions have applied them. */
-  refreshPools: ask<void>(),
+  refreshPools: ask(),
   /** Whether a device may still download the objects of a job of which it was given an attempt. */
   mayRead: ask<{ device: string; job: string }, boolean>(),
   /** The session of a device that is connected here. */

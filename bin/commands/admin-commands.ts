@@ -104,8 +104,8 @@ export function adminCommands(program: Command): void {
       '--trusted',
       'trust these machines: their results are accepted and used to check other devices, and they can receive the secrets of every tenant whose jobs they may run',
     )
-    .option('--pool <name>', 'put the machines into this device pool; repeatable', (name: string, before: string[] = []) => [
-      ...before,
+    .option('--pool <name>', 'put the machines into this device pool; repeatable', (name: string, before: string[] | undefined) => [
+      ...(before ?? []),
       name,
     ])
     .option('--updates <key>', 'the join line opts the machine in to updates that are signed by this release key')

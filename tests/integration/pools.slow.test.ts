@@ -102,7 +102,8 @@ it('refuses an object to a device outside the pool, and to one that has left', S
   const { id } = await finance.run({ run: ['true'], workdir: false });
   // The URL is made as the coordinator makes those of an attempt.
   const sql = await connectSql((await runningUrl(path.join(grid.folder, 'data'))) ?? '', 30_000);
-  const rows = await sql.query<{ seed: Buffer }>("select seed from cluster_secrets where name = 'object-urls'").finally(() => sql.close());
+  const rows = await sql.query<{ seed: Buffer }>("select seed from cluster_secrets where name = 'object-urls'");
+  await sql.close();
   const signer = createUrlSigner({
     secret: rows[0]?.seed ?? Buffer.of(),
     baseUrl: () => grid.url,
