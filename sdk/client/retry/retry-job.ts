@@ -82,7 +82,9 @@ function fixedParts({ environment }: JobSummary, { table, run, stdin }: JobFiles
 /** Only the job file says which files of the folder belong to other steps. So a step is compared by the files that it was given. */
 function asStep({ name }: JobSummary, { bundles }: JobFiles): Pick<Place, 'pipeline'> {
   const submitted = new Set(bundles.flatMap(({ entries }) => entries.map(({ path }) => path)));
-  return { pipeline: { step: name, file: null, isOfOthers: (file) => !submitted.has(file), mayEnter: () => true } };
+  return {
+    pipeline: { step: name, file: null, isOfOthers: (file) => !submitted.has(file), sourceOf: () => undefined, mayEnter: () => true },
+  };
 }
 
 /** Empty only if the job's files are known to be the present ones, or it has none. */
