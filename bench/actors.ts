@@ -7,7 +7,6 @@ import { promisify } from 'node:util';
 import { nodeFlags } from '#bin/launcher/node-flags.js';
 
 import type { ProgramName } from './actors/bare.mjs';
-import type { PeerName } from './actors/peers.ts';
 import { type Benchmark, median, rounded, type Target } from './benchmark.ts';
 
 const run = promisify(execFile);
@@ -15,8 +14,6 @@ const HERE = path.join(import.meta.dirname, 'actors');
 const CELL_MS = 120_000;
 
 const PROGRAMS: readonly ProgramName[] = ['pingPong', 'counting', 'forkJoin', 'ring', 'big', 'spawn'];
-/** The fraction of the baseline's work that each peer does in about the same time. */
-const PEERS: Readonly<Record<PeerName, number>> = { nact: 1 / 20, xstate: 1 / 8, effect: 1 / 20 };
 
 /** The minimum throughput ratios to the bare loop, and to one OTP scheduler. */
 const AGAINST_BARE: Readonly<Record<ProgramName, number>> = {
@@ -34,7 +31,7 @@ type Values = Record<string, number>;
 
 /** Each measurement runs in a fresh process and uses its main thread's CPU time, to exclude other load and earlier garbage. */
 export const actors: Benchmark = {
-  about: 'messages, spawns, asks and memory of the actor runtime, beside a bare loop, one OTP scheduler, nact, XState and Effect',
+  about: 'messages, spawns, asks and memory of the actor runtime, beside a bare loop and one OTP scheduler',
   async run({ quick, note }) {
     const figures: Values = {};
     const ratios: Values = {};
@@ -89,17 +86,6 @@ export const actors: Benchmark = {
       note('OTP done');
     } catch (error) {
       absent['OTP'] = error instanceof Error ? error.message.slice(0, 200) : String(error);
-    }
-    // The peers have no targets and take a third of the time, so a quick run skips them.
-    for (const [peer, part] of quick ? [] : Object.entries(PEERS)) {
-      try {
-        for (const program of PROGRAMS) {
-          figures[`${program}${peer[0]?.toUpperCase()}${peer.slice(1)}MillionsPerS`] = rounded(await cell(peer, program, scale * part));
-        }
-        note(`${peer} done`);
-      } catch (error) {
-        absent[peer] = error instanceof Error ? error.message.slice(0, 200) : String(error);
-      }
     }
     return { figures, ratios, targets, absent };
   },

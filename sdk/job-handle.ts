@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { buffer, json } from 'node:stream/consumers';
 
+import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
@@ -10,7 +11,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { followJob } from './client/follow-job.ts';
 import { bytesOf, type GridClient } from './client/grid-client.ts';
-import { isOver, jobUpdates } from './client/job-updates.ts';
+import { jobUpdates } from './client/job-updates.ts';
 import { followLogs, readLogs } from './client/read-logs.ts';
 import { fetchResults, outputOpener, shardReportsOf } from './client/results/fetch-results.ts';
 import { isAccepted, outputBytes } from './client/results/shard-output.ts';

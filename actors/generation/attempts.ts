@@ -6,7 +6,8 @@ import { type Attempt, newAttempt } from './attempt.ts';
 import type { GenerationArgs } from './generation-args.ts';
 import type { GenerationEnd } from './generation-end.ts';
 import { sealNote } from './generation-note.ts';
-import { asOlderAgentsDo, type Failure, pauseBefore, requestAt, withoutReasoning } from './generation-work.ts';
+import { type Failure, pauseBefore, requestAt, withoutReasoning } from './generation-work.ts';
+import { asOlderAgentsDo } from './legacy/older-work.ts';
 import { isDelivered, isEngineLoss, stepAfterFailure } from './generation.state.ts';
 import type { AttemptState, Generation } from './generation.ts';
 

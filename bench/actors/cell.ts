@@ -2,7 +2,6 @@ import { TraceFlags } from '@opentelemetry/api';
 
 import { bare, programs, type ProgramName, type Run } from './bare.mjs';
 import { bareAsks, bytesPerIdleActor, millionActors, ourAsks, runOurs, runTraced } from './ours.ts';
-import { PEERS, type PeerName } from './peers.ts';
 
 /** One measurement in its own process. `cell.ts COLUMN PROGRAM SCALE` prints one number, usually millions of operations per CPU second. */
 
@@ -10,13 +9,6 @@ const [, , column = '', name = '', scaleText = '1'] = process.argv;
 const scale = Number(scaleText);
 
 const rate = ({ n, ms }: Run): number => n / ms / 1_000;
-
-async function peer(peerName: PeerName, program: ProgramName): Promise<number> {
-  const runtime = await PEERS[peerName]();
-  // A warm-up. Its scale must give a whole number of messages, because most programs end at an exact count.
-  await programs[program](runtime, scale / 5);
-  return rate(await programs[program](runtime, scale));
-}
 
 async function measure(): Promise<number> {
   if (name === 'ask') return rate(await (column === 'bare' ? bareAsks(scale) : ourAsks(scale)));
@@ -26,7 +18,6 @@ async function measure(): Promise<number> {
   if (column === 'ours') return rate(await runOurs(program, scale));
   if (column === 'traced') return rate(await runTraced(program, scale));
   if (column === 'sampled') return rate(await runTraced(program, scale, TraceFlags.SAMPLED));
-  if (column !== 'bare') return peer(column as PeerName, program);
   await programs[program](bare, scale);
   return rate(await programs[program](bare, scale));
 }

@@ -12,6 +12,10 @@ export function jobStatus({ state, waiting, counts, votes }: Pick<JobSummary, 's
   return hasStarted || counts.pending === 0 ? 'running' : 'waiting';
 }
 
+export function isOver(job: JobSummary): boolean {
+  return job.state === 'done' || job.state === 'failed' || job.state === 'cancelled';
+}
+
 /** Why the job does not run, or why it failed; null if there is nothing to say. */
 export function jobStatusNote({ waiting, reasons }: Pick<JobSummary, 'waiting' | 'reasons'>): string | null {
   return waiting?.text ?? reasons[0]?.reason ?? null;

@@ -10,7 +10,7 @@ import { LinkViolation } from './violation.ts';
  * The handshake: both sides prove their Ed25519 key before any message flows.
  *
  *     server -> client   challenge { protocol, serverKey, nonce }             the nonce encodes its versions: version.ts
- *     client -> server   hello, in the highest version that both support      handshake-v1.ts, handshake-v2.ts
+ *     client -> server   hello, in the highest version that both support      legacy/handshake-v1.ts, handshake-v2.ts
  *     server -> client   welcome, in the same version   or   refused { reason, signature }
  *
  * The hello's signature covers its content, the server's nonce and key, and the client's own key, so it cannot be replayed. The server's

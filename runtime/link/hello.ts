@@ -1,6 +1,6 @@
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { HANDSHAKE, type Asked, type Challenge } from './handshake.ts';
-import * as first from './handshake-v1.ts';
+import * as first from './legacy/handshake-v1.ts';
 import * as second from './handshake-v2.ts';
 import { START, type LanePosition, type LaneWindow, type PerLane } from './lane.ts';
 import { FIRST_VERSION, VERSIONS, type VersionRange } from './version.ts';

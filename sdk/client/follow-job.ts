@@ -1,9 +1,10 @@
+import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 
 import { type FollowListener, retrying } from './follow.ts';
 import type { GridClient } from './grid-client.ts';
-import { isOver, jobUpdates } from './job-updates.ts';
+import { jobUpdates } from './job-updates.ts';
 
 export { isOver };
 

@@ -1,3 +1,4 @@
+import { isOver } from '#contract/api/job-status.ts';
 import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
@@ -17,10 +18,6 @@ export interface UpdateOptions {
   readonly waitMs?: (job: JobSummary) => number | undefined;
   readonly onUnreachable?: (() => void) | undefined;
   readonly signal?: AbortSignal | undefined;
-}
-
-export function isOver(job: JobSummary): boolean {
-  return job.state === 'done' || job.state === 'failed' || job.state === 'cancelled';
 }
 
 /** A job was sealed with other outputs than those that were reported while it ran. */
@@ -47,7 +44,7 @@ export async function currentUpdate(client: GridApi, id: string): Promise<JobUpd
  */
 export async function* jobUpdates(client: GridApi, id: string, options: UpdateOptions = {}): AsyncGenerator<JobUpdate> {
   const { signal, onUnreachable } = options;
-  // Not an import: short commands that only need `isOver` would take twice as long.
+  // Not an import: short commands that follow no job would take twice as long.
   const reported = process.getBuiltinModule('node:crypto').createHash('sha256');
   let query: UpdateQuery = { from: options.reports === true ? 0 : undefined };
   let hasRoute = true;

@@ -1,11 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { isOver } from '#contract/api/job-status.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { LogEntry } from '#contract/api/shard-reports.ts';
 
 import { retrying } from './follow.ts';
 import type { GridClient } from './grid-client.ts';
-import { isOver, jobUpdates } from './job-updates.ts';
+import { jobUpdates } from './job-updates.ts';
 
 /** The feed does not announce log entries, so they are read this often. */
 const POLL_MS = 200;

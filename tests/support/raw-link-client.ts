@@ -2,7 +2,7 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import { createCodec, type Codec } from '#runtime/link/codec.ts';
 import { frameLayout, KIND, type Header } from '#runtime/link/frame.ts';
 import { readChallenge, writePayload, type Challenge } from '#runtime/link/handshake.ts';
-import { signHello, writeHello, type UnsignedHello } from '#runtime/link/handshake-v1.ts';
+import { signHello, writeHello, type UnsignedHello } from '#runtime/link/legacy/handshake-v1.ts';
 import { seededEntropy, type LinkPair } from '#tests/support/link-pair.ts';
 import type { Wire } from '#tests/support/link-wire.ts';
 

@@ -16,7 +16,8 @@ import { Failure } from './failure.ts';
 import { runGeneration } from './generation-run.ts';
 import type { GrammarState } from './sequence.ts';
 import { checkTokens, plainPrompt } from './plain-prompt.ts';
-import { chatPrompt, type PromptRequest, type PromptTokens, type WrittenPrompt } from './prompt.ts';
+import { chatPrompt, type PromptRequest, type PromptTokens } from './prompt.ts';
+import type { WrittenPrompt } from './written-prompt.ts';
 import { SequencePool } from './sequence-pool.ts';
 import { runTask } from './task-run.ts';
 

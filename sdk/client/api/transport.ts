@@ -20,8 +20,8 @@ export interface Transport {
 }
 
 /** The request as the options of `fetch`. */
-export function requestInit({ method = 'GET', body, signal, range }: ApiRequest, key: string): RequestInit {
-  const headers = { authorization: `Bearer ${key}`, ...(range !== undefined && { range }) };
+export function requestInit({ method = 'GET', body, signal, range }: ApiRequest, key?: string): RequestInit {
+  const headers = { ...(key !== undefined && { authorization: `Bearer ${key}` }), ...(range !== undefined && { range }) };
   const init = { method, headers, ...(signal && { signal }) };
   if (body === undefined) return init;
   // The tag is compared because reading the global `FormData` makes Node load `fetch`, which slows down a short command.

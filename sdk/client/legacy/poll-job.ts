@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { isOver } from '#contract/api/job-status.ts';
 import type { JobUpdate, UpdateQuery } from '#contract/api/job-update.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -23,7 +24,6 @@ export async function pollJob(client: GridApi, id: string, { seen, from }: Updat
   const ranToEnd = job.state === 'failed' && pending + leased + voting === 0 && provisional > 0;
   const receipts = ranToEnd ? await client.openReceipts(id).catch(nullIfNotFound) : null;
   await receipts?.body?.cancel();
-  const hasEnded = job.state === 'done' || job.state === 'failed' || job.state === 'cancelled';
-  const reports = hasEnded && from !== undefined && from < job.shards ? await client.shardReports(id, from) : [];
+  const reports = isOver(job) && from !== undefined && from < job.shards ? await client.shardReports(id, from) : [];
   return { job, version: '', sealed: job.state === 'done' || receipts !== null, reports };
 }

@@ -1,5 +1,6 @@
 import { writeFile } from 'node:fs/promises';
 
+import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
 import { partialRecord } from '#contract/jobs/results-layout.ts';
@@ -8,7 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 import { followJob } from '../follow-job.ts';
 import { retrying } from '../follow.ts';
 import { bytesOf, type GridClient } from '../grid-client.ts';
-import { currentUpdate, isOver } from '../job-updates.ts';
+import { currentUpdate } from '../job-updates.ts';
 import { resumingOpener } from './resume-output.ts';
 import { type ResultSource, type SavedResults, saveResults } from './save-results.ts';
 import type { OpenOutput } from './shard-output.ts';

@@ -1,4 +1,6 @@
 import type { SignInMethods } from '#contract/api/access.ts';
+import { signInRoutes } from '#sdk/client/api/sign-in.ts';
+import { requestInit } from '#sdk/client/api/transport.ts';
 
 import type { Fetch } from '../live/grid-http.ts';
 import { asProblem, GridProblem, UNREACHABLE } from '../live/problem.ts';
@@ -23,23 +25,20 @@ export interface SignIn {
 
 /** @param storage of this tab; it holds the verifier while the browser is at the provider */
 export function createSignIn({ fetch, storage }: { readonly fetch: Fetch; readonly storage: Storage }): SignIn {
-  async function post<T>(path: string, body: object, headers: Record<string, string> = {}): Promise<T> {
-    const init = { method: 'POST', headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(body) };
-    const response = await fetch(path, init).catch(() => null);
-    const result: unknown = await response?.json().catch(() => null);
-    if (response?.ok !== true || result === null) throw new GridProblem(asProblem(result, UNREACHABLE));
-    return result as T;
-  }
-  const session = async (path: string, body: object): Promise<string> => (await post<{ key: string }>(path, body)).key;
+  const routesOf = (key?: string) =>
+    signInRoutes(async (request) => {
+      const response = await fetch(request.path, requestInit(request, key)).catch(() => null);
+      const result: unknown = await response?.json().catch(() => null);
+      if (response?.ok !== true || result === null) throw new GridProblem(asProblem(result, UNREACHABLE));
+      return result;
+    });
+  const routes = routesOf();
 
   return {
-    async methods() {
-      const response = await fetch('/api/sign-in', {}).catch(() => null);
-      return response?.ok === true ? ((await response.json()) as SignInMethods) : { oidc: null };
-    },
-    withCode: (code) => session('/api/sign-in', { code }),
+    methods: () => routes.methods().catch(() => ({ oidc: null })),
+    withCode: async (code) => (await routes.redeemCode(code)).key,
     async startOidc(returnTo) {
-      const { url, verifier } = await post<{ url: string; verifier: string }>('/api/sign-in/oidc/start', {});
+      const { url, verifier } = await routes.startOidc();
       storage.setItem(PENDING, JSON.stringify({ verifier, returnTo }));
       return url;
     },
@@ -57,11 +56,13 @@ export function createSignIn({ fetch, storage }: { readonly fetch: Fetch; readon
       }
       const { verifier, returnTo } = JSON.parse(pending) as { verifier: string; returnTo: string };
       // A path that begins with two slashes would name another host.
-      return { returnTo: returnTo.replace(/^\/+/, '/'), key: session('/api/sign-in/oidc', { query: search, verifier }) };
+      return { returnTo: returnTo.replace(/^\/+/, '/'), key: routes.finishOidc(search, verifier).then(({ key }) => key) };
     },
     async end(key) {
       // The browser forgets the key in any case, and a session expires by itself.
-      await post('/api/sign-out', {}, { authorization: `Bearer ${key}` }).catch(() => {});
+      await routesOf(key)
+        .signOut()
+        .catch(() => {});
     },
   };
 }

@@ -40,7 +40,7 @@ export interface ShardInspector {
 
 export interface ShardInspectorOptions {
   readonly socket: GridSocket;
-  readonly http: Pick<GridHttp, 'receipt'>;
+  readonly http: Pick<GridHttp, 'receiptOrNull'>;
   readonly timing: Timing;
   readonly verify: (receipt: unknown, claim: Claim) => Promise<ReceiptFinding>;
   readonly job: string;
@@ -92,7 +92,7 @@ export function inspectShard({ socket, http, timing, verify, job }: ShardInspect
     if (before !== 'unchecked') show({ proof: { phase: 'checking' } });
     let proof: Proof;
     try {
-      const receipt = await http.receipt(job, claim.shard);
+      const receipt = await http.receiptOrNull(job, claim.shard);
       proof = receipt === null ? { phase: 'recorded' } : { phase: 'checked', receipt, check: await verify(receipt, claim) };
     } catch (error) {
       proof = { phase: 'unchecked', problem: asProblem(error, { code: 'INTERNAL', message: 'This browser could not check the receipt.' }) };

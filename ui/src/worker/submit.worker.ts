@@ -2,7 +2,7 @@ import '../app/no-eval.ts';
 
 import { expose } from 'comlink';
 
-import type { JobSummary, ProblemJson } from '#contract/api/live.ts';
+import type { ProblemJson } from '#contract/api/live.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { packJob, packJobs, type PackedJob } from '#sdk/client/pack-job.ts';
@@ -12,6 +12,7 @@ import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { submitPacked } from '#sdk/client/submit-job.ts';
 
+import { createGridHttp } from '../live/grid-http.ts';
 import { asProblem, GridProblem, UNREACHABLE } from '../live/problem.ts';
 import { mountFiles, type DroppedFile } from '../platform/mounted-files.ts';
 
@@ -116,7 +117,7 @@ const submitter = {
       return isMissing;
     }
 
-    const submit = (submission: unknown): Promise<JobSummary> => post('/api/jobs', submission) as Promise<JobSummary>;
+    const { submit } = createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
     // The objects must stay readable for another try. The page ends the worker, which frees them.
     const jobs = packed.map((job) => ({ ...job, close() {} }));
     return outcomeOf(async () => (await submitPacked({ upload, submit }, jobs)).map(({ id }) => id));

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { asOlderAgentsDo } from '#actors/generation/generation-work.ts';
+import { asOlderAgentsDo } from '#actors/generation/legacy/older-work.ts';
 import { canAudit, requestFor, lacksSearchTasks, lacksTokenizer, receiptOrderFor, taskFor } from '#actors/device/agent-features.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';

@@ -2,7 +2,7 @@ import { Template } from '@huggingface/jinja';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { type TemplateText, templateText } from '#agent/inference/llama-cpp/template-text.ts';
+import { type TemplateText, templateText } from '#agent/inference/llama-cpp/legacy/template-text.ts';
 import { type Place, reasoningFormOf } from '#agent/inference/reasoning.ts';
 import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
 import {

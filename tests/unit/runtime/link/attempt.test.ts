@@ -3,7 +3,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createCodec } from '#runtime/link/codec.ts';
 import { HANDSHAKE, writeChallenge, type Challenge } from '#runtime/link/handshake.ts';
-import { readHello, signWelcome, writeWelcome, type UnsignedWelcome } from '#runtime/link/handshake-v1.ts';
+import { readHello, signWelcome, writeWelcome, type UnsignedWelcome } from '#runtime/link/legacy/handshake-v1.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { type LinkPair, openPair as openPairUnchecked, type PairOptions, seededEntropy } from '#tests/support/link-pair.ts';
 import { createWire } from '#tests/support/link-wire.ts';

@@ -12,7 +12,7 @@ import {
   verifyWelcome,
   type UnsignedHello,
   type UnsignedWelcome,
-} from '#runtime/link/handshake-v1.ts';
+} from '#runtime/link/legacy/handshake-v1.ts';
 import { LinkViolation } from '#runtime/link/violation.ts';
 import { seededEntropy } from '#tests/support/link-pair.ts';
 

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createCodec } from '#runtime/link/codec.ts';
 import { HANDSHAKE, readRefused, verifyRefused, writeHandshake, writePayload } from '#runtime/link/handshake.ts';
-import { readHello, readWelcome, verifyWelcome, type UnsignedHello } from '#runtime/link/handshake-v1.ts';
+import { readHello, readWelcome, verifyWelcome, type UnsignedHello } from '#runtime/link/legacy/handshake-v1.ts';
 import { DEFAULT_LIMITS } from '#runtime/link/limits.ts';
 import { LinkViolation } from '#runtime/link/violation.ts';
 import { type LinkPair, openPair as openPairUnchecked, type PairOptions, seededEntropy } from '#tests/support/link-pair.ts';

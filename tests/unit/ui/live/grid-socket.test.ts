@@ -184,39 +184,39 @@ describe('createGridHttp, over real HTTP', () => {
   const http = (key = grid.key) => createGridHttp({ base: grid.url, key, fetch: (url, init) => fetch(url, init) });
 
   it('acts on a job', async () => {
-    await http().act(id, 'pause');
+    await http().control(id, 'pause');
     expect(grid.asked).toEqual([`POST /api/jobs/${id}/pause`]);
   });
 
   it('downloads the result under the name that the grid gives', async () => {
-    const file = await http().result(id, 'fallback');
+    const file = await http().resultFile(id, 'fallback');
     expect(file.name).toBe('real http.txt');
     expect(Buffer.from(file.bytes).toString()).toBe('real http 2\n');
   });
 
   it('fetches the output of a shard', async () => {
-    expect(Buffer.from(await http().output(id, 1)).toString()).toBe('real http 1\n');
+    expect(Buffer.from(await http().outputBytes(id, 1)).toString()).toBe('real http 1\n');
   });
 
   it('returns null for a receipt that does not exist yet', async () => {
-    expect(await http().receipt(id, 2)).toBeNull();
-    expect(await http().receipt(id, 1)).toMatchObject({ version: 1, leaf: { shard: 1 } });
+    expect(await http().receiptOrNull(id, 2)).toBeNull();
+    expect(await http().receiptOrNull(id, 1)).toMatchObject({ version: 1, leaf: { shard: 1 } });
   });
 
   it('rejects with the error of the response', async () => {
-    await expect(http('wrong').act(id, 'pause')).rejects.toMatchObject({ problem: { code: 'UNAUTHENTICATED' } });
+    await expect(http('wrong').control(id, 'pause')).rejects.toMatchObject({ problem: { code: 'UNAUTHENTICATED' } });
     await expect(
       http()
-        .receipt('6f1f8a52-0000-4000-8000-000000000000', 0)
+        .receiptOrNull('6f1f8a52-0000-4000-8000-000000000000', 0)
         .then((receipt) => receipt ?? 'none'),
     ).resolves.toBe('none');
   });
 
   it('rejects with UNREACHABLE when nothing responds, and with the abort when it was aborted', async () => {
     grid.cut();
-    await expect(http().output(id, 0)).rejects.toMatchObject({ problem: { code: 'UNREACHABLE' } });
+    await expect(http().outputBytes(id, 0)).rejects.toMatchObject({ problem: { code: 'UNREACHABLE' } });
     const abort = new AbortController();
     abort.abort();
-    await expect(http().output(id, 0, abort.signal)).rejects.toMatchObject({ name: 'AbortError' });
+    await expect(http().outputBytes(id, 0, abort.signal)).rejects.toMatchObject({ name: 'AbortError' });
   });
 });

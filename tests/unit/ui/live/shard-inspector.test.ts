@@ -35,7 +35,7 @@ describe('inspectShard', () => {
     fetched = [];
     receipt = async () => null;
     const http = {
-      receipt: (_: string, shard: number) => {
+      receiptOrNull: (_: string, shard: number) => {
         fetched.push(shard);
         return receipt(shard);
       },

@@ -1,20 +1,18 @@
 <script lang="ts">
-  import type { ActorDetail } from '#contract/api/actor-summary.ts';
-
-  import { useNow } from '../../app/context.ts';
+  import { useNow, useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import { clock, count, duration, orDash } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
-  import { withQuery } from '../../parts/with-query.ts';
   import { nameOfKind, purposeOfKind } from './actor-kinds.ts';
 
   /** One actor's state and last messages. */
   const { path, onclose }: { path: string; onclose: () => void } = $props();
   const now = useNow();
-  const polled = usePolled<ActorDetail>(() => withQuery('/api/actors/examine', { path }));
+  const { http } = useSession();
+  const polled = usePolled(http.examineActor, () => [path]);
 
   const MAX_STATE_LENGTH = 20_000;
   const stateText = $derived(polled.value?.state === undefined ? '' : JSON.stringify(polled.value.state, null, 2));

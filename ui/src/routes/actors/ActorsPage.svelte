@@ -1,6 +1,5 @@
 <script lang="ts">
-  import type { ActorSummary } from '#contract/api/actor-summary.ts';
-
+  import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
@@ -9,7 +8,6 @@
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
-  import { withQuery } from '../../parts/with-query.ts';
   import { nameOfKind } from './actor-kinds.ts';
   import ActorInspector from './ActorInspector.svelte';
   import ActorTable from './ActorTable.svelte';
@@ -20,7 +18,8 @@
   const POLL_MS = 2_000;
   const query = useQuery({ kind: param.text(), find: param.text(), actor: param.text() });
   const { kind, find, actor } = $derived(query.current);
-  const polled = usePolled<ActorSummary>(() => withQuery('/api/actors/summary', { kind, find: find.trim() }), POLL_MS);
+  const { http } = useSession();
+  const polled = usePolled(http.actorSummary, () => [{ kind: kind || undefined, find: find.trim() || undefined }], POLL_MS);
   const summary = $derived(polled.value);
 
   let list = $state<HTMLElement>();

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { tick } from 'svelte';
 
-  import { joinLines, type JoinScripts } from '#contract/agent/join-line.ts';
+  import { joinLines } from '#contract/agent/join-line.ts';
   import { isConnected } from '#contract/api/device-status.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -43,8 +43,8 @@
   async function create(): Promise<void> {
     const url = originOf(address);
     const body = { name: 'added in the web UI', uses: uses ?? 1, ttlSeconds: VALID_HOURS * 3_600, pools: namesOf(pools) };
-    const scripts = await session.http.request<JoinScripts>('GET', '/api/join');
-    const { token, gridKey, pin } = await session.http.request<{ token: string; gridKey: string; pin: string | null }>('POST', '/api/tokens', body);
+    const scripts = await session.http.joinScripts();
+    const { token, gridKey, pin = null } = await session.http.createToken(body);
     const installed = `corpgrid agent --url ${url}${pin === null ? '' : ` --pin ${pin}`} --token ${token}`;
     const lines = { ...joinLines({ scripts, url, gridKey, token, pin: pin ?? undefined }), installed };
     made = { url, token, uses: body.uses, lines, known: new Set(map.current.devices.map(([id]) => id)) };

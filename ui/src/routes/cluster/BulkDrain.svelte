@@ -45,7 +45,7 @@
     const done = new Set<string>();
     progress = 0;
     try {
-      await forEachDevice(targets, (id) => http.request('POST', `/api/devices/${encodeURIComponent(id)}/${action}`, body), (id) => (progress = done.add(id).size));
+      await forEachDevice(targets, (id) => http.deviceAction(id, action, body), (id) => (progress = done.add(id).size));
     } catch (error) {
       targets = targets.filter(({ id }) => !done.has(id));
       throw error;

@@ -3,8 +3,7 @@
 
   import { limitWords } from '#contract/agent/machine-limits.ts';
   import { isConnected, loadShare, statusOf } from '#contract/api/device-status.ts';
-  import type { DeviceActivity, DeviceAvailability } from '#contract/api/history.ts';
-  import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
+  import type { DeviceSummary } from '#contract/api/live.ts';
 
   import { useMay, useNow, useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
@@ -37,15 +36,14 @@
 
   const NOW_MS = 2_000;
   const RECORDS_MS = 10_000;
-  const path = $derived(`/api/devices/${encodeURIComponent(id)}`);
-  const summary = usePolled<DeviceSummary>(() => path, NOW_MS);
+  const summary = usePolled(http.device, () => [id], NOW_MS);
   /** The response of an action replaces it until the next poll. */
   let device = $derived(summary.value);
   const status = $derived(device === null ? null : statusOf(device));
-  const part = (name: string) => (): string | null => (status === null ? null : `${path}/${name}`);
-  const activity = usePolled<DeviceActivity>(part('activity'), NOW_MS);
-  const availability = usePolled<DeviceAvailability>(() => (may('GET /api/devices/:id/availability') ? part('availability')() : null), RECORDS_MS);
-  const trust = usePolled<DeviceTrust>(part('trust'), RECORDS_MS);
+  const onceFound = (): [string] | null => (status === null ? null : [id]);
+  const activity = usePolled(http.deviceActivity, onceFound, NOW_MS);
+  const availability = usePolled(http.deviceAvailability, () => (may('GET /api/devices/:id/availability') ? onceFound() : null), RECORDS_MS);
+  const trust = usePolled(http.deviceTrust, onceFound, RECORDS_MS);
 
   let isEditing = $state(false);
   const isMissing = $derived(summary.problem?.code === 'NOT_FOUND' || summary.problem?.code === 'BAD_REQUEST');
@@ -90,7 +88,7 @@
 
   function send(verb: 'drain' | 'undrain'): void {
     void action.run(async () => {
-      device = await http.request<DeviceSummary>('POST', `${path}/${verb}`);
+      device = await http.deviceAction(id, verb);
       summary.refresh();
       availability.refresh();
     });

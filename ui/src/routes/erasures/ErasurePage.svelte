@@ -1,7 +1,7 @@
 <script lang="ts">
-  import { CAUSE_WORDS, type ErasureDetail, REASON_WORDS, STATE_WORDS } from '#contract/api/erasures.ts';
+  import { CAUSE_WORDS, REASON_WORDS, STATE_WORDS } from '#contract/api/erasures.ts';
 
-  import { useNow } from '../../app/context.ts';
+  import { useNow, useSession } from '../../app/context.ts';
   import { deviceHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { clock, count, counted, DASH } from '../../parts/format.ts';
@@ -12,7 +12,8 @@
   const { erasure: id }: { erasure: string } = $props();
   const SHOWN = 500;
   const now = useNow();
-  const polled = usePolled<ErasureDetail>(() => `/api/erasures/${encodeURIComponent(id)}`, 2_000);
+  const { http } = useSession();
+  const polled = usePolled(http.erasure, () => [id], 2_000);
 </script>
 
 <div class="page">

@@ -1,7 +1,7 @@
 <script lang="ts">
-  import { type ErasureSummary, REASON_WORDS } from '#contract/api/erasures.ts';
+  import { REASON_WORDS } from '#contract/api/erasures.ts';
 
-  import { useNow } from '../../app/context.ts';
+  import { useNow, useSession } from '../../app/context.ts';
   import { erasureHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
@@ -16,7 +16,8 @@
   const now = useNow();
   const query = useQuery({ open: param.flag() });
   const { open } = $derived(query.current);
-  const polled = usePolled<readonly ErasureSummary[]>(() => `/api/erasures?limit=${LIMIT}&open=${open}`, 5_000);
+  const { http } = useSession();
+  const polled = usePolled(http.erasures, () => [{ limit: LIMIT, open }], 5_000);
 </script>
 
 <div class="page">

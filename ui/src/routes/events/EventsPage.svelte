@@ -1,6 +1,4 @@
 <script lang="ts">
-  import type { AuditEvent } from '#contract/api/access.ts';
-
   import { useMay, useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
@@ -11,7 +9,7 @@
   import FindField from '../../parts/FindField.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
-  import { EVENT_COLUMNS, type EventFilter, eventsPath, readAllEvents } from './audit-events.ts';
+  import { EVENT_COLUMNS, type EventFilter, eventsQuery, readAllEvents } from './audit-events.ts';
   import EventTable from './EventTable.svelte';
 
   /** The audit log, newest first. */
@@ -48,7 +46,7 @@
   const isFiltered = $derived(since !== 'all' || failed || action + target + key + tenant !== '');
 
   // One more than a page shows whether there are older events.
-  const polled = usePolled<readonly AuditEvent[]>(() => eventsPath(filter, PAGE_SIZE + 1, before), POLL_MS);
+  const polled = usePolled(http.events, () => [eventsQuery(filter, PAGE_SIZE + 1, before)], POLL_MS);
   const events = $derived(polled.value?.slice(0, PAGE_SIZE) ?? []);
   const seesAllTenants = $derived(may('GET /api/tenants'));
 

@@ -1,10 +1,10 @@
 import type { AuditEvent } from '#contract/api/access.ts';
+import type { Query } from '#sdk/client/api/transport.ts';
 
 import type { GridHttp } from '../../live/grid-http.ts';
 import { GridProblem } from '../../live/problem.ts';
 import { type CsvColumns, csvTime } from '../../parts/csv.ts';
 import { count } from '../../parts/format.ts';
-import { withQuery } from '../../parts/with-query.ts';
 
 const EXPORT_PAGE = 1_000;
 const MAX_EXPORTED = 100_000;
@@ -19,15 +19,17 @@ export interface EventFilter {
   readonly from: number | null;
 }
 
-export function eventsPath(filter: EventFilter, limit: number, before: number | null): string {
-  return withQuery('/api/events', { ...filter, limit, before });
+/** Empty fields of the filter are left out. */
+export function eventsQuery(filter: EventFilter, limit: number, before: number | null): Query {
+  const given = Object.entries({ ...filter, limit, before }).filter(([, value]) => value !== null && value !== '' && value !== false);
+  return Object.fromEntries(given) as Query;
 }
 
 /** All matching events, newest first. It rejects if there are too many, because a cut-off audit log would pass for a complete one. */
-export async function readAllEvents(http: Pick<GridHttp, 'request'>, filter: EventFilter): Promise<AuditEvent[]> {
+export async function readAllEvents(http: Pick<GridHttp, 'events'>, filter: EventFilter): Promise<AuditEvent[]> {
   const events: AuditEvent[] = [];
   for (;;) {
-    const page = await http.request<AuditEvent[]>('GET', eventsPath(filter, EXPORT_PAGE, events.at(-1)?.id ?? null));
+    const page = await http.events(eventsQuery(filter, EXPORT_PAGE, events.at(-1)?.id ?? null));
     events.push(...page);
     if (events.length > MAX_EXPORTED) {
       const message = `More than ${count(MAX_EXPORTED)} events match.`;

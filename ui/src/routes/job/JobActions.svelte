@@ -43,31 +43,31 @@
   });
 
   async function retry(failed: boolean, changes: RetryChanges = {}): Promise<void> {
-    const { id } = await http.request<JobSummary>('POST', `/api/jobs/${summary.id}/retry`, { failed, ...changes });
+    const { id } = await http.retry(summary.id, undefined, failed, changes);
     router.go(jobHref(id));
   }
 
-  async function erase(method: 'POST' | 'DELETE', path: string): Promise<void> {
+  async function erase(route: (id: string) => Promise<unknown>): Promise<void> {
     const { id } = summary;
-    await http.request(method, path);
+    await route(id);
     router.go(erasureHref(id));
   }
 
   /** The browser streams the archive to disk from a signed link. */
   async function download(): Promise<void> {
-    const { url } = await http.request<{ url: string }>('GET', `/api/jobs/${summary.id}/archive`);
+    const { url } = await http.archiveLink(summary.id);
     Object.assign(document.createElement('a'), { href: url, download: '' }).click();
   }
 
   async function saveMerged(): Promise<void> {
-    const file = await http.result(summary.id, `${fileNameOf(summary.name)}-result`);
+    const file = await http.resultFile(summary.id, `${fileNameOf(summary.name)}-result`);
     saveFile(file.name, new Blob([file.bytes], { type: file.type }));
   }
 </script>
 
 <div class="actions" bind:this={buttons}>
   {#if isOpen && may(`POST /api/jobs/:id/${toggle}`)}
-    <Button busy={action.busy} onclick={() => action.run(() => http.act(summary.id, toggle))}>{toggle === 'resume' ? 'Resume' : 'Pause'}</Button>
+    <Button busy={action.busy} onclick={() => action.run(() => http.control(summary.id, toggle))}>{toggle === 'resume' ? 'Resume' : 'Pause'}</Button>
   {/if}
   {#if isOpen && may('POST /api/jobs/:id/cancel')}<Button onclick={() => cancelDialog.open()}>Cancel</Button>{/if}
   {#if stopped && may('POST /api/jobs/:id/retry')}
@@ -87,15 +87,15 @@
 <RetryDialog bind:this={retryDialog} {summary} onretry={(changes) => void action.run(() => retry(true, changes))} />
 <Dialog bind:this={eraseDialog} title="Erase {summary.name}?">
   {#snippet children(close)}
-    {@const choose = (method: 'POST' | 'DELETE', path: string): void => {
+    {@const choose = (route: (id: string) => Promise<unknown>): void => {
       close();
-      void action.run(() => erase(method, path));
+      void action.run(() => erase(route));
     }}
     <p>The machines that ran the job erase their copies of its data. Deleting the job also removes its results, logs and receipts from the grid, and cannot be undone.</p>
     <div class="actions end">
       <Button onclick={close}>Keep everything</Button>
-      <Button onclick={() => choose('POST', `/api/jobs/${summary.id}/erase`)}>Erase from machines</Button>
-      <Button look="danger" onclick={() => choose('DELETE', `/api/jobs/${summary.id}`)}>Delete the job</Button>
+      <Button onclick={() => choose(http.eraseJob)}>Erase from machines</Button>
+      <Button look="danger" onclick={() => choose(http.deleteJob)}>Delete the job</Button>
     </div>
   {/snippet}
 </Dialog>
@@ -110,7 +110,7 @@
         look="danger"
         onclick={() => {
           close();
-          void action.run(() => http.act(summary.id, 'cancel'));
+          void action.run(() => http.control(summary.id, 'cancel'));
         }}>Cancel the job</Button
       >
     </div>

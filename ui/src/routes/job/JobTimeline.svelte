@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { HistoryEntry, JobSummary } from '#contract/api/live.ts';
+  import type { JobSummary } from '#contract/api/live.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { deviceHref } from '../../app/links.ts';
@@ -20,7 +20,7 @@
   const refreshMs = $derived(2_000 + summary.shards / 10);
   const events = loaded(
     () => String(summary.finishedAt ?? Math.floor(now.current / refreshMs)),
-    () => http.request<HistoryEntry[]>('GET', `/api/jobs/${summary.id}/log?limit=${MAX_EVENTS}`),
+    () => http.jobHistory(summary.id, { limit: MAX_EVENTS }),
   );
   const timeline = $derived(events.value && timelineOf(events.value, summary.finishedAt ?? now.current));
 </script>

@@ -25,7 +25,7 @@
     busy = true;
     problem = null;
     try {
-      saveFile(`output-${stem}`, new Blob([await http.output(detail.job, detail.index)], { type: 'application/octet-stream' }));
+      saveFile(`output-${stem}`, new Blob([await http.outputBytes(detail.job, detail.index)], { type: 'application/octet-stream' }));
     } catch (error) {
       problem = asProblem(error, { code: 'INTERNAL', message: 'The output could not be saved.' });
     } finally {

@@ -23,7 +23,7 @@
   let hasOpenSteps = $state(false);
   const pipeline = loaded(
     () => `${summary.state} ${hasOpenSteps ? Math.floor(now.current / REFRESH_MS) : ''}`,
-    () => http.request<JobSummary[]>('GET', `/api/jobs/${summary.id}/pipeline`),
+    () => http.pipeline(summary.id),
   );
   const jobs = $derived((pipeline.value ?? []).map((job) => (job.id === summary.id ? summary : job)));
   $effect(() => {

@@ -43,7 +43,7 @@
   // svelte-ignore state_referenced_locally
   const queue = createTileQueue({
     timing,
-    fetch: (shard, signal) => http.output(job, shard, signal),
+    fetch: (shard, signal) => http.outputBytes(job, shard, signal),
     arrived: paint,
     failed: (shard, error) => (problem = asProblem(error, { code: 'INTERNAL', message: `Tile ${shard} could not be fetched.` })),
   });

@@ -26,9 +26,7 @@ export function shardReports(
     return [summary.state, tick, ...shards.map((shard) => `${shard}:${states[shard]}`)].join(' ');
   }
   return loaded(keyOf, async () => {
-    const read = ({ from, limit }: { from: number; limit: number }): Promise<ShardReport[]> =>
-      http.request('GET', `/api/jobs/${job}/shards?from=${from}&limit=${limit}`);
-    const reports = await Promise.all(runsOf(shardsOf()).map(read));
+    const reports = await Promise.all(runsOf(shardsOf()).map(({ from, limit }) => http.shardReports(job, from, limit)));
     return new Map(reports.flat().map((report) => [report.shard, report]));
   });
 }

@@ -9,7 +9,7 @@
     names.set(http, known);
     const name =
       known.get(device) ??
-      http.request<{ name: string }>('GET', `/api/devices/${encodeURIComponent(device)}`).then(
+      http.device(device).then(
         (found) => found.name,
         () => (known.delete(device), device),
       );

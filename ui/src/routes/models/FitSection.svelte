@@ -1,19 +1,21 @@
 <script lang="ts">
-  import type { DeviceFit, ModelFit } from '#contract/inference/model-fit.ts';
+  import type { DeviceFit } from '#contract/inference/model-fit.ts';
   import type { ModelReport } from '#contract/inference/models.ts';
 
+  import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import FitTable from './FitTable.svelte';
-  import { isLoaded, modelPath, placementsOf } from './model-state.ts';
+  import { isLoaded, placementsOf } from './model-state.ts';
 
   /** Where a stored model fits. `query` has the unsaved settings; without `onload` there are no buttons. */
   const { model, query, onload }: { model: ModelReport; query: string; onload: ((device: string) => void) | undefined } = $props();
   const POLL_MS = 5_000;
-  const estimate = usePolled<ModelFit>(() => `${modelPath(model.name)}/fit?${query}`, POLL_MS);
+  const { http } = useSession();
+  const estimate = usePolled(http.modelFit, () => [model.name, Object.fromEntries(new URLSearchParams(query))], POLL_MS);
 </script>
 
 {#snippet action({ device, fit }: DeviceFit)}

@@ -16,7 +16,7 @@
   import Skeleton from '../../parts/Skeleton.svelte';
   import RequestCode from '../playground/RequestCode.svelte';
   import FitSection from './FitSection.svelte';
-  import { exampleRequest, fileBytesOf, isLoaded, modelPath, modelState, speedText } from './model-state.ts';
+  import { exampleRequest, fileBytesOf, isLoaded, modelState, speedText } from './model-state.ts';
   import ReplicaTable from './ReplicaTable.svelte';
   import SettingsForm from './SettingsForm.svelte';
 
@@ -26,7 +26,7 @@
   const router = useRouter();
   const may = useMay();
   const POLL_MS = 1_000;
-  const report = usePolled<ModelReport>(() => `${modelPath(given)}/settings`, POLL_MS);
+  const report = usePolled(http.model, () => [given], POLL_MS);
   const action = createAction();
   let removal = $state<Confirm>();
   let fitQuery = $state('');
@@ -37,10 +37,10 @@
   const mayLoad = $derived(may('POST /api/models/:name/load'));
 
   function act(what: 'load' | 'unload', device?: string): void {
-    void action.run(() => http.request('POST', `${modelPath(name)}/${what}`, { device })).then(report.refresh);
+    void action.run(() => http.modelAction(name, what, { device })).then(report.refresh);
   }
   async function remove(): Promise<void> {
-    await http.request('DELETE', modelPath(name));
+    await http.deleteModel(name);
     router.go('/models');
   }
   function figuresOf({ speed, queued, replicas }: ModelReport) {

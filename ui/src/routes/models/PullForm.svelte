@@ -3,7 +3,7 @@
 
   import type { ModelPreview } from '#contract/inference/model-fit.ts';
   import { kindOf } from '#contract/inference/model-kind.ts';
-  import type { PullReport } from '#contract/inference/models.ts';
+  import type { PullModel, PullReport } from '#contract/inference/models.ts';
 
   import { Quantization } from '#contract/inference/quantization.ts';
   import { useSession } from '../../app/context.ts';
@@ -27,7 +27,7 @@
   let source = $state('');
   let name = $state('');
   let contextSize = $state<number | null>(null);
-  let quantize = $state('');
+  let quantize = $state<NonNullable<PullModel['quantize']> | ''>('');
   let sha256 = $state('');
   let base = $state('');
   let withProjector = $state(true);
@@ -41,11 +41,11 @@
   async function readPreview(): Promise<void> {
     if (columns.querySelector('form')?.reportValidity() === false) return;
     const of = wanted;
-    last = { of, preview: await http.request<ModelPreview>('POST', '/api/models/preview', of) };
+    last = { of, preview: await http.previewModel(of) };
   }
   async function pull(): Promise<void> {
     const more = { name: name.trim() || undefined, sha256: sha256.trim().toLowerCase() || undefined, base: base || undefined };
-    onstarted(await http.request<PullReport>('POST', '/api/models/pull', { ...wanted, ...more }));
+    onstarted(await http.pullModel({ ...wanted, ...more }));
   }
 </script>
 

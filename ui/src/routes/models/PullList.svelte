@@ -34,7 +34,7 @@
   const cancelling = createAction();
 
   async function load(): Promise<PullReport[]> {
-    const pulls = await http.request<PullReport[]>('GET', '/api/models/pulls');
+    const pulls = await http.pulls();
     for (const pull of pulls) if (isPulling(pull) || started.some(({ id }) => id === pull.id)) watched.add(pull.id);
     return pulls;
   }
@@ -55,7 +55,7 @@
     if (resumesAt !== undefined) return { kind: 'retrying', text: `rate limited until ${clock(resumesAt, now.current, 'seconds')}` };
     return { kind: 'running', text: size === null ? 'contacting the server' : `downloading ${bytes(received)} of ${bytes(size)} (${percent(received, size)})` };
   }
-  const cancel = ({ id }: PullReport): Promise<boolean> => cancelling.run(() => http.request('POST', `/api/models/pulls/${encodeURIComponent(id)}/cancel`));
+  const cancel = ({ id }: PullReport): Promise<boolean> => cancelling.run(() => http.cancelPull(id));
 </script>
 
 {#if shown.length > 0}

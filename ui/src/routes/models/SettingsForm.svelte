@@ -11,7 +11,6 @@
   import NumberField from '../../parts/NumberField.svelte';
   import SelectField from '../../parts/SelectField.svelte';
   import TextField from '../../parts/TextField.svelte';
-  import { modelPath } from './model-state.ts';
   import { SAMPLING_FIELDS, SAMPLING_KEYS } from './sampling-fields.ts';
   import { changeOf, fitQueryOf, valuesOf } from './settings-form.ts';
 
@@ -38,7 +37,7 @@
     values = valuesOf(report);
   }
   async function save(): Promise<void> {
-    fill({ ...model, ...(await http.request<Partial<ModelReport>>('PUT', `${modelPath(model.name)}/settings`, change)) });
+    fill({ ...model, ...(await http.configureModel(model.name, change)) });
     hasSaved = true;
   }
 </script>

@@ -92,7 +92,3 @@ export function exampleRequest(model: string, kind: ModelKind): ApiRequest {
   const { path, body } = EXAMPLES[kind];
   return { path, body: { model, ...body } };
 }
-
-export function modelPath(model: string): string {
-  return `/api/models/${encodeURIComponent(model)}`;
-}

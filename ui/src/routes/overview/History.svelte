@@ -1,6 +1,7 @@
 <script lang="ts">
-  import type { GridHistory, HistorySpan } from '#contract/api/history.ts';
+  import type { HistorySpan } from '#contract/api/history.ts';
 
+  import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
@@ -18,7 +19,8 @@
   const REFRESH_MS = 5_000;
   const query = useQuery({ span: param.oneOf(names, 'hour') });
   const span = $derived(query.current.span);
-  const history = usePolled<GridHistory>(() => `/api/history?span=${span}`, REFRESH_MS);
+  const { http } = useSession();
+  const history = usePolled(http.history, () => [span], REFRESH_MS);
   const columns = $derived({
     time: ([, time]: [number, number]) => csvTime(time),
     ...Object.fromEntries(Object.entries(history.value?.series ?? {}).map(([name, values]) => [name, ([n]: [number, number]) => values[n]])),

@@ -1,8 +1,6 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import type { UsageReport } from '#contract/api/usage.ts';
-  import type { ModelReport } from '#contract/inference/models.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
@@ -32,7 +30,7 @@
   /** A grid with more jobs is not new. */
   const MAX_GUIDE_JOBS = 5;
 
-  const models = usePolled<ModelReport[]>(() => '/api/models', REFRESH_MS);
+  const models = usePolled(session.http.models, () => [], REFRESH_MS);
   let missing = $state.raw<GridState['missing']>([]);
   const readiness = poll(session.timing, {
     what: 'The coordinator reported its readiness',
@@ -59,7 +57,7 @@
   const isNew = $derived(isLoaded && (isEmpty || (!isGuideHidden && rows.length <= MAX_GUIDE_JOBS)));
 
   // Summing the usage is expensive once there is much of it, so polling ends with the first entry.
-  const usage = usePolled<UsageReport[]>(() => (isNew && !hasChat ? '/api/usage' : null), REFRESH_MS);
+  const usage = usePolled(session.http.usage, () => (isNew && !hasChat ? [] : null), REFRESH_MS);
   const hasChat: boolean = $derived((usage.value?.length ?? 0) > 0);
   const hasJob = $derived(rows.some(({ state }) => state === 'done'));
   const isUsageKnown = $derived(usage.value !== null || usage.problem !== null);

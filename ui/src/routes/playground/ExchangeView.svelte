@@ -38,7 +38,7 @@
   };
 
   async function save(completion: string): Promise<void> {
-    saveJson(`receipt-${completion}.json`, await http.request('GET', `/api/receipts/${encodeURIComponent(completion)}`));
+    saveJson(`receipt-${completion}.json`, await http.completionReceipt(completion));
   }
 </script>
 

@@ -12,8 +12,8 @@ export interface ChatModel {
 }
 
 /** The models that generate text, loaded ones first. `/v1/models` does not report kinds, so without `mayReadReports` it lists all. */
-export async function listChatModels(http: Pick<GridHttp, 'models' | 'request'>, mayReadReports: boolean): Promise<ChatModel[]> {
-  if (!mayReadReports) return (await http.request<{ data: { id: string }[] }>('GET', '/v1/models')).data.map(({ id }) => ({ name: id }));
+export async function listChatModels(http: Pick<GridHttp, 'models' | 'callableModels'>, mayReadReports: boolean): Promise<ChatModel[]> {
+  if (!mayReadReports) return (await http.callableModels()).data.map(({ id }) => ({ name: id }));
   const models = (await http.models()).flatMap(({ name, facts, settings, replicas }) => {
     const mode = kindOf(facts);
     const isReady = replicas.some(({ state }) => state === 'ready');

@@ -44,7 +44,7 @@ export interface Playground {
 }
 
 export interface PlaygroundOptions {
-  readonly http: Pick<GridHttp, 'stream' | 'request'>;
+  readonly http: Pick<GridHttp, 'openCompletion' | 'completionReceipt'>;
   readonly timing: Timing;
   readonly store: ConversationStore;
   readonly verifier: Pick<Verifier, 'verifyCompletion'>;
@@ -152,7 +152,7 @@ export function createPlayground({ http, timing, store, verifier, gridKey, newId
 
   async function fetchReceipt(completion: string, delays = RECEIPT_DELAYS_MS): Promise<unknown> {
     try {
-      return await http.request('GET', `/api/receipts/${encodeURIComponent(completion)}`);
+      return await http.completionReceipt(completion);
     } catch (error) {
       if (!(error instanceof GridProblem) || error.problem.code !== 'NOT_FOUND') throw error;
       const [delay, ...later] = delays;

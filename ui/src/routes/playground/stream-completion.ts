@@ -22,7 +22,7 @@ const MIN_SPAN_MS = 50;
 const INTERRUPTED = { code: 'INTERRUPTED', message: 'The connection ended before the reply was complete.', fix: 'Send the message again.' };
 
 export interface StreamOptions {
-  readonly http: Pick<GridHttp, 'stream'>;
+  readonly http: Pick<GridHttp, 'openCompletion'>;
   readonly now: () => number;
   readonly signal: AbortSignal;
   /** Called with the reply so far. Its `end` is `stopped` until the stream is complete. */
@@ -41,7 +41,7 @@ export function emptyReply(model: string): Reply {
  */
 export async function streamCompletion({ path, body }: ApiRequest, { http, now, signal, onChange }: StreamOptions): Promise<Reply> {
   const sentAt = now();
-  const response = await http.stream(`/v1/${path}`, { ...body, stream: true, stream_options: { include_usage: true } }, signal);
+  const response = await http.openCompletion(path, { ...body, stream: true, stream_options: { include_usage: true } }, signal);
   const [device, completion] = [response.headers.get('x-corpgrid-device'), response.headers.get('x-corpgrid-receipt')];
   let reply: Reply = { ...emptyReply(String(body['model'])), device, completion };
   let [lastMs, isCut] = [0, false];

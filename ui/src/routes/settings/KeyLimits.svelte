@@ -1,6 +1,8 @@
 <script lang="ts">
   import { onMount } from 'svelte';
 
+  import type { KeyLimits } from '#contract/api/usage.ts';
+
   import { useSession } from '../../app/context.ts';
   import { createAction } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
@@ -13,15 +15,14 @@
   const { id, onclose }: { id: string; onclose: () => void } = $props();
   const { http } = useSession();
 
-  type Limits = Record<'requestsPerMinute' | 'tokensPerMinute' | 'monthlyTokens', number | null>;
-  const path = $derived(`/api/keys/${id}/limits`);
   const loading = createAction();
-  let limits = $state<Limits | null>(null);
-  onMount(() => void loading.run(async () => (limits = await http.request<Limits>('GET', path))));
+  let limits = $state<KeyLimits | null>(null);
+  onMount(() => void loading.run(async () => (limits = await http.keyLimits(id))));
 </script>
 
 {#if limits}
-  <Form submit="Save" onsubmit={() => http.request('PUT', path, limits).then(onclose)} oncancel={onclose}>
+  {@const edited = limits}
+  <Form submit="Save" onsubmit={() => http.setKeyLimits(id, edited).then(onclose)} oncancel={onclose}>
     <p class="quiet">These limits apply to requests to models.</p>
     <NumberField label="Requests per minute" name="requestsPerMinute" placeholder="no limit" min={1} bind:value={limits.requestsPerMinute} />
     <NumberField label="Tokens per minute" name="tokensPerMinute" placeholder="no limit" min={1} bind:value={limits.tokensPerMinute} />

@@ -36,7 +36,7 @@
   ] as const;
 
   const query = useQuery({ state: param.oneOf(['valid', 'all'], 'valid'), find: param.text() });
-  const polled = usePolled<readonly KeySummary[]>(() => '/api/keys', POLL_MS);
+  const polled = usePolled(session.http.keys, () => [], POLL_MS);
   const stateOf = (key: KeySummary) => keyState(key, now.current);
 
   /** As in `corpgrid keys list`, ended browser sessions are left out. */
@@ -68,7 +68,7 @@
     confirm.open();
   }
   async function revoke(): Promise<void> {
-    await session.http.request('POST', `/api/keys/${revoking?.id}/revoke`);
+    if (revoking) await session.http.revokeKey(revoking.id);
     polled.refresh();
   }
 </script>

@@ -1,6 +1,5 @@
 <script lang="ts">
   import { type Role, ROLES } from '#contract/api/access.ts';
-  import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
@@ -15,7 +14,7 @@
   const { oncreated, onclose }: { oncreated: () => void; onclose: () => void } = $props();
   const { http } = useSession();
   const id = $props.id();
-  const tenants = usePolled<readonly TenantSummary[]>(() => '/api/tenants', 60_000);
+  const tenants = usePolled(http.tenants, () => [], 60_000);
 
   let name = $state('');
   let tenant = $state('default');
@@ -30,7 +29,7 @@
   async function create(): Promise<void> {
     const patterns = callsModels ? models.split(',').map((model) => model.trim()).filter(Boolean) : [];
     const body = { name: name.trim(), tenant: tenant.trim(), role, ...(days !== null && { ttlSeconds: days * 86_400 }), ...(patterns.length > 0 && { models: patterns }) };
-    secret = (await http.request<{ key: string }>('POST', '/api/keys', body)).key;
+    secret = (await http.createKey(body)).key;
     oncreated();
   }
 </script>

@@ -19,8 +19,8 @@
   let secret = $state<string | null>(null);
 
   async function create(): Promise<void> {
-    const body = { name: name.trim(), uses, ttlSeconds: (hours ?? 0) * 3_600, trusted, pools: namesOf(pools), ...(owner.trim() !== '' && { owner: owner.trim() }) };
-    secret = (await http.request<{ token: string }>('POST', '/api/tokens', body)).token;
+    const body = { name: name.trim(), uses: uses ?? 0, ttlSeconds: (hours ?? 0) * 3_600, trusted, pools: namesOf(pools), ...(owner.trim() !== '' && { owner: owner.trim() }) };
+    secret = (await http.createToken(body)).token;
     oncreated();
   }
 </script>

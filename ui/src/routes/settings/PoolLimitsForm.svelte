@@ -28,7 +28,7 @@
       hours: draft.hours.trim() || null,
       ownerAny: draft.forbids ? 'forbid' : null,
     };
-    await http.request('PUT', `/api/pools/${encodeURIComponent(pool.name)}`, { limits });
+    await http.changePool(pool.name, { limits });
     onsaved();
     onclose();
   }

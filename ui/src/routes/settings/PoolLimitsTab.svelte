@@ -2,6 +2,7 @@
   import { limitWords } from '#contract/agent/machine-limits.ts';
   import type { PoolSummary } from '#contract/api/pools.ts';
 
+  import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Modal from '../../parts/Modal.svelte';
@@ -9,7 +10,8 @@
   import Skeleton from '../../parts/Skeleton.svelte';
   import PoolLimitsForm from './PoolLimitsForm.svelte';
 
-  const polled = usePolled<readonly PoolSummary[]>(() => '/api/pools', 10_000);
+  const { http } = useSession();
+  const polled = usePolled(http.pools, () => [], 10_000);
   let edited = $state.raw<PoolSummary | null>(null);
 </script>
 

@@ -27,7 +27,7 @@
     if (!TenantName.safeParse(name).success) {
       throw new GridProblem({ code: 'BAD_REQUEST', path: 'name', message: 'This is not a valid name.', fix: 'Use lower-case letters, digits and hyphens, and begin with a letter or digit.' });
     }
-    if ((await http.request<TenantSummary[]>('GET', '/api/tenants')).some((known) => known.name === name)) {
+    if ((await http.tenants()).some((known) => known.name === name)) {
       throw new GridProblem({ code: 'CONFLICT', path: 'name', message: `The tenant ${name} exists already.`, fix: 'Choose another name, or edit that tenant.' });
     }
   }
@@ -35,7 +35,7 @@
   async function save(): Promise<void> {
     const { name, ...policy } = { ...draft, pools: pools === poolsBefore ? undefined : namesOf(pools) };
     if (tenant === null) await checkNewName(name.trim());
-    await http.request('PUT', `/api/tenants/${name.trim()}`, { ...policy, cacheSeconds: cacheHours === null ? null : Math.round(cacheHours * 3_600), eraseAfterJob });
+    await http.setTenant(name.trim(), { ...policy, allowHosts: policy.allowHosts && [...policy.allowHosts], pools: policy.pools && [...policy.pools], cacheSeconds: cacheHours === null ? null : Math.round(cacheHours * 3_600), eraseAfterJob });
     onsaved();
     onclose();
   }

@@ -2,6 +2,7 @@
   import { cacheWords } from '#contract/api/cache-words.ts';
   import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 
+  import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import { count } from '../../parts/format.ts';
@@ -11,7 +12,8 @@
   import CreateButton from './CreateButton.svelte';
   import TenantForm from './TenantForm.svelte';
 
-  const polled = usePolled<readonly TenantSummary[]>(() => '/api/tenants', 10_000);
+  const { http } = useSession();
+  const polled = usePolled(http.tenants, () => [], 10_000);
   let edited = $state.raw<TenantSummary | null>(null);
 
   const quota = (limit: number | null): string => (limit === null ? 'no limit' : count(limit));

@@ -12,7 +12,7 @@
   import NewToken from './NewToken.svelte';
 
   const { http } = useSession();
-  const polled = usePolled<readonly TokenSummary[]>(() => '/api/tokens', 10_000);
+  const polled = usePolled(http.tokens, () => [], 10_000);
 
   let revoking = $state.raw<TokenSummary | null>(null);
   let confirm: Confirm;
@@ -22,7 +22,7 @@
     confirm.open();
   }
   async function revoke(): Promise<void> {
-    await http.request('POST', `/api/tokens/${revoking?.id}/revoke`);
+    if (revoking) await http.revokeToken(revoking.id);
     polled.refresh();
   }
 </script>

@@ -36,7 +36,7 @@
     confirm.open();
   }
   async function pardon(): Promise<void> {
-    await http.request('POST', `/api/devices/${encodeURIComponent(pardoning?.device ?? '')}/pardon`, { app: pardoning?.app });
+    if (pardoning) await http.pardon(pardoning.device, pardoning.app);
     onchanged();
   }
 </script>

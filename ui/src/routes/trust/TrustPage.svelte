@@ -1,6 +1,5 @@
 <script lang="ts">
-  import type { TrustReport } from '#contract/api/trust-report.ts';
-
+  import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
@@ -10,7 +9,8 @@
 
   /** The report scans the votes of recent jobs. */
   const POLL_MS = 15_000;
-  const report = usePolled<TrustReport>(() => '/api/trust', POLL_MS);
+  const { http } = useSession();
+  const report = usePolled(http.trust, () => [], POLL_MS);
 </script>
 
 <div class="page">

@@ -3,7 +3,6 @@
 
   import type { ProblemJson } from '#contract/api/live.ts';
   import { PublicKey } from '#contract/primitives.ts';
-  import type { SignedKeyList } from '#contract/receipts/former-keys.ts';
 
   import { useSession } from '../../app/context.ts';
   import { tolerantStorage } from '../../app/storage.ts';
@@ -52,7 +51,7 @@
     const cancel = timing.after(DELAY_MS, async () => {
       try {
         const isOwn = options.gridKey === ownKey;
-        const formerKeys = isOwn ? await http.request<SignedKeyList>('GET', '/api/log/keys').catch(() => undefined) : undefined;
+        const formerKeys = isOwn ? await http.formerKeys().catch(() => undefined) : undefined;
         if (!isCurrent) return;
         const found = await verifier.verifyFiles(chosen, { ...options, formerKeys }, (done) => void (isCurrent && progress !== null && (progress = done)));
         const unchecked = formerKeys === undefined && found.valid > 0 && !found.hasCompletion ? ['revoked device keys were not checked'] : [];

@@ -1,5 +1,4 @@
 import type { ProblemJson } from '#contract/api/live.ts';
-import type { LogPage } from '#contract/api/shard-reports.ts';
 
 import type { GridHttp } from '../../../live/grid-http.ts';
 import { asProblem, isTransient, RETRY_MS, UNREACHABLE } from '../../../live/problem.ts';
@@ -18,7 +17,7 @@ export interface LogView {
 }
 
 export interface FollowOptions {
-  readonly http: Pick<GridHttp, 'request'>;
+  readonly http: Pick<GridHttp, 'logs'>;
   readonly timing: Timing;
   readonly job: string;
   /** Null: all shards, or both streams. */
@@ -32,7 +31,7 @@ export interface FollowOptions {
 /** Reads a job's logs, and polls for more until the job has ended. Returns the function that stops it. */
 export function followLogs({ http, timing, job, shard, stream, isOpen, onView }: FollowOptions): () => void {
   const buffer = new LogBuffer();
-  const query = new URLSearchParams({ order: 'arrival', ...(shard !== null && { shard: String(shard) }), ...(stream && { stream }) });
+  let after: string | undefined;
   const stopped = new AbortController();
   const sleep = (ms: number): Promise<void> => new Promise((resolve) => timing.after(ms, resolve));
   const show = (isLoading: boolean, problem: ProblemJson | null = null): void => {
@@ -41,8 +40,8 @@ export function followLogs({ http, timing, job, shard, stream, isOpen, onView }:
 
   /** Resolves to whether the page had entries. */
   async function readPage(): Promise<boolean> {
-    const { entries, next } = await http.request<LogPage>('GET', `/api/jobs/${job}/logs?${query.toString()}`);
-    query.set('after', next);
+    const { entries, next } = await http.logs(job, { order: 'arrival', shard: shard ?? undefined, stream: stream ?? undefined, after });
+    after = next;
     let sliceStart = timing.now();
     for (const entry of entries) {
       if (stopped.signal.aborted) break;

@@ -18,12 +18,12 @@ export interface ShardOutput {
 }
 
 async function* chunksOf(
-  http: Pick<GridHttp, 'open'>,
+  http: Pick<GridHttp, 'output' | 'failedFiles'>,
   job: string,
   { shard, outputBase64, failedOutput }: ShardReport,
 ): AsyncGenerator<Uint8Array> {
   if (outputBase64 !== undefined) return yield fromBase64(outputBase64);
-  const reader = (await http.open(`/api/jobs/${job}/shards/${shard}/${failedOutput ? 'failed-files' : 'output'}`)).body?.getReader();
+  const reader = (await (failedOutput ? http.failedFiles(job, shard) : http.output(job, shard))).body?.getReader();
   try {
     for (let next = await reader?.read(); next?.done === false; next = await reader?.read()) yield next.value;
   } finally {
@@ -46,7 +46,12 @@ async function readStart(name: string | null, size: number, chunks: AsyncIterabl
 }
 
 /** Reads a shard's standard output, or the list of its output files and the file `wanted` (default: the first). */
-export async function readOutput(http: Pick<GridHttp, 'open'>, job: string, report: ShardReport, wanted: string): Promise<ShardOutput> {
+export async function readOutput(
+  http: Pick<GridHttp, 'output' | 'failedFiles'>,
+  job: string,
+  report: ShardReport,
+  wanted: string,
+): Promise<ShardOutput> {
   const chunks = chunksOf(http, job, report);
   if (report.outputPatterns === undefined)
     return { files: null, path: null, shown: await readStart(null, report.output?.size ?? 0, chunks) };

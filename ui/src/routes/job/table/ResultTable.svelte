@@ -1,6 +1,5 @@
 <script lang="ts">
   import type { JobSummary } from '#contract/api/live.ts';
-  import type { ResultTable } from '#contract/api/result-table.ts';
   import { fileNameOf } from '#contract/jobs/results-layout.ts';
 
   import { useNow, useSession } from '../../../app/context.ts';
@@ -27,10 +26,9 @@
   const query = useQuery({ sort: param.text(), desc: param.flag(), find: param.text() });
   const { sort, desc, find } = $derived(query.current);
 
-  const route = $derived(`/api/jobs/${summary.id}/table`);
   const table = loaded(
     () => (summary.state === 'running' ? String(Math.floor(now.current / REFRESH_MS)) : summary.state),
-    () => http.request<ResultTable>('GET', `${route}?limit=${MAX_ROWS}`),
+    () => http.table(summary.id, MAX_ROWS),
   );
   const all = $derived(table.value?.rows ?? []);
   const columns = $derived(
@@ -51,7 +49,7 @@
 
   const action = createAction();
   async function save(): Promise<void> {
-    saveFile(`${fileNameOf(summary.name)}.csv`, await (await http.open(`${route}?format=csv`)).blob());
+    saveFile(`${fileNameOf(summary.name)}.csv`, await (await http.openTable(summary.id, 'csv')).blob());
   }
 </script>
 

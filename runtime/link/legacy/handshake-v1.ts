@@ -15,7 +15,7 @@ import {
   writeHandshake,
   type Asked,
   type Challenge,
-} from './handshake.ts';
+} from '../handshake.ts';
 
 /**
  * Hello and welcome of version 1, for peers one release back:

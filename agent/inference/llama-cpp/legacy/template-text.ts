@@ -2,7 +2,7 @@ import { Template } from '@huggingface/jinja';
 
 import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
 
-import { leadIn, type Place, thinkingParameters, type ReasoningForm } from '../reasoning.ts';
+import { leadIn, type Place, thinkingParameters, type ReasoningForm } from '../../reasoning.ts';
 
 /**
  * Renders a chat template as its model was trained on it, reasoning included. The template is rendered with placeholders, which are

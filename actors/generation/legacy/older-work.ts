@@ -1,0 +1,39 @@
+import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+
+import type { Work } from '../generation-work.ts';
+
+/**
+ * The same work for older agents, which sample differently and do not separate reasoning. A completion stays with one kind of agent: an
+ * audit repeats all of its sampling, and a continuation counts the characters of its text. Null if it needs nothing that older agents lack.
+ */
+export function asOlderAgentsDo(work: Work): Work | null {
+  if (!('request' in work)) return withoutTruncation(work.task);
+  if (work.request.toolUse?.freeArguments === true) {
+    const { freeArguments: _freeArguments, ...toolUse } = work.request.toolUse;
+    return { request: { ...work.request, toolUse } };
+  }
+  if (work.request.nativeTemplate === true) return withGenericTemplate(work.request);
+  const { continuesPrompt, ...withoutSpace } = work.request;
+  if (continuesPrompt === true) return { request: withoutSpace };
+  const { thinking, messages, ...request } = work.request;
+  const { unsortedDraws, ...sampling } = request.sampling;
+  if (unsortedDraws !== true && thinking !== 'auto') return null;
+  // A request that sets a reasoning effort must not get a different one.
+  if (thinking !== 'auto') return { request: { ...work.request, sampling } };
+  const plain = messages?.map(({ thoughts: _thoughts, ...message }) => message);
+  return { request: { ...request, ...(plain && { messages: plain }), sampling } };
+}
+
+/** An older agent reads each input in full, and refuses one that exceeds the context. */
+function withoutTruncation(task: ModelTask): Work | null {
+  if (!('truncation' in task)) return null;
+  const { truncation: _truncation, ...whole } = task;
+  return { task: whole };
+}
+
+/** Null if the request has template variables, which older agents cannot pass on. Its `grammar` enforces strict tools there. */
+function withGenericTemplate({ nativeTemplate: _nativeTemplate, toolUse, ...request }: GenerationRequest): Work | null {
+  if (request.templateArguments !== undefined) return null;
+  if (toolUse === undefined) return { request };
+  return { request: { ...request, toolUse: { ...toolUse, tools: toolUse.tools.map(({ strict: _strict, ...tool }) => tool) } } };
+}

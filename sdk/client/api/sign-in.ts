@@ -1,0 +1,15 @@
+import type { SignInMethods } from '#contract/api/access.ts';
+
+import type { Transport } from './transport.ts';
+
+/** The routes by which a browser gets and ends a session. Only `signOut` needs a key, so they are not part of `GridApi`. */
+export function signInRoutes(json: Transport['json']) {
+  const post = <T>(path: string, body: object = {}) => json({ method: 'POST', path, body }) as Promise<T>;
+  return {
+    methods: () => json({ path: '/api/sign-in' }) as Promise<SignInMethods>,
+    redeemCode: (code: string) => post<{ key: string }>('/api/sign-in', { code }),
+    startOidc: () => post<{ url: string; verifier: string }>('/api/sign-in/oidc/start'),
+    finishOidc: (query: string, verifier: string) => post<{ key: string }>('/api/sign-in/oidc', { query, verifier }),
+    signOut: () => post<unknown>('/api/sign-out'),
+  };
+}
