@@ -33,13 +33,10 @@ export interface LeftOut {
 
 /** One line for each reason. */
 export function leftOutLines(leftOut: readonly LeftOut[]): string[] {
-  return Array.from(
-    Map.groupBy(leftOut, ({ reason }) => reason),
-    ([reason, entries]) => {
-      const paths = listed(entries.map(({ path }) => path));
-      return entries.length === 1 ? `left out: ${paths} ${reason}` : `left out: ${paths} (each ${reason})`;
-    },
-  );
+  return Array.from(new Set(leftOut.map(({ reason }) => reason)), (reason) => {
+    const paths = leftOut.filter((each) => each.reason === reason).map(({ path }) => path);
+    return paths.length === 1 ? `left out: ${listed(paths)} ${reason}` : `left out: ${listed(paths)} (each ${reason})`;
+  });
 }
 
 /** One thing that the user asked to upload: the module, the working directory, a shared input, or the inputs of the shards. */
