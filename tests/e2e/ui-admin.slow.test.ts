@@ -153,7 +153,7 @@ describeRealGridUi('the shell and the administration pages', (ui) => {
   });
 
   it.each([
-    ['admin', true, ['API keys', 'Enrolment tokens', 'Tenants', 'Account']],
+    ['admin', true, ['API keys', 'Enrolment tokens', 'Tenants', 'Pools', 'Pool limits', 'Account']],
     ['submitter', false, ['Account']],
     ['viewer', false, ['Account']],
   ])('shows the role %s only what it may use', async (role, isAdmin, tabs) => {

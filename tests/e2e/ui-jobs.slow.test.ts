@@ -92,7 +92,7 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     const hold = await submit({ name: 'prepare', run: ['sleep', '600'] });
     const split = await submit({ name: 'split', run: 'touch a b c', outputs: '*', workdir: false });
     const sum = await submit({ name: 'sum', from: split, shards: { each: '*' }, run: 'echo 1 > {name}.sum', outputs: '*.sum' });
-    const merge = await submit({ name: MARKUP, from: [sum, split], needs: [hold], shards: { each: '*.sum' }, run: ['true'] });
+    const merge = await submit({ name: '<b>merge</b>', from: [sum, split], needs: [hold], shards: { each: '*.sum' }, run: ['true'] });
     const page = await go(`/jobs/${merge}`);
     const steps = page.getByRole('list', { name: 'Steps' });
     await steps.getByRole('link', { name: 'sum done, 3 of 3 shards' }).waitFor();
