@@ -39,7 +39,7 @@ describe('requests for environments', () => {
   });
 
   test('the id depends on the tenant, and not on the order of packages', () => {
-    const idOf = (tenant: string, conda: string[]): string => environmentId(tenant, { request: { conda }, platform: 'linux-x64' });
+    const idOf = (tenant: string, conda: string[]): string => environmentId({ tenant }, { request: { conda }, platform: 'linux-x64' });
     expect(idOf('a', ['x', 'y'])).toBe(idOf('a', ['y', 'x']));
     expect(idOf('a', ['x'])).not.toBe(idOf('b', ['x']));
   });
