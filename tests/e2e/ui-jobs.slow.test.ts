@@ -119,6 +119,17 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await other.getByRole('heading', { name: 'split' }).waitFor();
   });
 
+  it('retry a shard with a longer time limit', async () => {
+    const id = await submit({ name: 'slow', run: ['sleep', '2'], limits: { timeoutSeconds: 1 } });
+    await followJob(grid.client, id);
+    const page = await go(`/jobs/${id}`);
+    await page.getByRole('button', { name: 'Retry with changes' }).click();
+    await page.getByLabel('Time in minutes').fill('1');
+    await checkView(page, 'retry-dialog');
+    await page.getByRole('button', { name: 'Start the new job' }).click();
+    await page.getByText('1 of 1 accepted').waitFor();
+  });
+
   it('say why jobs wait, as the CLI does, and export the list', async () => {
     const ahead = await submit({ name: 'long render', run: ['sh', '-c', 'echo progress 40% >&2; sleep 600'], shards: { count: 2 } });
     await expect.poll(async () => (await grid.client.job(ahead)).counts.leased).toBe(2);
