@@ -77,10 +77,12 @@ describe('summarizeActors', () => {
 
   it('keeps the last 50 crashes, also of actors that were not restarted', async () => {
     const { crashes, refs } = await fleet(60);
-    for (const [n, ref] of refs.entries()) ref.crash(`number ${n}`);
-    await expect
-      .poll(() => crashes.list()[0])
-      .toMatchObject({ path: '/devices/Dev-59', during: 'crash', error: 'Error: number 59', outcome: 'stop' });
+    // One after another, because different actors handle their messages in no fixed order.
+    for (const [n, ref] of refs.entries()) {
+      ref.crash(`number ${n}`);
+      await expect.poll(() => crashes.list()[0]?.path, { interval: 1 }).toBe(`/devices/Dev-${n}`);
+    }
+    expect(crashes.list()[0]).toMatchObject({ path: '/devices/Dev-59', during: 'crash', error: 'Error: number 59', outcome: 'stop' });
     expect(crashes.list()).toHaveLength(50);
   });
 });
