@@ -1,0 +1,27 @@
+"""Runs Python functions on a CorpGrid cluster."""
+
+from ._errors import (
+    AuthenticationError,
+    BusyError,
+    ConfigurationError,
+    ConflictError,
+    ForbiddenError,
+    GridError,
+    NotFoundError,
+    NotReproducibleError,
+    TooLargeError,
+    UnreachableError,
+)
+
+__all__ = [
+    "AuthenticationError",
+    "BusyError",
+    "ConfigurationError",
+    "ConflictError",
+    "ForbiddenError",
+    "GridError",
+    "NotFoundError",
+    "NotReproducibleError",
+    "TooLargeError",
+    "UnreachableError",
+]

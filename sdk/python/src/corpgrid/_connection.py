@@ -1,0 +1,262 @@
+"""Requests to the grid's REST API, and transfers of objects."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json as jsonlib
+import os
+import selectors
+import socket
+import threading
+import time
+from collections.abc import Callable, Mapping
+from http.client import HTTPException
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
+
+from ._credentials import find_credentials, origin_of
+from ._errors import GridError, TooLargeError, UnreachableError, error_of_problem, grid_error
+from ._sockets import Channel, open_channel, proxy_for
+
+T = TypeVar("T")
+
+OBJECT_LIMIT = 4096 * 2**20
+TIMEOUT_SECONDS = 60.0
+"""The longest silence during a request."""
+TRANSFER_TIMEOUT_SECONDS = 300.0
+OUTAGE_SECONDS = 60.0
+"""How long `retrying` waits for the grid. A coordinator that restarts is back within seconds."""
+_IDLE_SECONDS = 30
+"""Less than the time after which the coordinator closes an idle connection, so that no request meets that moment."""
+_PIECE_BYTES = 2**20
+
+
+class Connection:
+    """The API of one grid. Threads may share it; each request in progress has its own kept-alive socket.
+
+    `url`, `key` and `pin` default to CORPGRID_URL, CORPGRID_KEY and CORPGRID_PIN, and then to the login that `corpgrid login` or
+    `corpgrid up` has stored. `url` may list several coordinators, with commas. Every failure is a GridError.
+    """
+
+    def __init__(self, url: str | None = None, key: str | None = None, pin: str | None = None) -> None:
+        self._credentials = find_credentials(url, key, pin)
+        self.url = self._credentials.urls[0]
+        """The coordinator that answered last."""
+        self._has_answered = False
+        self._closed = threading.Event()
+        self._lock = threading.Lock()
+        self._process = os.getpid()
+        self._idle: dict[str, list[Channel]] = {}
+        self._busy: set[Channel] = set()
+
+    def __enter__(self) -> Connection:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def request(self, method: str, path: str, json: Any = None, *, timeout: float = TIMEOUT_SECONDS) -> Any:
+        """Sends `json`, unless it is None, and returns the parsed response. It is sent once; see `retrying`."""
+        body = None if json is None else jsonlib.dumps(json, separators=(",", ":")).encode()
+        answer = self.request_bytes(method, path, body, content_type="application/json", timeout=timeout)
+        try:
+            return jsonlib.loads(answer) if answer else None
+        except ValueError:
+            raise grid_error("UNREACHABLE", f"the server at {self.url} is not a grid", path="url", fix="check the address") from None
+
+    def request_bytes(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None = None,
+        *,
+        content_type: str = "application/octet-stream",
+        timeout: float = TIMEOUT_SECONDS,
+    ) -> bytes:
+        """Like `request`, with raw bodies."""
+        headers = {"authorization": f"Bearer {self._credentials.key}", **({} if body is None else {"content-type": content_type})}
+        return self._send(method, path, headers, body, timeout)
+
+    def upload(self, data: bytes | bytearray | memoryview) -> str:
+        """Stores an object unless the grid has it, and returns its SHA-256 in hex. It survives a restart of the coordinator."""
+        view = memoryview(data).cast("B")
+        if len(view) > OBJECT_LIMIT:
+            raise TooLargeError("TOO_LARGE", f"{len(view):,} bytes exceed the limit of 4 GiB for one object", fix="send the data in parts")
+        sha256 = hashlib.sha256(view).hexdigest()
+
+        def send() -> None:
+            offer = self.request("POST", "/api/objects", {"sha256": sha256, "size": len(view)})
+            if offer["state"] != "present":
+                self._send("PUT", offer["put"]["url"], offer["put"]["headers"], view, TRANSFER_TIMEOUT_SECONDS)
+
+        self.retrying(send)
+        return sha256
+
+    def download(self, sha256: str, source: str | Mapping[str, Any]) -> bytes:
+        """Returns the object with this hash, from a route such as /api/jobs/ID/shards/N/output or from a signed request of the grid."""
+        if isinstance(source, str):
+            data = self.retrying(lambda: self.request_bytes("GET", source, timeout=TRANSFER_TIMEOUT_SECONDS))
+        else:
+            data = self.retrying(lambda: self._send("GET", source["url"], source["headers"], None, TRANSFER_TIMEOUT_SECONDS))
+        if hashlib.sha256(data).hexdigest() != sha256:
+            fix = "an admin can find damaged objects with `corpgrid objects verify`"
+            raise grid_error("HASH_MISMATCH", f"the downloaded data does not have the SHA-256 {sha256}", fix=fix)
+        return data
+
+    def retrying(self, call: Callable[[], T], on_unreachable: Callable[[], object] | None = None) -> T:
+        """Repeats an idempotent call through an outage of up to a minute. It gives up at once if the grid has never answered."""
+        deadline, pause = None, 0.1
+        while True:
+            try:
+                return call()
+            except UnreachableError:
+                deadline = deadline or time.monotonic() + OUTAGE_SECONDS
+                if not self._has_answered or self._closed.is_set() or time.monotonic() > deadline:
+                    raise
+            if on_unreachable is not None:
+                on_unreachable()
+            self._closed.wait(pause)
+            pause = min(pause * 1.5, 1)
+
+    def close(self) -> None:
+        """Closes all sockets. Requests in progress in other threads, and later ones, raise UnreachableError."""
+        self._leave_parent()
+        with self._lock:
+            self._closed.set()
+            for channel in self._busy:
+                with contextlib.suppress(OSError, TypeError):
+                    # The method of the plain socket, because that of a TLS socket drops state that the reading thread uses.
+                    socket.socket.shutdown(channel.http.sock, socket.SHUT_RDWR)
+            for channels in self._idle.values():
+                while channels:
+                    channels.pop().http.close()
+
+    def _send(self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview | None, timeout: float) -> bytes:
+        """`target` is a path of the grid, or a whole signed URL. A GET may fail over, and any request that was not sent."""
+        if not target.startswith("/"):
+            origin, parts = origin_of(target), urlsplit(target)
+            return self._exchange(origin, self._take(origin), method, f"{parts.path}?{parts.query}", headers, body, timeout)
+        current = self.url
+        origins = [current, *(url for url in self._credentials.urls if url != current)]
+        while True:
+            origin, channel = origins.pop(0), None
+            try:
+                channel = self._take(origin)
+                answer = self._exchange(origin, channel, method, target, headers, body, timeout)
+            except UnreachableError:
+                if not origins or (channel is not None and method != "GET"):
+                    raise
+            else:
+                self.url, self._has_answered = origin, True
+                return answer
+
+    def _exchange(
+        self,
+        origin: str,
+        channel: Channel,
+        method: str,
+        path: str,
+        headers: Mapping[str, str],
+        body: bytes | memoryview | None,
+        timeout: float,
+    ) -> bytes:
+        is_reusable = False
+        try:
+            channel.http.sock.settimeout(timeout)
+            is_whole = _write(channel, method, path if channel.proxy_headers is None else origin + path, headers, body)
+            response = channel.http.getresponse()
+            answer = response.read()
+            # Proxies such as tinyproxy close the connection without announcing it.
+            is_reusable = is_whole and not response.will_close and channel.proxy_headers is None
+        except TimeoutError:
+            fix = "it may be busy and may still carry out the request: check before you retry"
+            raise grid_error("UNREACHABLE", f"the server at {origin} has not answered for {timeout:g} s", fix=fix) from None
+        except (OSError, HTTPException) as error:
+            message = f"the connection to {origin} broke before the response was complete"
+            raise grid_error("UNREACHABLE", message, fix="check the address, including http or https, and try again") from error
+        finally:
+            self._release(origin, channel, is_reusable)
+        if not 200 <= response.status < 300:
+            raise self._problem(origin, response.status, answer)
+        return answer
+
+    def _problem(self, origin: str, status: int, answer: bytes) -> GridError:
+        with contextlib.suppress(ValueError):
+            if (error := error_of_problem(jsonlib.loads(answer), origin)) is not None:
+                return error
+        if origin in self._credentials.urls:
+            return grid_error("UNREACHABLE", f"the server at {origin} is not a grid (HTTP {status})", path="url", fix="check the address")
+        message = f"the object store at {origin} refused the transfer (HTTP {status})"
+        return grid_error("UNREACHABLE" if status >= 500 else "BAD_REQUEST", message, fix="an admin can test it with `corpgrid doctor`")
+
+    def _take(self, origin: str) -> Channel:
+        self._leave_parent()
+        channel = self._take_idle(origin) or self._open(origin)
+        with self._lock:
+            if not self._closed.is_set():
+                self._busy.add(channel)
+                return channel
+        channel.http.close()
+        raise grid_error("UNREACHABLE", "the connection to the grid was closed")
+
+    def _take_idle(self, origin: str) -> Channel | None:
+        with self._lock:
+            if self._closed.is_set():
+                raise grid_error("UNREACHABLE", "the connection to the grid was closed")
+            idle = self._idle.get(origin)
+            while idle:
+                channel = idle.pop()
+                if time.monotonic() - channel.idle_since < _IDLE_SECONDS and not _is_readable(channel.http.sock):
+                    return channel
+                channel.http.close()
+        return None
+
+    def _open(self, origin: str) -> Channel:
+        is_grid = origin in self._credentials.urls
+        try:
+            return open_channel(origin, self._credentials.pins if is_grid else ())
+        except (OSError, HTTPException) as error:
+            proxy = proxy_for(origin)
+            via = f" (through the proxy {proxy.hostname}; a host listed in NO_PROXY is reached directly)" if proxy else ""
+            if not is_grid:
+                fix = "clients must be able to reach the grid's S3_ENDPOINT"
+                raise grid_error("UNREACHABLE", f"the object store at {origin} does not answer{via}: {error}", fix=fix) from None
+            fix = "check the address, including http or https, and that `corpgrid up` or `npm start` runs there"
+            message = f"no grid answers at {' or '.join(self._credentials.urls)}{via}: {error}"
+            raise grid_error("UNREACHABLE", message, path="url", fix=fix) from None
+
+    def _release(self, origin: str, channel: Channel, is_reusable: bool) -> None:
+        with self._lock:
+            self._busy.discard(channel)
+            if is_reusable and not self._closed.is_set():
+                channel.idle_since = time.monotonic()
+                self._idle.setdefault(origin, []).append(channel)
+            else:
+                channel.http.close()
+
+    def _leave_parent(self) -> None:
+        """After a fork, the sockets belong to the parent, and one of its threads may have held the lock."""
+        if self._process != os.getpid():
+            self._process, self._lock, self._idle, self._busy = os.getpid(), threading.Lock(), {}, set()
+
+
+def _write(channel: Channel, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview | None) -> bool:
+    """Returns False if the server closed the connection early. Its response then says why."""
+    all_headers = {name.lower(): value for name, value in {**headers, **(channel.proxy_headers or {})}.items()}
+    if body is not None:
+        all_headers["content-length"] = str(len(body))
+    # In pieces, because the timeout of a socket covers a whole `sendall`.
+    pieces = None if body is None else (memoryview(body)[at : at + _PIECE_BYTES] for at in range(0, len(body), _PIECE_BYTES))
+    try:
+        channel.http.request(method, target, pieces, all_headers)
+    except (BrokenPipeError, ConnectionResetError):
+        return False
+    return True
+
+
+def _is_readable(sock: socket.socket) -> bool:
+    """An idle socket is readable when the server has closed it."""
+    with getattr(selectors, "PollSelector", selectors.SelectSelector)() as selector:
+        selector.register(sock, selectors.EVENT_READ)
+        return bool(selector.select(0))

@@ -1,0 +1,85 @@
+"""The errors of the grid and of this client. The codes are those of docs/errors.md."""
+
+from __future__ import annotations
+
+from typing import Any
+
+
+class GridError(Exception):
+    """An expected failure. `code` is stable, `path` names the field or setting, and `fix` says what to do."""
+
+    def __init__(self, code: str, message: str, *, path: str | None = None, fix: str | None = None) -> None:
+        super().__init__(code, message)
+        self.code = code
+        self.message = message
+        self.path = path
+        self.fix = fix
+
+    def __str__(self) -> str:
+        return self.message if self.fix is None else f"{self.message}\nFix: {self.fix}"
+
+
+class ConfigurationError(GridError):
+    """The URL, the pin, the proxy or the stored login is invalid."""
+
+
+class AuthenticationError(GridError):
+    """The key is missing, wrong, expired or revoked."""
+
+
+class ForbiddenError(GridError):
+    """The key is valid, but its role or tenant does not allow the request."""
+
+
+class NotFoundError(GridError):
+    """The resource does not exist, or belongs to another tenant."""
+
+
+class ConflictError(GridError):
+    """The state of the resource does not allow the request."""
+
+
+class TooLargeError(GridError):
+    """Something exceeds the size limit that the message names."""
+
+
+class BusyError(GridError):
+    """The grid is at a limit. A later request may succeed."""
+
+
+class UnreachableError(GridError):
+    """The grid did not answer, or cannot work at the moment. It may still have carried out the request."""
+
+
+class NotReproducibleError(GridError):
+    """The workers cannot get the client's environment. The message names each package, and the reason."""
+
+
+_CLASSES: dict[str, type[GridError]] = {
+    "BAD_CONFIGURATION": ConfigurationError,
+    "BAD_URL": ConfigurationError,
+    "INSECURE_KEY": ConfigurationError,
+    "UNAUTHENTICATED": AuthenticationError,
+    "FORBIDDEN": ForbiddenError,
+    "NOT_FOUND": NotFoundError,
+    "CONFLICT": ConflictError,
+    "TOO_LARGE": TooLargeError,
+    "BUSY": BusyError,
+    "UNREACHABLE": UnreachableError,
+    "DATABASE": UnreachableError,
+}
+
+
+def grid_error(code: str, message: str, *, path: str | None = None, fix: str | None = None) -> GridError:
+    """An error of the class that belongs to `code`."""
+    return _CLASSES.get(code, GridError)(code, message, path=path, fix=fix)
+
+
+def error_of_problem(problem: Any, url: str) -> GridError | None:
+    """The error for a problem document of the grid at `url`; None if it is not one."""
+    fields = problem if isinstance(problem, dict) else {}
+    code, message, path, fix = (text if isinstance(text := fields.get(name), str) else None for name in ("code", "message", "path", "fix"))
+    if code is None or message is None:
+        return None
+    # A user with several grids needs to know which one refused the key.
+    return grid_error(code, f"{message} (from the grid at {url})" if code == "UNAUTHENTICATED" else message, path=path, fix=fix)
