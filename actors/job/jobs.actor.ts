@@ -49,6 +49,7 @@ export const jobsActor = defineActor({
     const auditSecret = await services.retrying(() => services.store.clusterSecret());
     const reports = createReportWriter({
       services,
+      now: () => context.clock.wall(),
       after: (ms, run) => context.after(ms, run),
       pipe: (work, then) => context.pipe(work, then),
     });

@@ -1,4 +1,6 @@
+import { claimUploads } from '#actors/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
+import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import type { Settled, Timer } from '#runtime/actor/actor.ts';
 import type { NewAttemptReport } from '#store/attempt-reports.ts';
 
@@ -12,7 +14,9 @@ const BATCH_BYTES = 8 * 1024 * 1024;
 const REPORT_BYTES = 512;
 
 export interface ReportWriterOptions {
-  readonly services: Pick<Services<'recordAttemptReports'>, 'store' | 'log'>;
+  readonly services: Pick<Services<'recordAttemptReports' | 'findJob' | 'grantObjects' | 'ownedObjects'>, 'store' | 'objects' | 'log'>;
+  /** Wall clock, ms. */
+  readonly now: () => number;
   readonly after: (ms: number, run: () => void) => Timer;
   readonly pipe: <T>(work: Promise<T>, then: (result: Settled<T>) => void) => void;
 }
@@ -28,11 +32,27 @@ function bytesOf({ logs }: NewAttemptReport): number {
   return logs.reduce((sum, { bytes }) => sum + bytes.length, REPORT_BYTES);
 }
 
-export function createReportWriter({ services, after, pipe }: ReportWriterOptions): ReportWriter {
+export function createReportWriter({ services, now, after, pipe }: ReportWriterOptions): ReportWriter {
   const waiting: NewAttemptReport[] = [];
   let waitingBytes = 0;
   let isPlanned = false;
   let last = Promise.resolve(true);
+
+  /** Removes the failed files that a device has named but not uploaded. */
+  async function withUploadedFiles(reports: readonly NewAttemptReport[]): Promise<NewAttemptReport[]> {
+    const unproven = new Set(reports.filter(({ failedFiles }) => failedFiles !== undefined));
+    for (const [id, ofJob] of Map.groupBy(unproven, ({ job }) => job)) {
+      const job = await services.store.findJob(id);
+      if (job === null) continue;
+      const files = ofJob.flatMap(({ failedFiles }) => failedFiles ?? []);
+      const uploaded = await claimUploads(services, scopeOfJob(job), files, now());
+      for (const report of ofJob) {
+        const { sha256 = '', size = -1 } = report.failedFiles ?? {};
+        if (uploaded.get(sha256)?.size === size) unproven.delete(report);
+      }
+    }
+    return reports.map((report) => (unproven.has(report) ? { ...report, failedFiles: undefined } : report));
+  }
 
   /** Returns false if the store failed. */
   async function write(): Promise<boolean> {
@@ -40,7 +60,7 @@ export function createReportWriter({ services, after, pipe }: ReportWriterOption
       let bytes = 0;
       const end = waiting.findIndex((report) => (bytes += bytesOf(report)) >= BATCH_BYTES) + 1 || waiting.length;
       try {
-        await services.store.recordAttemptReports(waiting.slice(0, end));
+        await services.store.recordAttemptReports(await withUploadedFiles(waiting.slice(0, end)));
       } catch (error) {
         services.log.warn({ error, waiting: waiting.length }, 'attempt logs are not stored yet');
         return false;

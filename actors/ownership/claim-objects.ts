@@ -8,7 +8,7 @@ import type { ObjectOwnerMethods } from '#store/object-owners.ts';
  * A tenant may name only objects that it uploaded or produced. Any other object is missing for it, whether it is stored or not.
  *
  * Clients upload with a signed PUT that the coordinator may never see, so an upload is staged per tenant and claimed when the tenant
- * first names it. Code that stores bytes for a tenant itself, such as a job's output, calls `store.grantObjects` instead.
+ * first names it. Code that stores bytes for a tenant itself, such as a batch's results, calls `store.grantObjects` instead.
  */
 
 export interface OwnershipServices {

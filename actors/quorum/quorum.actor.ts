@@ -2,6 +2,7 @@ import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { IncomingVotes, OutputOffer } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { comparatorOf, maxErrorOf, needsDistinctOwners, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import { fenceText, MIB, type ObjectRef } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -34,7 +35,7 @@ import { Turns } from './vote-order.ts';
 const RECHECK_MS = 5_000;
 
 export interface QuorumArgs extends Rows {
-  readonly services: Services<'votesOf' | 'grantObjects'>;
+  readonly services: Services<'votesOf' | 'grantObjects' | 'ownedObjects'>;
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;
@@ -67,7 +68,7 @@ export const quorumActor = defineActor({
     const rule: Rule = maxError === null ? { type: 'quorum', votes: quorumOf(job.spec) } : { type: 'belief', maxError };
     const comparator = comparatorOf(job.spec);
     const hasFileSets = job.spec.outputs !== undefined;
-    const outputs = createOutputs(services, job.tenant, comparator, () => context.clock.wall(), hasFileSets);
+    const outputs = createOutputs(services, scopeOfJob(job), comparator, () => context.clock.wall(), hasFileSets);
     const values = await outputs.valuesOf(args.votes);
     const ballots = new Ballots(args, trust, quorumOf(job.spec), comparator && values ? { comparator, values } : null);
     const { leases, cast, open } = ballots;

@@ -2,7 +2,7 @@ import type { CheckpointEvent } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
-import type { ObjectRef } from '#contract/primitives.ts';
+import { type Fence, fenceText, type ObjectRef } from '#contract/primitives.ts';
 import type { JobRow } from '#store/rows.ts';
 
 /** The lifetime of a checkpoint's upload URL. */
@@ -19,6 +19,7 @@ export type CheckpointServices = Services<'saveCheckpoint' | 'dropCheckpoint' | 
 export interface CheckpointScope {
   readonly services: CheckpointServices;
   readonly job: JobRow;
+  readonly fence: Fence;
   readonly epoch: number;
   /** Wall clock, ms, when the attempt began or was taken over. */
   readonly at: number;
@@ -31,7 +32,7 @@ export interface CheckpointScope {
  *
  * An agent is untrusted, and must not be able to fill the object store. An attempt therefore has one open offer, as many offers as the job's
  * interval allows, and at most two stored checkpoints. A replaced or unfinished checkpoint is deleted at once, unless another row refers
- * to the same bytes.
+ * to the same bytes. Each checkpoint is uploaded even if the store has its bytes, because the device gets it back when it resumes.
  */
 export interface CheckpointRegistry {
   /** Sets the checkpoint from which the attempt was told to resume, or null for none. */
@@ -49,10 +50,11 @@ interface Placed extends ObjectRef {
   readonly steps: number;
 }
 
-export function createCheckpointRegistry({ services, job, epoch, at: startedAt }: CheckpointScope): CheckpointRegistry {
+export function createCheckpointRegistry({ services, job, fence, epoch, at: startedAt }: CheckpointScope): CheckpointRegistry {
   const { store, objects, log } = services;
   const { limits, checkpoint: rule } = job.spec;
   const max = maxCheckpointBytes(limits);
+  const area = JSON.stringify(['attempt', job.id, fenceText(fence)]);
   /** Undefined if unknown: the attempt is older than this registry. */
   let from: string | null | undefined;
   let open: Placed | null = null;
@@ -62,11 +64,18 @@ export function createCheckpointRegistry({ services, job, epoch, at: startedAt }
   let refusals = 0;
   let last: Promise<unknown> = Promise.resolve();
 
+  /** Moves the attempt's upload into the store. False if there is none of this size. */
+  async function promote({ sha256, size }: Placed): Promise<boolean> {
+    const staged = await objects.headStaged(area, sha256);
+    if (staged !== null) await objects.promoteStaged(area, [sha256]);
+    return staged?.size === size;
+  }
+
   async function drop(placed: Placed | null): Promise<void> {
     if (placed?.own === true) await store.dropOwnObject(placed.sha256, () => objects.delete(placed.sha256));
   }
 
-  async function offered({ from: device }: CheckpointEvent, { fence, checkpoint, steps }: CheckpointMessage, at: number) {
+  async function offered({ from: device }: CheckpointEvent, { checkpoint, steps }: CheckpointMessage, at: number) {
     if (checkpoint.size > max) return `it has ${checkpoint.size} bytes; the job allows ${max}`;
     if (steps <= (kept?.steps ?? 0)) return `it is older than the one of step ${kept?.steps}`;
     // A new session repeats the last offer.
@@ -79,18 +88,20 @@ export function createCheckpointRegistry({ services, job, epoch, at: startedAt }
       const own = await store.recordOwnObject(checkpoint);
       if (!own) await store.recordObjects([checkpoint], at);
       open = { ...checkpoint, own, steps };
+      // Only a stored object can be deleted.
+      if (before !== null) await promote(before);
       await drop(before);
     }
-    const isThere = (await objects.head(checkpoint.sha256)) !== null;
-    const put = isThere ? {} : { put: await objects.presignPut(checkpoint, UPLOAD_TTL_SECONDS) };
+    const isThere = (await objects.headStaged(area, checkpoint.sha256)) !== null;
+    const put = isThere ? {} : { put: await objects.presignPut(checkpoint, UPLOAD_TTL_SECONDS, area) };
     device.uploadCheckpoint({ fence, sha256: checkpoint.sha256, ...put });
     return null;
   }
 
-  async function stored({ index, device }: CheckpointEvent, { fence, checkpoint }: CheckpointMessage, at: number) {
+  async function stored({ index, device }: CheckpointEvent, { checkpoint }: CheckpointMessage, at: number) {
     const placed = open;
     if (placed === null || placed.sha256 !== checkpoint.sha256) return 'it was never offered';
-    if ((await objects.head(placed.sha256))?.size !== placed.size) return 'it was never uploaded';
+    if (!(await promote(placed))) return 'it was never uploaded';
     open = null;
     const { sha256, size, steps } = placed;
     if (!(await store.saveCheckpoint({ job: job.id, index, device, fence, object: { sha256, size }, steps, at }, epoch))) {

@@ -12,13 +12,13 @@ import { OPEN_SHARD_STATES } from '#store/shard-rules.ts';
 import { isHandedOver, isStaleEpoch } from '#store/stale-epoch.ts';
 
 import { createCheckpointRegistry, MAX_REFUSALS, type CheckpointRegistry, type CheckpointServices } from './checkpoint-registry.ts';
-import { failedFilesPermits } from './failed-files.ts';
+import { failedFilesPermits, type FailedFilesServices } from './failed-files.ts';
 import { LiveAttempts } from './live-attempts.ts';
 import { ShardProtocol } from './shard.protocol.ts';
 import { moves, type EndState, type LiveAttempt } from './shard.state.ts';
 
 export interface ShardArgs {
-  readonly services: CheckpointServices;
+  readonly services: CheckpointServices & FailedFilesServices;
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;
@@ -51,7 +51,7 @@ export const shardActor = defineActor({
         else end(attempt, 'suspect', 'no result within the time limit');
       },
     );
-    const permitFailedFiles = failedFilesPermits(services, job.spec);
+    const permitFailedFiles = failedFilesPermits(services, job);
     context.showState(() => ({
       attempts: attempts.all().map(({ index, fence, state }) => ({ index, fence, state })),
       checkpointBooks: Array.from(registries.values(), (ofShard) => ofShard.size).reduce((sum, size) => sum + size, 0),
@@ -116,7 +116,7 @@ export const shardActor = defineActor({
       for (const { index, fence } of leases) {
         const key = fenceText(fence);
         const ofShard = registries.get(index) ?? new Map<string, CheckpointRegistry>();
-        if (!ofShard.has(key)) ofShard.set(key, createCheckpointRegistry({ services, job, epoch, at: context.clock.wall() }));
+        if (!ofShard.has(key)) ofShard.set(key, createCheckpointRegistry({ services, job, fence, epoch, at: context.clock.wall() }));
         registries.set(index, ofShard);
       }
     }

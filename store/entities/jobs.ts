@@ -20,7 +20,7 @@ export const StoredObject = defineEntity({
   properties: { sha256: p.text().primary(), size: p.bigint('number'), recordedAt: p.bigint('number') },
 });
 
-/** A tenant that may name an object, because it uploaded or produced it. */
+/** A tenant that may name an object, because it uploaded or produced it; or the devices that uploaded it for a tenant and its pools. */
 export const ObjectOwner = defineEntity({
   name: 'ObjectOwner',
   tableName: 'object_owners',

@@ -1,10 +1,20 @@
 import { Readable } from 'node:stream';
 
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import type { Objects } from '#runtime/objects/objects.ts';
+import type { ObjectRef, Objects, SignedRequest } from '#runtime/objects/objects.ts';
 
-/** Objects in memory: the outermost port of the simulation. URLs are names that the simulated device understands. Every tenant counts as having uploaded what a test stores with `keep`. */
-export function memoryObjects(): Objects & { keep(bytes: Uint8Array): { sha256: string; size: number } } {
+interface MemoryObjects extends Objects {
+  /** Stores bytes that everyone counts as having uploaded. */
+  keep(bytes: Uint8Array): ObjectRef;
+  /** Performs a signed upload. */
+  upload(bytes: Uint8Array, put: SignedRequest): void;
+}
+
+/** Objects in memory: the outermost port of the simulation. URLs are names that the simulated device understands. */
+export function memoryObjects(): MemoryObjects {
+  /** By the URL of their upload. */
+  const staged = new Map<string, Uint8Array>();
+  const urlOf = (sha256: string, area?: string): string => `memory:${sha256}${area === undefined ? '' : `#${area}`}`;
   const stored = new Map<string, Uint8Array>();
   const uploaded = new Set<string>();
   function save(bytes: Uint8Array): { sha256: string; size: number } {
@@ -18,11 +28,22 @@ export function memoryObjects(): Objects & { keep(bytes: Uint8Array): { sha256: 
       uploaded.add(ref.sha256);
       return ref;
     },
-    async headStaged(_tenant, sha256) {
-      const bytes = uploaded.has(sha256) ? stored.get(sha256) : undefined;
+    upload(bytes, { url }) {
+      if (!url.startsWith(urlOf(sha256Hex(bytes)))) throw new Error('the URL is for other bytes');
+      if (url.includes('#')) staged.set(url, bytes);
+      else save(bytes);
+    },
+    async headStaged(area, sha256) {
+      const bytes = staged.get(urlOf(sha256, area)) ?? (uploaded.has(sha256) ? stored.get(sha256) : undefined);
       return bytes === undefined ? null : { sha256, size: bytes.length };
     },
-    promoteStaged: async () => {},
+    async promoteStaged(area, hashes) {
+      for (const url of hashes.map((sha256) => urlOf(sha256, area))) {
+        const bytes = staged.get(url);
+        if (bytes !== undefined) save(bytes);
+        staged.delete(url);
+      }
+    },
     async put(source) {
       if (source instanceof Uint8Array) return save(source);
       const parts: Uint8Array[] = [];
@@ -50,7 +71,7 @@ export function memoryObjects(): Objects & { keep(bytes: Uint8Array): { sha256: 
       for (const [sha256, bytes] of stored) yield { sha256, size: bytes.length };
     },
     endUploads: async () => 0,
-    presignPut: async (ref) => ({ method: 'PUT', url: `memory:${ref.sha256}`, headers: {} }),
-    presignGet: async (ref) => ({ method: 'GET', url: `memory:${ref.sha256}`, headers: {} }),
+    presignPut: async (ref, _ttl, area) => ({ method: 'PUT', url: urlOf(ref.sha256, area), headers: {} }),
+    presignGet: async (ref) => ({ method: 'GET', url: urlOf(ref.sha256), headers: {} }),
   };
 }

@@ -4,7 +4,7 @@ import { inBatches } from '#agent/session/vote-batches.ts';
 import { commandsOf, type FromAgent, type AttemptSpec, type ToAgent, type VoteMessage } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
-import { fenceText } from '#contract/primitives.ts';
+import { fenceText, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { batchVotes } from '#contract/receipts/vote-batch.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -76,6 +76,8 @@ export class SimulatedDevice {
   readonly settled: { fence: string; outcome: string; reason: string | undefined }[] = [];
   /** The fences whose votes the grid asked it to resend. It keeps no settled votes, so it only records the request. */
   readonly recalled: string[] = [];
+  /** The grid's replies to its offers of outputs, checkpoints and failed files. */
+  readonly permits: { readonly put?: SignedRequest | undefined }[] = [];
   readonly #host: Host;
   readonly #answer: Answer;
   readonly #own: OwnCapabilities;
@@ -165,6 +167,7 @@ export class SimulatedDevice {
     if (message.type === 'run') this.#run(message);
     if (message.type === 'runs') for (const command of commandsOf(message)) this.#run(command);
     if (message.type === 'votesAccepted') for (const fence of message.fences) this.#settle(fenceText(fence), 'accepted', undefined);
+    if (message.type === 'upload' || message.type === 'uploadCheckpoint') this.permits.push(message);
     if (message.type === 'recall') this.recalled.push(...message.fences.map(fenceText));
     if (message.type === 'stop') this.#running.delete(fenceText(message.fence));
     if (message.type === 'voteSettled') this.#settle(fenceText(message.fence), message.outcome, message.reason);

@@ -196,10 +196,10 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
         compute: (command: AttemptSpec) =>
           lies && index === 0 ? new TextEncoder().encode(`a lie ${host.random()}`) : compute(jobs, command),
         durationMs: () => work.durationMs(host.random()),
-        async upload(bytes) {
+        async upload(bytes, put) {
           await pause(host, 1 + host.random() * 20);
           if (weather.diskFull) throw new Error('507 insufficient storage');
-          objects.keep(bytes);
+          objects.upload(bytes, put);
         },
       },
       onObeyed(agent, command) {

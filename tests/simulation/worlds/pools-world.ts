@@ -79,7 +79,7 @@ export async function poolsGrid(seed: number, durationMs: (random: number) => nu
       attempt: {
         compute: ({ job, shard }) => (computed.push({ device: id, job }), new TextEncoder().encode(`${job} ${shard}`)),
         durationMs: () => durationMs(host.random()),
-        upload: async (bytes) => void objects.keep(bytes),
+        upload: async (bytes, put) => objects.upload(bytes, put),
       },
       onMessage(_agent, message) {
         for (const command of message.type === 'runs' ? commandsOf(message) : message.type === 'run' ? [message] : []) check(id, command);

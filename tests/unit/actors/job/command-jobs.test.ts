@@ -6,7 +6,7 @@ import type { RetryChanges } from '#contract/api/retry.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { earlierRunIn, verifyReceipt } from '#contract/receipts/receipt.ts';
-import { sha256 } from '#runtime/identity/digest.ts';
+import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { entriesOf, fileSetOf, uncheckedFileSet } from '#tests/support/file-sets.ts';
@@ -180,7 +180,8 @@ scenario('a failed attempt may upload one object within the output limit', async
   expect(recorded.mock.calls.map(([object]) => object)).toEqual([offers[1]]);
 });
 
-const LEFT = { sha256: 'a'.repeat(64), size: 5 };
+const LEFT_BYTES = Buffer.from('files');
+const LEFT = { sha256: sha256Hex(LEFT_BYTES), size: 5 };
 const TOO_LARGE = { ...LEFT, size: 2 ** 20 + 1 };
 
 for (const [title, offer, failedFiles, kept] of [
@@ -202,6 +203,7 @@ for (const [title, offer, failedFiles, kept] of [
       const { fence } = command;
       if (offer !== undefined) device.send({ type: 'offerFailedFiles', fence, files: offer });
       await stage.host.advance(100);
+      for (const { put } of device.permits) if (put !== undefined) grid.objects.upload(LEFT_BYTES, put);
       device.send({ type: 'attemptReport', fence, logs: [], usage: { exitCode: 1, seconds: 1, peakMemoryBytes: 1 }, failedFiles });
       fails(command, device);
     }

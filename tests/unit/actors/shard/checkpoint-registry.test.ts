@@ -21,7 +21,7 @@ async function scene() {
   const job = await jobs.runningJob({ quorum: 1, checkpoint: { everySeconds: 30 }, limits: { memoryMiB: 1, outputMiB: 1 } });
   const objects = memoryObjects();
   const services = { store, objects, log: logRecord() } as unknown as Services;
-  const state = createCheckpointRegistry({ services, job, epoch: jobs.epoch(), at: 0 });
+  const state = createCheckpointRegistry({ services, job, fence: FENCE, epoch: jobs.epoch(), at: 0 });
   const leaves: string[] = [];
   const from = { uploadCheckpoint: ({ sha256, put }: { sha256: string; put?: unknown }) => void leaves.push(put ? sha256 : 'there') };
   let at = 0;
