@@ -49,6 +49,7 @@ export interface Demand {
   readonly environment: Pick<BuiltEnvironment, 'id' | 'layout'> | undefined;
   /** The job builds an environment. */
   readonly isBuild: boolean;
+  readonly hasPipOverrides: boolean;
   readonly access?: AccessNeeds | undefined;
   readonly callsModels?: boolean;
   /** Null unless the job is a kernel. */
@@ -88,6 +89,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     needsProcessTree: needsProcessTree(spec),
     isLongCommand: isLongCommand(spec.run),
     environment: spec.builtEnvironment,
+    hasPipOverrides: spec.build?.request.pipOverrides !== undefined,
     isBuild: spec.build !== undefined,
     access: accessNeedsOf(spec, tenant),
     callsModels: spec.network?.grid === true,

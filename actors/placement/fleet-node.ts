@@ -3,7 +3,7 @@ import { type Capabilities, QUEUES } from '#contract/agent/agent-link.ts';
 import { type Ceilings, ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import { type EnvironmentLayout, layoutsOf } from '#contract/environments/built-environment.ts';
-import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
+import { ENVIRONMENT_BUILDS, PIP_OVERRIDES } from '#contract/environments/environment-request.ts';
 import { type KernelSupport, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
 import { type KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
@@ -73,6 +73,7 @@ export interface FleetNode {
   readonly layouts: readonly EnvironmentLayout[];
   /** The machine's agent can build environments. It gets builds only if an admin has also made it a builder. */
   readonly canBuild: boolean;
+  readonly takesPipOverrides: boolean;
   isBuilder: boolean;
   readonly kernels: KernelSupport;
   readonly access: AccessOffer | undefined;
@@ -138,6 +139,7 @@ export function fleetNode({
     takesLongCommands: c.features?.includes(LONG_COMMANDS) === true,
     hasQueues: c.features?.includes(QUEUES) === true,
     layouts: layoutsOf(c.features),
+    takesPipOverrides: c.features?.includes(PIP_OVERRIDES) === true,
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,
     isBuilder,
     kernels,

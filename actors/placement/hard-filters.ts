@@ -32,6 +32,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   if (!node.kinds.includes(demand.kind)) return 'kind';
   if (demand.isBuild && !node.isBuilder) return 'builder';
   if (demand.isBuild && !node.canBuild) return 'agentVersion';
+  if (demand.hasPipOverrides && !node.takesPipOverrides) return 'agentVersion';
   if (demand.needsProcessTree && !node.hasProcessTree) return 'agentVersion';
   if (demand.isLongCommand && !node.takesLongCommands) return 'agentVersion';
   const kernelReason = demand.kernel && kernelBlock(demand.kernel, node.kernels);

@@ -7,7 +7,13 @@ import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driv
 import { oneLine } from '#agent/drivers/one-line.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
-import { type BuildOrder, ENVIRONMENT_BUILDS, type EnvironmentRequest, imageOf } from '#contract/environments/environment-request.ts';
+import {
+  type BuildOrder,
+  ENVIRONMENT_BUILDS,
+  type EnvironmentRequest,
+  imageOf,
+  PIP_OVERRIDES,
+} from '#contract/environments/environment-request.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
@@ -70,7 +76,7 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
     async fingerprint() {
       const found = await driver.fingerprint();
       return found.state === 'healthy' && process.platform === 'linux'
-        ? { ...found, features: [...(found.features ?? []), ENVIRONMENT_BUILDS] }
+        ? { ...found, features: [...(found.features ?? []), ENVIRONMENT_BUILDS, PIP_OVERRIDES] }
         : found;
     },
     run(request) {

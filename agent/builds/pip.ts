@@ -56,10 +56,11 @@ export async function resolvePip(
   request: EnvironmentRequest,
   variables: Record<string, string>,
 ): Promise<string[]> {
-  const { pip = [], pipConstraints = [] } = request;
+  const { pip = [], pipConstraints = [], pipOverrides = [] } = request;
   const uv = await openUv(workspace, variables);
   const wanted = await workspace.write('requirements.txt', pip.join('\n'));
   const constraints = pipConstraints.length === 0 ? [] : ['-c', await workspace.write('constraints.txt', pipConstraints.join('\n'))];
+  if (pipOverrides.length > 0) constraints.push('--overrides', await workspace.write('overrides.txt', pipOverrides.join('\n')));
   const hasHashes = pip.some((line) => line.includes(' --hash'));
   workspace.note(`resolving ${countOf(pip.length, 'Python requirement')}`);
   const goal = 'resolve the requirements';

@@ -16,6 +16,9 @@ import {
 /** The feature of an agent that can build environments. */
 export const ENVIRONMENT_BUILDS = 'environment-builds';
 
+/** The feature of a builder that understands `pipOverrides`. */
+export const PIP_OVERRIDES = 'pip-overrides';
+
 export const MAX_CHANNELS = 16;
 
 /** What a job asks for: packages, an image, or a lock. The client has already read the files that a job file names. */
@@ -32,6 +35,8 @@ export const EnvironmentRequest = z
     pip: z.array(PipRequirement).min(1).max(MAX_PACKAGES).optional(),
     /** Limit the versions of Python packages without installing them. */
     pipConstraints: z.array(PipRequirement).min(1).max(MAX_PACKAGES).optional(),
+    /** Replace what Python packages declare about these dependencies. With a marker that is never true, the dependency is left out. */
+    pipOverrides: z.array(PipRequirement).min(1).max(MAX_PACKAGES).optional(),
     npm: z.strictObject({ manifest: NpmManifest, packages: NpmPackages.optional() }).superRefine(checkNpmJson).optional(),
     image: ImageReference.optional(),
     lock: EnvironmentLock.optional(),

@@ -9,6 +9,7 @@ from ._errors import (
     GridError,
     NotFoundError,
     NotReproducibleError,
+    NotReproducibleWarning,
     TooLargeError,
     UnreachableError,
 )
@@ -22,6 +23,7 @@ __all__ = [
     "GridError",
     "NotFoundError",
     "NotReproducibleError",
+    "NotReproducibleWarning",
     "TooLargeError",
     "UnreachableError",
 ]

@@ -52,7 +52,11 @@ class UnreachableError(GridError):
 
 
 class NotReproducibleError(GridError):
-    """The workers cannot get the client's environment. The message names each package, and the reason."""
+    """The workers cannot get the client's environment. The message says why."""
+
+
+class NotReproducibleWarning(UserWarning):
+    """The workers will lack packages or modules of the client. The message names each, and the reason."""
 
 
 _CLASSES: dict[str, type[GridError]] = {

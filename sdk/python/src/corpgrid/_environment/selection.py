@@ -1,0 +1,142 @@
+"""Chooses how each installed package reaches the workers: as files, by its name and version, or not at all."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from .installed import Package
+from .origin import WELL_KNOWN, Sources, conda_name, is_for_other_system, is_portable, private_reason
+
+SPARE_FILE_BYTES = 32 * 2**20
+"""The room for files of packages that the program does not import. It may import them later, or by a computed name."""
+SPARE_BUILD_BYTES = 256 * 2**20
+"""If all such packages for the builder fit into this, they are built, and all programs of an installation share one environment."""
+CROWDED_BUILD_BYTES = 32 * 2**20
+"""The room in the build if they do not."""
+_INSTALLERS = ("pip", "setuptools", "wheel", "uv", "conda", "mamba", "libmambapy", "ruff", "mypy")
+
+
+@dataclass
+class Selection:
+    copied: set[Package] = field(default_factory=set)
+    named: set[Package] = field(default_factory=set)
+    missing: dict[Package, str] = field(default_factory=dict)
+    """Those that cannot be reproduced, with the reason."""
+    extra: set[str] = field(default_factory=set)
+    """Requirements that apply only on Linux, so the client does not have them."""
+
+
+class Selector:
+    """`given` are the names in `pip` and `conda`, which replace the installed packages."""
+
+    def __init__(self, packages: Mapping[str, Package], given: Iterable[str]) -> None:
+        self._packages = packages
+        self._given = set(given)
+        self._sources = Sources()
+        self.chosen = Selection()
+
+    def add(self, roots: Iterable[Package]) -> None:
+        """Adds packages with their dependencies."""
+        self._merge(self._closure(roots))
+
+    def add_spare(self, first: Iterable[Package]) -> None:
+        """Adds what fits and cannot fail the build: `first`, the optional dependencies of the chosen packages, and then the smallest."""
+        preferred = {package.name for package in first}
+        optional = {canonicalize_name(need.name) for package in self.chosen.copied | self.chosen.named for need in package.requirements}
+        spare = [package for package in self._packages.values() if package.name not in _INSTALLERS]
+        all_fit = sum(package.size for package in self._closure(spare).named - self.chosen.named) <= SPARE_BUILD_BYTES
+        file_room, build_room = SPARE_FILE_BYTES, SPARE_BUILD_BYTES if all_fit else CROWDED_BUILD_BYTES
+        for package in sorted(spare, key=lambda p: (p.name not in preferred, p.name not in optional, p.size, p.name)):
+            more = self._closure([package])
+            named = more.named - self.chosen.named
+            to_copy, to_build = sum(each.size for each in more.copied - self.chosen.copied), sum(each.size for each in named)
+            is_safe = not more.missing and not more.extra - self.chosen.extra and all(each.is_pure or is_portable(each) for each in named)
+            fits = to_copy <= file_room and to_build <= (SPARE_BUILD_BYTES if package.name in preferred else build_room)
+            if is_safe and fits:
+                self._merge(more)
+                file_room, build_room = file_room - to_copy, max(0, build_room - to_build)
+
+    def overrides(self) -> set[str]:
+        """What the builder must use in place of the dependencies that the named packages declare."""
+        found = set()
+        for package in self.chosen.named:
+            for need in package.needs():
+                other = self._packages.get(canonicalize_name(need.name))
+                if other is None or other.name in self._given:
+                    continue
+                if private_reason(other):
+                    found.add(never(other.name))
+                elif package.conda is None and not need.specifier.contains(other.version, prereleases=True):
+                    # The client works with this version, although the package does not allow it.
+                    found.add(pip_pin(other))
+        return found
+
+    def _merge(self, more: Selection) -> None:
+        chosen = self.chosen
+        chosen.named |= more.named
+        chosen.copied = (chosen.copied | more.copied) - chosen.named
+        chosen.missing = {package: why for package, why in {**chosen.missing, **more.missing}.items() if package not in chosen.named}
+        chosen.extra |= more.extra
+
+    def _closure(self, roots: Iterable[Package]) -> Selection:
+        found = Selection()
+        pending: list[tuple[Package, frozenset[str], bool]] = [(root, frozenset(), False) for root in roots]
+        seen = set()
+        while pending:
+            package, extras, is_pulled = step = pending.pop()
+            if step in seen or package.name in self._given:
+                continue
+            seen.add(step)
+            is_named = self._place(found, package, is_pulled)
+            if package in found.missing and not is_named:
+                continue
+            pending += [(self._packages[name], frozenset(), is_named) for name in package.conda_needs]
+            for need in package.needs(extras):
+                if (other := self._packages.get(canonicalize_name(need.name))) is not None:
+                    pending.append((other, frozenset(need.extras), is_named))
+                elif not is_named and package.conda is None and not private_reason(package) and _is_only_for_linux(need):
+                    found.extra.add(f"{need.name}{need.specifier}")
+        found.copied -= found.named
+        found.missing = {package: why for package, why in found.missing.items() if package not in found.named}
+        return found
+
+    def _place(self, found: Selection, package: Package, is_pulled: bool) -> bool:
+        """`is_pulled`: a public package depends on it, so it is public too, and the builder installs it in any case."""
+        problem = private_reason(package)
+        if package.is_pure and (problem or not (is_pulled or package.name in WELL_KNOWN)):
+            found.copied.add(package)
+            return False
+        if is_for_other_system(package):
+            found.missing[package] = "it does not exist for Linux"
+        elif problem := problem or (None if is_pulled else self._sources.doubt(package)):
+            found.missing[package] = f"it has compiled code, and {problem}"
+        else:
+            found.named.add(package)
+            return True
+        return False
+
+
+def pip_pin(package: Package) -> str:
+    return f"{package.name}=={package.version.partition('+')[0]}"
+
+
+def conda_pin(package: Package) -> str:
+    return f"{conda_name(package)}=={(package.conda or {})['version']}"
+
+
+def never(name: str) -> str:
+    """An override with which the builder neither looks a dependency up nor installs it."""
+    return f'{name}; sys_platform == "never"'
+
+
+def _is_only_for_linux(need: Requirement) -> bool:
+    marker = need.marker
+    is_by_system = (
+        marker is not None and bool(re.search("sys_platform|platform_system|os_name", str(marker))) and "extra" not in str(marker)
+    )
+    return is_by_system and need.url is None and marker is not None and not marker.evaluate()
