@@ -7,7 +7,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 
 type Program = Pick<
   JobSpec,
-  'module' | 'run' | 'env' | 'stdin' | 'bundles' | 'received' | 'builtEnvironment' | 'build' | 'outputs' | 'okExitCodes'
+  'module' | 'run' | 'env' | 'stdin' | 'bundles' | 'received' | 'builtEnvironment' | 'build' | 'outputs' | 'okExitCodes' | 'worker'
 > &
   AccessFields;
 
@@ -18,12 +18,25 @@ export function settingsOf(spec: Program): ObjectRef | null {
   const known = settings.get(spec);
   if (known !== undefined) return known;
   const { build, run, env, stdin, outputs, okExitCodes, network, mounts, secrets } = spec;
+  // Its times do not affect a result.
+  const worker = spec.worker && true;
   const bundles = spec.received === undefined ? spec.bundles : bundlesOf(spec);
   // The id covers every file of an environment, however its archive was compressed.
   const environment = spec.builtEnvironment?.id;
-  const given = Object.entries({ environment, build, run, env, stdin, bundles, outputs, okExitCodes, network, mounts, secrets }).filter(
-    ([, value]) => value !== undefined,
-  );
+  const given = Object.entries({
+    environment,
+    build,
+    run,
+    env,
+    stdin,
+    bundles,
+    outputs,
+    okExitCodes,
+    network,
+    mounts,
+    secrets,
+    worker,
+  }).filter(([, value]) => value !== undefined);
   const bytes = Buffer.from(canonicalJson(Object.fromEntries(given)));
   const ref = given.length === 0 ? null : { sha256: sha256Hex(bytes), size: bytes.length };
   settings.set(spec, ref);

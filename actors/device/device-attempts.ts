@@ -57,6 +57,8 @@ export class DeviceAttempts {
   readonly #awaited = new AwaitedCommands();
   /** The fences of each `reclaim` that the agent has not answered. */
   readonly #reclaims: ReadonlySet<string>[] = [];
+  /** The jobs of which the agent may keep a persistent worker. It ends those of earlier sessions itself. */
+  readonly #workerJobs = new Map<string, JobScope>();
   readonly #epochs: SeenEpochs;
   readonly #batcher: CommandBatcher;
   readonly #votes: VoteRelay;
@@ -137,6 +139,7 @@ export class DeviceAttempts {
 
   jobEnded(job: string): void {
     this.#abandon(this.#awaited.ofJob(job));
+    this.#endWorkers(job);
   }
 
   /** The commands are sent by the next `flush`. */
@@ -164,6 +167,7 @@ export class DeviceAttempts {
         continue;
       }
       this.#hold({ job, index, fence, scope });
+      if (command.process?.worker !== undefined) this.#workerJobs.set(job, scope);
       this.#epochs.admit(command.partition, fence.epoch);
       this.#batcher.run(commandFor({ ...command, ...granted }, features));
     }
@@ -201,6 +205,7 @@ export class DeviceAttempts {
       this.stop({ partition, fence, epoch: Math.max(fence.epoch, this.#epochs.highest(partition) ?? 0), reason: 'cancelled' });
       jobs().attempt({ job, index, fence, event: 'released', reason: NOT_ALLOWED });
     }
+    for (const [job, scope] of this.#workerJobs) if (!gate().allows(scope)) this.#endWorkers(job);
     return barred.length > 0;
   }
 
@@ -252,6 +257,12 @@ export class DeviceAttempts {
   /** Reports one event for every held attempt to its job. */
   notifyJobs(event: AttemptEvent['event'], reason: string): void {
     for (const { job, index, fence } of this.#held.all()) this.#options.jobs().attempt({ job, index, fence, event, reason });
+  }
+
+  #endWorkers(job: string): void {
+    if (!this.#workerJobs.delete(job)) return;
+    this.flush();
+    this.#options.send({ type: 'endWorkers', job });
   }
 
   #holds(fence: Fence): boolean {

@@ -1,7 +1,7 @@
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { shardCommandOf } from '#contract/jobs/shard-command.ts';
+import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -40,6 +40,7 @@ export async function processSpecOf(
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),
+    ...(spec.worker && { worker: { ...spec.worker, sharedBundles: bundlesOf(spec).length, values: [...parametersOf(spec, index, row)] } }),
     okExitCodes,
     cores: resources.cores ?? 1,
     gpus: resources.gpu?.count ?? 0,

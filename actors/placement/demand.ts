@@ -46,6 +46,7 @@ export interface Demand {
   readonly needsDistinctOwners: boolean;
   readonly needsProcessTree: boolean;
   readonly isLongCommand: boolean;
+  readonly hasWorker?: boolean;
   readonly environment: Pick<BuiltEnvironment, 'id' | 'layout'> | undefined;
   /** The job builds an environment. */
   readonly isBuild: boolean;
@@ -88,6 +89,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     needsDistinctOwners: needsDistinctOwners(spec),
     needsProcessTree: needsProcessTree(spec),
     isLongCommand: isLongCommand(spec.run),
+    hasWorker: spec.worker !== undefined,
     environment: spec.builtEnvironment,
     hasPipOverrides: spec.build?.request.pipOverrides !== undefined,
     isBuild: spec.build !== undefined,

@@ -8,6 +8,7 @@ import { type KernelSupport, kernelSupportOf } from '#contract/jobs/kernel-needs
 import { type KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
 import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { WORKERS } from '#contract/jobs/worker.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
 import { type Membership, UNPOOLED } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -68,6 +69,7 @@ export interface FleetNode {
   readonly kinds: readonly JobKind[];
   readonly hasProcessTree: boolean;
   readonly takesLongCommands: boolean;
+  readonly runsWorkers: boolean;
   readonly hasQueues: boolean;
   /** The layouts of environments that it can mount. */
   readonly layouts: readonly EnvironmentLayout[];
@@ -137,6 +139,7 @@ export function fleetNode({
     kinds: c.kinds,
     hasProcessTree: c.features?.includes(PROCESS_TREE) === true,
     takesLongCommands: c.features?.includes(LONG_COMMANDS) === true,
+    runsWorkers: c.features?.includes(WORKERS) === true,
     hasQueues: c.features?.includes(QUEUES) === true,
     layouts: layoutsOf(c.features),
     takesPipOverrides: c.features?.includes(PIP_OVERRIDES) === true,

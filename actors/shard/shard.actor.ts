@@ -43,7 +43,7 @@ export const shardActor = defineActor({
       {
         watch: (device, ended) => context.watch(device, ended),
         // The agent enforces the time limit. This deadline covers an agent that sends heartbeats but never reports a result.
-        deadline: (passed) => context.after(resultTimeoutMs(job.spec.limits), passed),
+        deadline: (passed) => context.after(resultTimeoutMs(job.spec.limits, job.spec.worker), passed),
       },
       // A session's leases end with it, whatever the cause.
       (attempt, why) => {

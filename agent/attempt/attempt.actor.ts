@@ -8,10 +8,11 @@ import { appendObject, hashFile } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
-import type { DriverResult, JobRunner, PreparedProcess, RunningProcess } from '#agent/drivers/driver.ts';
+import type { DriverResult, JobRunner, PreparedProcess, PreparedWorker, RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import type { Holdings } from '#agent/erasure/holdings.ts';
+import type { WorkerSeats } from '#agent/session/worker-seats.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { RESULT_LOG_BYTES } from '#contract/agent/attempt-report.ts';
 import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
@@ -29,7 +30,7 @@ import { AttemptProtocol, type AttemptOwner, type FinishedAttempt, type OnlyRepo
 import { createCheckpointUploader } from './checkpoint-uploader.ts';
 import { FailedFilesUpload } from './failed-files-upload.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
-import { withPreparedProcess } from './prepare-process.ts';
+import { keepWorkerFiles, withPreparedProcess } from './prepare-process.ts';
 import type { VoteSigner } from './vote-signer.ts';
 import { withoutJobData } from './without-job-data.ts';
 
@@ -51,6 +52,7 @@ export interface AttemptArgs {
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
   readonly jobData?: { readonly holdings: Pick<Holdings, 'use'> } | undefined;
+  readonly seats?: Pick<WorkerSeats, 'take'> | undefined;
   readonly workFolder: string;
   readonly log: Log;
 }
@@ -61,8 +63,9 @@ type Output = Pick<VoteMessage, 'output' | 'bytes'>;
 /** Whether the attempt's input and output can go through pipes, so that it needs no folder. A command's stdin must be a seekable file. */
 function needsNoFiles({ kind, input, inputList, framed, checkpoint, process }: AttemptSpec): boolean {
   if (inputList !== undefined || framed || checkpoint !== undefined) return false;
-  if (kind === 'wasm') return input.every(({ bytes, sha256 }) => bytes !== undefined && sha256Hex(bytes) === sha256);
-  if (process?.argv === undefined || input.some(({ size }) => size > 0)) return false;
+  const isInline = (): boolean => input.every(({ bytes, sha256 }) => bytes !== undefined && sha256Hex(bytes) === sha256);
+  if (kind === 'wasm') return isInline();
+  if (process?.argv === undefined || (process.worker === undefined ? input.some(({ size }) => size > 0) : !isInline())) return false;
   return (process.outputs ?? process.file ?? process.fileSet ?? process.build) === undefined;
 }
 
@@ -96,6 +99,15 @@ export const attemptActor = defineActor({
       after: (ms, run) => context.after(ms, run),
       random: () => context.random(),
     };
+    const place = {
+      folder,
+      outputPath,
+      failedPath,
+      limits: command.limits,
+      bundles: args.bundles,
+      environments: args.environments,
+      transfer,
+    };
     const uploader = createCheckpointUploader({
       fence,
       transfer,
@@ -108,7 +120,7 @@ export const attemptActor = defineActor({
       fence,
       after: (ms, run) => context.after(ms, run),
       send: (message, taken) => (command.reports === true ? owner.report(message, taken) : taken?.()),
-      resultLogBytes: command.process?.outputs === undefined ? RESULT_LOG_BYTES[command.kind] : undefined,
+      resultLogBytes: (command.process?.outputs ?? command.process?.worker) === undefined ? RESULT_LOG_BYTES[command.kind] : undefined,
       isMasked: command.process?.access !== undefined,
     });
     let makeCheckpoint = (): void => undefined;
@@ -141,15 +153,34 @@ export const attemptActor = defineActor({
         await mkdir(folder, { mode: 0o700 });
         await writeInput(inputPath);
       }
-      const { process: order, limits } = command;
-      const place = { folder, outputPath, failedPath, limits, bundles: args.bundles, environments: args.environments, transfer };
-      return order === undefined ? run(inputPath) : withPreparedProcess(order, place, (request) => run(inputPath, request));
+      const { process: order } = command;
+      return order === undefined ? runInTurn(inputPath) : withPreparedProcess(order, place, (request) => runInTurn(inputPath, request));
+    }
+
+    async function runInTurn(inputPath: string, process?: PreparedProcess): Promise<DriverResult> {
+      await turn.promise;
+      abort.signal.throwIfAborted();
+      const seat = args.seats?.take(command);
+      try {
+        if (seat?.vacated !== undefined) await seat.vacated;
+        return await run(inputPath, process && { ...process, worker: seat && workerIn(seat) });
+      } finally {
+        seat?.leave();
+      }
+    }
+
+    function workerIn(seat: WorkerSeat): PreparedWorker | undefined {
+      const order = command.process;
+      if (order?.worker === undefined) return undefined;
+      const keepFiles = (until: Promise<void>): void => {
+        const kept = keepWorkerFiles(order, place, until);
+        args.jobData?.holdings.use(command)(() => kept);
+      };
+      return { index: shard, values: Object.fromEntries(order.worker.values), startSeconds: order.worker.startSeconds, seat, keepFiles };
     }
 
     async function run(inputPath: string, process?: PreparedProcess): Promise<DriverResult> {
       const { kind, limits, kernel, gpus, checkpoint } = command;
-      await turn.promise;
-      abort.signal.throwIfAborted();
       // The module is fetched last, because the cache protects it only for a while and the inputs may take long.
       const cache = { folder: args.cacheFolder, now: () => context.clock.wall() };
       const modulePath = process?.argv === undefined ? await cachedObject(command.module, cache, transfer) : '';

@@ -5,10 +5,11 @@ import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cac
 import { requireRoom } from '#agent/bundle/disk-room.ts';
 import { downloadTo } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import type { Layer, PreparedProcess } from '#agent/drivers/driver.ts';
+import type { Environment, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
+import type { EnvironmentOrder } from '#contract/environments/built-environment.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
@@ -38,15 +39,39 @@ export async function withPreparedProcess<T>(
   return place.bundles.with(bodies, place.transfer, async (trees) => {
     const own = await ownTree(order, place);
     const layers: Layer[] = [
-      ...trees.map((tree, n) => ({ ...tree, readOnly: order.bundles[n]?.readOnly === true, isOwn: false })),
+      ...trees.map((tree, n) => ({
+        ...tree,
+        readOnly: order.bundles[n]?.readOnly === true,
+        isOwn: n >= (order.worker?.sharedBundles ?? Infinity),
+      })),
       ...(own === null ? [] : [{ ...own, readOnly: false, isOwn: true }]),
     ];
     const request = preparedProcessOf(order, layers, place);
     if (order.environment === undefined) return run(request);
-    const archive = remoteArchive(order.environment.archive, place.transfer);
-    const wanted = { ...order.environment, archive, signal: place.transfer.signal };
-    return place.environments.with(wanted, (environment) => run({ ...request, environment }));
+    return withEnvironment(order.environment, place, (environment) => run({ ...request, environment }));
   });
+}
+
+function withEnvironment<T>(
+  order: EnvironmentOrder,
+  { environments, transfer }: ProcessPlace,
+  use: (environment: Environment) => Promise<T>,
+): Promise<T> {
+  return environments.with({ ...order, archive: remoteArchive(order.archive, transfer), signal: transfer.signal }, use);
+}
+
+/** Keeps what a worker has mounted in the caches until it has closed. Call it while its first attempt has them in use. Never rejects. */
+export async function keepWorkerFiles(
+  { bundles, environment, worker }: ProcessSpec,
+  place: ProcessPlace,
+  until: Promise<void>,
+): Promise<void> {
+  const shared = bundles.slice(0, worker?.sharedBundles).map(({ body }) => body);
+  await Promise.allSettled([
+    until,
+    place.bundles.with(shared, place.transfer, () => until),
+    environment && withEnvironment(environment, place, () => until),
+  ]);
 }
 
 export function preparedProcessOf(

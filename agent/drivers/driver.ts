@@ -24,7 +24,7 @@ export interface Driver {
   fingerprint(): Promise<Fingerprint>;
   /**
    * Runs one attempt. The output is either complete or absent: an exceeded limit, a trap, a non-zero exit code and a crash are all
-   * failures. Never rejects. When the promise resolves, no process of the attempt is left.
+   * failures. Never rejects. When the promise resolves, no process of the attempt is left, except a worker in its seat.
    */
   run(request: PreparedAttempt): Promise<DriverResult>;
   /** Ends what the driver keeps warm between attempts. An attempt that is still running leaves nothing warm afterwards. Never rejects. */
@@ -117,6 +117,8 @@ export interface PreparedProcess {
   /** Builds this environment instead of running a command. The output is its archive. */
   readonly build?: BuildOrder | undefined;
   readonly sharedFolders?: TreeOptions['sharedFolders'];
+  /** The command is a persistent worker. It gets the layers of the attempt's own as `files`. */
+  readonly worker?: PreparedWorker | undefined;
   /** Values that are masked in the log, in the standard output of a command and in the reason for a failure. */
   readonly secrets?: readonly string[] | undefined;
   /**
@@ -128,6 +130,28 @@ export interface PreparedProcess {
   readonly collect?: ((workdir: string, note: (text: string) => void) => Promise<string | null>) | undefined;
   /** Like `collect`, after a failure of the program or of `collect`. Its outcome does not change that of the attempt. */
   readonly collectFailed?: ((workdir: string, note: (text: string) => void) => Promise<void>) | undefined;
+}
+
+export interface PreparedWorker {
+  readonly index: number;
+  readonly values: Readonly<Record<string, string>>;
+  readonly startSeconds: number;
+  readonly seat: WorkerSeat;
+  /** Called for a new worker: the environment and the shared layers must stay on the disk until it has closed. */
+  readonly keepFiles?: ((until: Promise<void>) => void) | undefined;
+}
+
+/** Holds a worker between attempts of one job, which use it one at a time. The driver puts the worker here; the caller closes it. */
+export interface WorkerSeat {
+  worker: KeptWorker | null;
+}
+
+export interface KeptWorker {
+  /** It waits for another shard. */
+  readonly isIdle: boolean;
+  readonly memoryBytes: number;
+  /** Ends its processes and removes its sandbox. Never rejects. */
+  close(): Promise<void>;
 }
 
 /**

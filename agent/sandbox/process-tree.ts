@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import type { Readable, Writable } from 'node:stream';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
@@ -82,6 +83,8 @@ export interface TreeOptions {
   readonly gpus?: GpuAccess | undefined;
   /** Only on Linux. */
   readonly binds?: readonly Bind[] | undefined;
+  /** The sandbox runs only one command, which gets a `WorkerChannel`. */
+  readonly hasChannel?: boolean | undefined;
   /** Opens `NETWORK_PORT`. Only on Linux. */
   readonly hasNetwork?: boolean | undefined;
   /** Folders of the machine, which are mounted read-only under their names. Only on Linux. */
@@ -149,6 +152,17 @@ export interface OpenFile {
   readonly deletedBytes: number;
 }
 
+/** Connects the agent with a running command, which reads from descriptor 3 and writes to descriptor 4. Errors of the streams are ignored. */
+export interface WorkerChannel {
+  readonly requests: Writable;
+  /** It ends or is destroyed when no process of the command is left. */
+  readonly replies: Readable;
+  /** Lets the command read these files of the agent, by name, in place of the earlier ones. Resolves to their folder as the command sees it. */
+  readonly provide: (files: ReadonlyMap<string, string>) => Promise<string>;
+  /** Resolves when `TreeCommand.output` has what the command wrote before, or the command has ended. */
+  drainOutput(): Promise<void>;
+}
+
 /**
  * A sandbox that runs one command at a time, each as a tree of processes. Every command gets a new process, a working directory with only
  * its entries, and an empty /tmp and /dev/shm.
@@ -162,6 +176,8 @@ export interface ProcessTree {
   readonly checkpointPath: string;
   /** False once the sandbox is closed, lost, or holds state that cannot be reset. */
   readonly isReusable: boolean;
+  /** With `TreeOptions.hasChannel`, at the latest when the command has started. */
+  readonly channel: WorkerChannel | undefined;
   /** Rejects only if the command's files cannot be handed over. */
   run(command: TreeCommand): Promise<CommandEnd>;
   /**

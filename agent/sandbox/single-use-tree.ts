@@ -79,6 +79,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     environment: system.environment(folders),
     checkpointPath: checkpoint ?? '',
     isReusable: false,
+    channel: undefined,
     run(command) {
       const end = run(command);
       finished = end.catch(() => undefined);

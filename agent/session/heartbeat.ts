@@ -6,6 +6,7 @@ import type { Timer } from '#runtime/actor/actor.ts';
 import type { SessionArgs } from './session-args.ts';
 import type { SessionContext } from './session.protocol.ts';
 import type { Uplink } from './uplink.ts';
+import type { Readings } from './worker-seats.ts';
 
 /** The interval while the agent has work, and otherwise. The grid's leases are several times as long. */
 const BUSY_MS = 1_000;
@@ -16,6 +17,8 @@ export interface Work {
   running(): number;
   /** All attempts, and the votes that are not settled. */
   unfinished(): number;
+  /** Leaves out the memory of idle workers, which the grid may use. */
+  available(readings: Readings): Readings;
   /** Called at each heartbeat. */
   tick(): void;
 }
@@ -83,8 +86,9 @@ export class Heartbeat {
   }
 
   #send(): void {
-    const { vitals } = this;
-    const { load, memoryFreeBytes } = this.#readLoad();
+    const { load, memoryFreeBytes: freeBytes } = this.#readLoad();
+    const { memoryFreeBytes, gpuUsedBytes } = this.#work.available({ memoryFreeBytes: freeBytes, gpuUsedBytes: this.vitals.gpuUsedBytes });
+    const vitals = { ...this.vitals, gpuUsedBytes };
     const usual = { type: 'beat', load, memoryFreeBytes, running: this.#work.running() } as const;
     if (this.#uplink.send(isDeepStrictEqual(vitals, this.#reported) ? usual : { ...usual, vitals })) this.#reported = vitals;
   }

@@ -3,7 +3,7 @@ import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts
 import { type AgentHello, type CheckpointMessage, resultTimeoutMs, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
-import { fenceText, type Fence } from '#contract/primitives.ts';
+import { fenceText, type Fence, MIB } from '#contract/primitives.ts';
 
 import { AttemptQueue } from './attempt-queue.ts';
 import type { Drain } from './drain.ts';
@@ -13,6 +13,7 @@ import type { SessionArgs } from './session-args.ts';
 import type { RunningShard, SessionContext } from './session.protocol.ts';
 import type { AttemptName, Uplink } from './uplink.ts';
 import { excessOf, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
+import { WorkerSeats } from './worker-seats.ts';
 
 /** Why a paused machine hands work back. */
 export function pauseReason({ outsideHours }: Vitals): string {
@@ -45,6 +46,7 @@ interface Parts {
  * No queued attempt starts while the machine may not work or has no connection. Placement sees that too, and reclaims them.
  */
 export class SessionAttempts {
+  readonly seats: WorkerSeats;
   readonly #context: SessionContext;
   readonly #args: SessionArgs;
   readonly #parts: Parts;
@@ -62,6 +64,19 @@ export class SessionAttempts {
       key: args.key,
       slots: args.capabilities.slots,
       hasQueue: (job) => this.#queue.hasWaiting(job),
+      after: (ms, run) => context.after(ms, run),
+    });
+    this.seats = new WorkerSeats({
+      capacity() {
+        const [{ slots, cores, memoryBytes }, ceilings] = [args.capabilities, ceilingsOf(parts.heartbeat.vitals.limits)];
+        return {
+          slots,
+          cores: Math.min(Math.max(cores, slots), ceilings.cores),
+          memoryMiB: Math.min(memoryBytes / MIB, ceilings.memoryMiB),
+        };
+      },
+      freeBytes: () => args.readLoad().memoryFreeBytes,
+      mayKeep: (command) => this.#mayWork(command),
       after: (ms, run) => context.after(ms, run),
     });
     this.#owner = {
@@ -183,6 +198,7 @@ export class SessionAttempts {
   }
 
   releaseAll(reason: string): void {
+    this.seats.end();
     for (const { command } of this.#held.values()) this.release(command, reason);
   }
 
@@ -209,6 +225,7 @@ export class SessionAttempts {
 
   /** Called when the vitals, the drain or the connection have changed. */
   conditionChanged(): void {
+    this.seats.review();
     for (const held of this.#held.values()) this.#preempt(held);
     for (const job of this.#queue.jobs()) this.#advance(job);
   }
@@ -232,10 +249,13 @@ export class SessionAttempts {
     return isWithin([...(beside ?? this.#running()), command], ceilings);
   }
 
+  #mayWork(command: AttemptSpec): boolean {
+    const { isTooHot, vitals } = this.#parts.heartbeat;
+    return !isTooHot && !isWantedBack(vitals, command.through) && this.refusalOf(command) === null;
+  }
+
   #advance(job: string): void {
-    const { uplink, heartbeat } = this.#parts;
-    const mayStart = ({ command }: Held): boolean =>
-      uplink.isConnected && !heartbeat.isTooHot && !isWantedBack(heartbeat.vitals, command.through) && this.refusalOf(command) === null;
+    const mayStart = ({ command }: Held): boolean => this.#parts.uplink.isConnected && this.#mayWork(command);
     const { started, next } = this.#queue.advance(job, mayStart, ({ command }) => this.#fits(command));
     for (const held of started) this.#start(held);
     for (const held of next) held.ref ??= this.#spawn(held, true);
@@ -254,7 +274,7 @@ export class SessionAttempts {
       resume: () => void ref.resume(),
       leavesCheckpoint: command.checkpoint !== undefined,
       checkpointNow: () => void ref.checkpointNow(),
-      resultTimeoutMs: resultTimeoutMs(command.limits),
+      resultTimeoutMs: resultTimeoutMs(command.limits, command.process?.worker),
       release: () => {
         if (this.has(command.fence)) this.release(command, 'its machine was reclaimed by its user');
       },
@@ -269,7 +289,7 @@ export class SessionAttempts {
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,
       restart: 'temporary',
-      args: { ...this.#args, command, isQueued, owner: this.#owner, signer: this.#signer },
+      args: { ...this.#args, command, isQueued, owner: this.#owner, signer: this.#signer, seats: this.seats },
     });
     // A crash of the attempt's actor is a failed attempt, never a silent one.
     this.#context.watch(ref, ({ reason }) => {

@@ -53,6 +53,8 @@ export class SessionCommands {
         return;
       case 'reclaim':
         return void uplink.send({ type: 'reclaimed', fences: attempts.dropQueued(message.fences) });
+      case 'endWorkers':
+        return attempts.seats.end(({ job }) => job === message.job);
       case 'stop':
         // A stop from a lower epoch may come from a deposed coordinator; the current one would send its own. A stop whose epoch cannot be
         // written to disk is still obeyed, because stopping is always safe.
@@ -72,8 +74,11 @@ export class SessionCommands {
       case 'uploadCheckpoint':
         return void attempts.refOf(message.fence)?.uploadCheckpoint({ sha256: message.sha256, put: message.put ?? null });
       case 'loadModel':
+        // The grid counts the memory of idle workers as free. They end long before an engine has started.
+        void attempts.seats.endIdle();
         return refusal ? void uplink.send({ type: 'modelState', model: message.model, ...refusal }) : tellModels(message, models, logs);
       case 'loadStage':
+        void attempts.seats.endIdle();
         return refusal ? void uplink.send({ type: 'stageState', stage: message.stage, ...refusal }) : tellModels(message, models, logs);
       case 'frame':
         // An idle link acknowledges each message at once, and the stage's reply will carry the acknowledgement anyway.

@@ -66,6 +66,7 @@ export class SessionErasures {
       uplink.failed(command, ERASED);
       attempts.stop(command.fence);
     }
+    attempts.seats.end(({ job, terms }) => concerns(job, terms?.scope ?? UNKNOWN_SCOPE));
     const jobs = jobData.jobsOf(orders);
     // A vote that is being written must be in the journal before that is replaced.
     this.#context.pipe(results.written(), () => {

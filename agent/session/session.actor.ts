@@ -33,6 +33,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   const heartbeat = new Heartbeat(context, args, uplink, {
     running: () => attempts.started().length,
     unfinished,
+    available: (readings) => attempts.seats.withoutIdle(readings),
     tick() {
       void args.journal.tidy();
       if (uplink.isConnected) results.outbox.send();
@@ -68,6 +69,10 @@ export const sessionActor = defineActor({
     const parts = createParts(context, args);
     const { uplink, heartbeat, drain, attempts, results, models, logs } = parts;
     const commands = new SessionCommands(args, parts);
+    context.onStop(() => {
+      attempts.seats.end();
+      return attempts.seats.endIdle();
+    });
     context.onStop(() => results.close());
     context.onStop(() => uplink.link.close());
     context.onStop(args.watchVitals((reading) => void context.self.vitals(reading)));
@@ -82,6 +87,8 @@ export const sessionActor = defineActor({
           models.abandon();
           results.restart();
           attempts.dropQueued();
+          // The new session would not report the end of their jobs.
+          attempts.seats.end();
           for (const { ref } of attempts.started()) ref?.offerAgain();
         }
         results.outbox.send();

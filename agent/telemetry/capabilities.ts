@@ -20,6 +20,7 @@ import {
 } from '#contract/inference/generation.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { WORKERS } from '#contract/jobs/worker.ts';
 import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -121,6 +122,7 @@ export function readCapabilities(options: {
       ERASURE,
       PROCESS_TREE,
       LONG_COMMANDS,
+      WORKERS,
       GPU_GRANTS,
       MACHINE_LIMITS,
       ...(options.driverFeatures ?? []),

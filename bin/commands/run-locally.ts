@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
-import type { DriverResult, Environment, Layer } from '#agent/drivers/driver.ts';
+import type { DriverResult, Environment, Layer, WorkerSeat } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
@@ -14,7 +14,7 @@ import { EXIT, note, printJson } from '#bin/terminal/print.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
-import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
+import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -170,23 +170,31 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
       fix: problem?.fix ?? 'run the command on the grid instead',
     });
   }
+  const seat: WorkerSeat = { worker: null };
   try {
     const layers = await layersOf(job, row, folder);
     const inputPath = path.join(folder, 'input');
     const shared = job.spec.stdin && bytesOf(job, job.spec.stdin);
     await writeFile(inputPath, row?.text ?? shared ?? (layers.some(({ isOwn }) => isOwn) ? '' : rowData(job, row)));
     const order = { ...shardCommandOf(job.spec, index, row), okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
+    const worker = job.spec.worker && { ...job.spec.worker, index, values: Object.fromEntries(parametersOf(job.spec, index, row)), seat };
     return await driver.run({
       modulePath: '',
       args: [],
       inputPath,
       outputPath,
       limits,
-      process: withLocalAccess({ ...preparedProcessOf(order, layers, { outputPath, failedPath, limits }), environment }, job.spec, grid),
-      log: (stream, bytes) => void (stream === 'stderr' || outputs !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
+      process: withLocalAccess(
+        { ...preparedProcessOf(order, layers, { outputPath, failedPath, limits }), environment, worker },
+        job.spec,
+        grid,
+      ),
+      log: (stream, bytes) =>
+        void (stream === 'stderr' || (outputs ?? worker) !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
       signal,
     });
   } finally {
+    await seat.worker?.close();
     await driver.close?.();
   }
 }

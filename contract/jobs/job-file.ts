@@ -10,6 +10,7 @@ import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, ST
 import { ParameterGrid } from './parameter-grid.ts';
 import { Env, MAX_BUNDLES, OkExitCodes, OnFailure, OutputPatterns, Run, withRunDefaults } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
+import { WorkerSettings } from './worker.ts';
 
 /**
  * The file that users write for a job, in YAML or JSON; `corpgrid run` builds the same structure from flags. Paths are relative to the
@@ -85,6 +86,7 @@ const Work = {
   module: ModulePaths.optional(),
   args: Arguments,
   run: Command.optional(),
+  worker: WorkerSettings.optional(),
   /** A folder or a tar archive. Default: the job file's folder with `run`, and none with `module`. */
   workdir: z.union([FilePath, z.literal(false)], { error: 'expected a folder, a .tar.gz file, or false' }).optional(),
   /** Files and folders that all shards share, read-only. */

@@ -26,6 +26,7 @@ import {
 } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
 import { ShardTable } from './shard-table.ts';
+import { fitsWorker, type WorkerFields, WorkerSettings } from './worker.ts';
 
 /**
  * A job as it is submitted and stored: every file is already an object in the store. Users write a job file (`job-file.ts`) or a
@@ -153,7 +154,7 @@ const MAX_MODULE_MIB = 4096;
 /** The rules that only one kind of job has. */
 const KIND_CHECKS: Readonly<Record<RunnableKind, readonly ((fields: KindFields, refuse: Refuse) => void)[]>> = {
   wasm: [fitsWasmMemory, hasNoKernel, hasNoProcessFields],
-  process: [hasNoKernel, fitsProcess],
+  process: [hasNoKernel, fitsProcess, fitsWorker],
   kernel: [fitsKernel, hasNoProcessFields],
 };
 
@@ -181,6 +182,7 @@ const PROCESS_FIELDS = [
   'network',
   'mounts',
   'secrets',
+  'worker',
 ] as const;
 
 /** The paths of the settings that only the process-tree sandbox supports. */
@@ -225,7 +227,11 @@ function fitsKernel(fields: KindFields, refuse: Refuse): void {
   checkKernelJob(fields, fields.checkpoint === undefined ? null : maxCheckpointBytes(fields.limits), refuse);
 }
 
-interface KindFields extends KernelFields, Readonly<Partial<Record<(typeof PROCESS_FIELDS)[number] | 'module', unknown>>> {
+interface KindFields
+  extends
+    KernelFields,
+    Pick<WorkerFields, 'cache' | 'quorum'>,
+    Readonly<Partial<Record<(typeof PROCESS_FIELDS)[number] | 'module', unknown>>> {
   readonly kind: RunnableKind;
   readonly limits: Limits;
   readonly checkpoint?: CheckpointRule | undefined;
@@ -239,6 +245,8 @@ const Fields = z.strictObject({
   module: ObjectRef.optional(),
   args: z.array(Argument).max(64).default([]),
   run: Run.optional(),
+  /** The command is started once, and serves many shards. */
+  worker: WorkerSettings.optional(),
   env: Env.optional(),
   /** The standard input of every shard. */
   stdin: ObjectRef.optional(),

@@ -13,7 +13,7 @@ import { fillScript } from './shell-script.ts';
 
 /** What one shard runs once its placeholders are filled in. The coordinator and `corpgrid run --local` both use this. */
 
-type Template = Pick<JobSpec, 'shards' | 'args' | 'run' | 'env' | 'outputs' | 'cache'>;
+type Template = Pick<JobSpec, 'shards' | 'args' | 'run' | 'env' | 'outputs' | 'cache' | 'worker'>;
 
 export interface ShardCommand {
   /** With `run`: the program and its arguments. Otherwise the arguments of the module. */
@@ -76,6 +76,8 @@ function argvOf(run: Run): readonly string[] {
 
 /** Fills in the placeholders of one map shard. `row` is its row if the job has a table. */
 export function shardCommandOf(spec: Template, index: number, row: TableRow | null): ShardCommand {
+  // A worker serves many shards, and gets their values in its requests.
+  if (spec.worker !== undefined && spec.run !== undefined) return { argv: [...argvOf(spec.run)], env: { ...spec.env }, outputs: undefined };
   const values = valuesOf(spec, index, row);
   const resolve = resolverOf([...values.keys()]);
   const valueOf = (written: string): Value | undefined => values.get(resolve(written) ?? '');

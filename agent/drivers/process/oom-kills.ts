@@ -1,3 +1,4 @@
+import type { CommandExit } from '#agent/sandbox/process-tree.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
 /** How often `sample` should be called. A kill then stays recent for at most twice as long. */
@@ -20,4 +21,11 @@ export function followOomKills(read: () => string = () => readKernelFile('/proc/
     },
     areRecent: () => count() !== older,
   };
+}
+
+export const OOM_REASON = 'this machine ran out of memory and killed the program';
+
+/** A program can kill itself, so its death is the machine's fault only if the kernel confirms a shortage. */
+export function isOomVictim({ signal, code }: CommandExit, kills: OomKills | null): boolean {
+  return (signal === 'SIGKILL' || code === 128 + 9) && kills?.areRecent() === true;
 }

@@ -8,6 +8,7 @@ import type { Driver, DriverContext, PreparedAttempt, Fingerprint } from '../dri
 import { oneLine } from '../one-line.ts';
 import { type CheckpointStore, liveFolder, openCheckpointStore } from './checkpoint-set.ts';
 import { commandOf } from './command.ts';
+import { runInWorker } from './persistent-worker.ts';
 import { programLimits } from './program-limits.ts';
 import { runProgram } from './run-program.ts';
 import { createSandboxPool } from './sandbox-pool.ts';
@@ -27,6 +28,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     const gpus = (request.process?.gpus ?? 0) > 0 ? context.gpus && grantedAccess(context.gpus, request.gpus) : undefined;
     if (gpus === null) return { ok: false, reason: 'this machine does not let jobs use its GPUs', machineFailed: true };
     const needs = { request, limits: programLimits(request.limits), gpus, checkpointFolder: store?.directory };
+    if (request.process?.worker !== undefined) return runInWorker(context.host, pool, needs);
     for (let mayBeWarm = true; ; mayBeWarm = false) {
       const lease = await pool.acquire(needs, mayBeWarm);
       let outcome: Outcome | null = null;

@@ -14,7 +14,7 @@ import type { ProgramLimits } from './program-limits.ts';
  *
  * - `file`: the result itself, for a module, which may seek in it. The log follows the file as it grows.
  * - `result`: a pipe that is copied to the result, for a command. Unlike a file, it survives `echo x > /dev/stdout`.
- * - `log`: a pipe, if the result consists of files.
+ * - `log`: a pipe, if the result consists of files or is a worker's reply.
  */
 
 const TAIL_BYTES = 4096;
@@ -43,7 +43,7 @@ export interface ProgramOutput {
 export function createProgramOutput(request: PreparedAttempt, limits: ProgramLimits, end: (cause: Cause) => void): ProgramOutput {
   const { process, outputPath, log } = request;
   const pipeMode = process?.argv === undefined ? 'file' : 'result';
-  const mode = process?.collect === undefined ? pipeMode : 'log';
+  const mode = (process?.collect ?? process?.worker) === undefined ? pipeMode : 'log';
   // A module could make its output unreadable, so that file is opened before the module runs.
   const file: Promise<FileHandle> | undefined = mode === 'file' ? open(outputPath, 'r') : undefined;
   file?.catch(() => undefined);

@@ -14,6 +14,7 @@ import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { type Cause, exitReason, reasonFor, startReason, stdoutNote } from './failure-reasons.ts';
 import { maskText } from './mask-secrets.ts';
+import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import { createProgramOutput } from './program-output.ts';
 import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
@@ -72,10 +73,8 @@ async function outcomeOf(ran: Ran, lease: Lease, { request, limits }: SandboxNee
   if (end.startError !== null)
     return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], request.process));
   if (!isSuccess(end, request)) {
-    // A program can kill itself, so its death is the machine's fault only if the kernel confirms a shortage.
-    const isOomVictim = (end.signal === 'SIGKILL' || end.code === 128 + 9) && lease.oomKills?.areRecent() === true;
-    return isOomVictim
-      ? failed('this machine ran out of memory and killed the program', true)
+    return isOomVictim(end, lease.oomKills)
+      ? failed(OOM_REASON, true)
       : { ...failed(exitReason(end, stderr, limits, request.process) + stdoutNote(stdout, stderr)), programFailed: true };
   }
   const problem = await collect(lease, request);

@@ -107,6 +107,7 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
       ...access,
       entries,
       program,
+      hasChannel: request.process?.worker !== undefined,
       binds: request.process?.binds,
       checkpointFolder,
       gpus,

@@ -27,12 +27,15 @@ export interface Watched {
   readonly tree: ProcessTree;
   readonly limits: ProgramLimits;
   readonly scratch: ScratchMeter;
-  readonly output: ProgramOutput;
+  readonly output: Pick<ProgramOutput, 'stdoutPath' | 'follow' | 'resultBytes'>;
   readonly oomKills: OomKills | null;
   readonly end: (cause: Cause) => void;
 }
 
 export interface LimitWatch {
+  /** The memory in the last sample, and the most in any. */
+  memoryBytes(): number;
+  peakBytes(): number;
   /** Resolves to the most memory that a sample has shown. @throws if the machine could not be measured */
   stop(): Promise<number>;
 }
@@ -79,6 +82,8 @@ export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, sc
     ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, FOLLOW_INTERVAL_MS, followOutput, failed)]),
   ];
   return {
+    memoryBytes: () => lastBytes,
+    peakBytes: () => peakBytes,
     async stop() {
       await Promise.all(checks.map((check) => check.stop()));
       return peakBytes;

@@ -15,9 +15,11 @@ const LIFELINE = 4;
 export const FIRST_EXTRA_PIPE = 5;
 /** The descriptor of `Launch.hasChannel`. */
 export const CHANNEL = 8;
+/** The descriptors of `Launch.hasWorkerPipes`. The guard can close only single digits, and must not keep the replies from ending. */
+export const WORKER_PIPES = { replies: 9, requests: 10 };
 
 /** `--die-with-parent` does not cover bubblewrap's first milliseconds, so a shell in its process group kills the group when the agent ends. */
-const GUARD = `(read -r _ <&${LIFELINE}; kill -s KILL 0) </dev/null >/dev/null 2>&1 ${FILTER}<&- 5<&- 6<&- 7<&- ${CHANNEL}<&- &`;
+const GUARD = `(read -r _ <&${LIFELINE}; kill -s KILL 0) </dev/null >/dev/null 2>&1 ${FILTER}<&- 5<&- 6<&- 7<&- ${CHANNEL}<&- 9<&- &`;
 /** The guard stays outside the cgroup, where it cannot be frozen. */
 const JOIN_CGROUP = '[ -z "$1" ] || echo 0 >"$1" || exit; shift;';
 const SCRIPT = `${GUARD} ${JOIN_CGROUP} exec "$@" ${LIFELINE}<&-`;
@@ -34,6 +36,7 @@ export interface Launch {
   readonly extraPipes?: number;
   /** Adds Node's IPC channel, over which the program can pass a descriptor. */
   readonly hasChannel?: boolean | undefined;
+  readonly hasWorkerPipes?: boolean | undefined;
   readonly hasNormalPriority?: boolean;
 }
 
@@ -44,10 +47,11 @@ export function createLauncher(bubblewrap: string): Launcher {
   const inherited = inheritedDescriptors();
   // Node cannot close a descriptor for a child, only replace it. This one stays open as long as the agent runs.
   const nothing = inherited.length === 0 ? 'ignore' : openSync('/dev/null', 'r');
-  return ({ args, filter, cgroup, extraPipes = 0, hasChannel = false, hasNormalPriority = false }) => {
+  return ({ args, filter, cgroup, extraPipes = 0, hasChannel = false, hasWorkerPipes = false, hasNormalPriority = false }) => {
     const pipes = FIRST_EXTRA_PIPE + extraPipes;
-    const stdio = Array.from({ length: Math.max(hasChannel ? CHANNEL : pipes - 1, ...inherited) + 1 }, (_, n) => {
-      if (n < pipes) return 'pipe';
+    const workerPipes = hasWorkerPipes ? Object.values(WORKER_PIPES) : [];
+    const stdio = Array.from({ length: Math.max(hasChannel ? CHANNEL : pipes - 1, ...workerPipes, ...inherited) + 1 }, (_, n) => {
+      if (n < pipes || workerPipes.includes(n)) return 'pipe';
       if (n === CHANNEL && hasChannel) return 'ipc';
       return inherited.includes(n) ? nothing : 'ignore';
     });

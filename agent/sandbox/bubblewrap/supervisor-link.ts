@@ -9,7 +9,7 @@ import type { CommandExit, WorkEntry, WorkFile } from '../process-tree.ts';
  * The protocol between the agent and supervisor.pl, on the supervisor's stdin and stdout.
  *
  * A message to the supervisor is a 32-bit length and NUL-separated fields, of which the first names it: `setup` once, then `run` for each
- * command, and `stop`, `continue`, `signal` and `kill` while one runs. A report is a letter, a 32-bit length and its bytes.
+ * command, and `stop`, `continue`, `signal`, `drain` and `kill` while one runs. A report is a letter, a 32-bit length and its bytes.
  */
 
 type Field = string | number;
@@ -36,6 +36,7 @@ export function entryFields(entries: readonly WorkEntry[], sourceOf: (file: Work
 
 export type Report =
   | { readonly type: 'started' }
+  | { readonly type: 'drained' }
   | { readonly type: 'output'; readonly stream: LogStream; readonly bytes: Buffer }
   /** `tasks`: processes and threads at the moment when the main process ended. */
   | { readonly type: 'exit'; readonly exit: CommandExit; readonly tasks: number; readonly isReusable: boolean };
@@ -59,6 +60,7 @@ export async function* readReports(source: AsyncIterable<Buffer>): AsyncGenerato
 
 function decode(letter: string, bytes: Buffer): Report {
   if (letter === 's') return { type: 'started' };
+  if (letter === 'd') return { type: 'drained' };
   if (letter !== 'x') return { type: 'output', stream: letter === 'o' ? 'stdout' : 'stderr', bytes };
   const [status = 0, errno = 0, residentKiB = 0, tasks = 0, leftovers = 0, reusable] = bytes.toString('latin1').split(' ').map(Number);
   const signal = status & 0x7f;

@@ -25,7 +25,7 @@ my ($PR_SET_PDEATHSIG, $PR_SET_DUMPABLE, $SIG_BLOCK, $SIG_UNBLOCK) = (1, 4, 0, 1
 my ($WNOHANG, $WALL, $O_CLOEXEC, $SIGKILL) = (1, 0x40000000, 0x80000, 9);
 my ($AT_FDCWD, $AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO) = (-100, 0x100, 0x180);
 my ($CLOCK_MONOTONIC, $CLOCK_REALTIME_COARSE) = (1, 5);
-my ($AF_INET, $NONBLOCKING_STREAM, $SOL_SOCKET, $SCM_RIGHTS) = (2, 0x801, 1, 1);
+my ($AF_UNIX, $AF_INET, $NONBLOCKING_STREAM, $SOL_SOCKET, $SCM_RIGHTS) = (1, 2, 0x801, 1, 1);
 my ($PROT_READ_WRITE, $MAP_SHARED, $IOPRIO_WHO_PROCESS) = (3, 1, 1);
 my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
 my $GRACE_SECONDS = 1;
@@ -201,6 +201,8 @@ sub is_reusable {
 # Processes
 
 my $child_events;
+# The sockets that a worker gets as its descriptors 3 and 4.
+my @worker_pipes;
 
 sub set_limit {
   my ($name, $value) = @_;
@@ -219,7 +221,7 @@ sub start {
   return $pid if $pid;
   # A group of its own: the supervisor's group includes processes outside the sandbox.
   setpgrp 0, 0;
-  call('dup3', fileno $streams[$_], 0 + $_, 0) for 0 .. 2;
+  call('dup3', fileno $streams[$_], 0 + $_, 0) for 0 .. $#streams;
   call('sigprocmask', $SIG_UNBLOCK, $ONLY_SIGCHLD, 0, 8);
   set_limit('fsize', $file_limit);
   %ENV = @$environment;
@@ -252,8 +254,8 @@ sub run {
   pipe my $start_errors, my $start_errors_end or die "pipe: $!\n";
   my $scheduling = scheduling();
   report('s', '');
-  my $main = start(\@argv, \@environment, $folder, $file_limit, $start_errors_end, $stdin, $stdout, $stderr);
-  close $_ for $stdin, $stdout, $stderr, $start_errors_end;
+  my $main = start(\@argv, \@environment, $folder, $file_limit, $start_errors_end, $stdin, $stdout, $stderr, @worker_pipes);
+  close $_ for $stdin, $stdout, $stderr, $start_errors_end, splice @worker_pipes;
 
   my ($status, $max_resident, $tasks, $is_empty, $is_stopped, $is_trickling) = (undef, 0, 0, 0, 0, 0);
   my $reap = sub {
@@ -282,7 +284,7 @@ sub run {
     # After a small write the pipes rest for a millisecond, so that the agent is not woken for every byte.
     my @sources = (\*STDIN, $child_events, $is_trickling ? () : values %pipes);
     my $timeout = $is_trickling ? 0.001 : $is_stopped || defined $status ? $TICK_SECONDS : undef;
-    $is_trickling = 0;
+    $is_trickling = my $must_drain = 0;
     for my $source (readable($timeout, @sources)) {
       if ($source == $child_events) { sysread $child_events, my $event, 128; $reap->($WNOHANG); next }
       if ($source != \*STDIN) { $relay->($source); next }
@@ -290,7 +292,13 @@ sub run {
       if ($command eq 'signal') { kill $signal, @pids }
       elsif ($command eq 'stop') { $is_stopped = 1 }
       elsif ($command eq 'continue') { $is_stopped = 0; kill 'CONT', -1 }
+      elsif ($command eq 'drain') { $must_drain = 1 }
       elsif ($command eq 'kill') { $grace = 0 }
+    }
+    if ($must_drain) {
+      # A pipe holds at most 1 MiB. The command may go on writing.
+      for (1 .. 16) { my @full = readable(0, values %pipes) or last; $relay->($_) for @full }
+      report('d', '');
     }
     # Repeated, because a process that has not stopped yet can continue another one.
     kill 'STOP', -1 if $is_stopped;
@@ -326,12 +334,21 @@ sub pass_port {
 sub set_up {
   my (undef, @fields) = receive();
   (my $user, $file_time, my $channel, my $port) = map { 0 + $_ } splice @fields, 0, 4;
+  my @kept = take_list(\@fields);
   my @groups = take_list(\@fields);
   my %limits = take_list(\@fields);
   @shared_paths = take_entries(\@fields, \%shared);
 
   pass_port($channel, $port) if $port;
-  syscall $NUMBER->{close}, 0 + $_ for grep { $_ > 2 } names('/proc/self/fd');
+  for my $descriptor (names('/proc/self/fd')) {
+    syscall $NUMBER->{close}, 0 + $descriptor if $descriptor > 2 && !grep { $_ == $descriptor } @kept;
+  }
+  for my $descriptor (@kept) {
+    open my $socket, '+<&=', $descriptor or die "cannot open the worker's pipe: $!\n";
+    # The socket belongs to the agent's network namespace. With an automatic name, the worker cannot give it one that the machine needs.
+    bind $socket, pack 'S', $AF_UNIX;
+    push @worker_pipes, $socket;
+  }
   if ($< == 0) {
     call('setgroups', 0 + @groups, pack 'L*', @groups, 0);
     call($_, $user, $user, $user) for 'setresgid', 'setresuid';

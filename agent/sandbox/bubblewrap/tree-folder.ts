@@ -1,11 +1,20 @@
 import { readFileSync } from 'node:fs';
-import { chmod, copyFile, lchown, link, mkdir, mkdtemp, readdir, realpath, rm, stat, unlink, writeFile } from 'node:fs/promises';
+import { chmod, lchown, link, mkdir, mkdtemp, readdir, realpath, rm, stat, unlink, writeFile } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import path from 'node:path';
 
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
-import { CHECKPOINT_PATH, type GENERATED_ETC, PROGRAM_PATH, type TreeCommand, type TreeOptions, type WorkFile } from '../process-tree.ts';
+import {
+  CHECKPOINT_PATH,
+  type GENERATED_ETC,
+  PROGRAM_PATH,
+  type TreeCommand,
+  type TreeOptions,
+  type WorkerChannel,
+  type WorkFile,
+} from '../process-tree.ts';
+import { fileProvider, linkOrCopy } from '../provided-files.ts';
 import { JOB_USER } from './job-user.ts';
 import { writeMachineView } from './machine-view.ts';
 
@@ -49,6 +58,7 @@ export interface TreeFolder {
   /** Where the supervisor finds a file of `TreeOptions.entries`. */
   sourceOf(file: WorkFile): string;
   handOver(command: TreeCommand): Promise<HandedOver>;
+  readonly provide: WorkerChannel['provide'];
   results(without: readonly string[]): Promise<string>;
   remove(): Promise<void>;
 }
@@ -114,7 +124,13 @@ async function populate(
     checkpointFolder === undefined ? [] : ['--bind', checkpointFolder, CHECKPOINT_PATH],
   ].flat();
 
+  const provide = fileProvider(at('in'), async (source, target) => {
+    await linkOrCopy(source, target);
+    if (switchesUser) await chmod(target, ((await stat(target)).mode & 0o100) === 0 ? 0o644 : 0o755);
+  });
+
   return {
+    provide: (given) => provide(given).then(() => '/corpgrid/in'),
     scratchFolders: [...scratchFolders, ...writable],
     mounts,
     sourceOf: (file) => `${layerPath(file.layer)}/${file.path}`,
@@ -164,8 +180,4 @@ async function letJobRead(layer: string): Promise<void> {
     if (!entry.isSymbolicLink()) await chmod(location, ((await stat(location)).mode & 0o100) === 0 ? 0o644 : 0o755);
   }
   await chmod(layer, 0o755);
-}
-
-async function linkOrCopy(from: string, to: string): Promise<void> {
-  await link(from, to).catch(() => copyFile(from, to));
 }

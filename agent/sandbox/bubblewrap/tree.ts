@@ -24,7 +24,7 @@ import {
 import { hasTimeZone, imageMounts, prefixMounts } from './environment-view.ts';
 import type { HostPerl } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
-import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf } from './launch.ts';
+import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from './launch.ts';
 import { type NetworkPort, receivePort } from './network-port.ts';
 import { encodeMessage, entryFields, listOf, readReports, type Report } from './supervisor-link.ts';
 import { type FilteredArch, processTreeFilter } from './seccomp.ts';
@@ -96,6 +96,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       cgroup,
       extraPipes: 3,
       hasChannel: hasNetwork,
+      hasWorkerPipes: options.hasChannel,
     });
     if (child.pid === undefined) await once(child, 'spawn');
     const ended = endOf(child);
@@ -109,7 +110,9 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const shared = entryFields(entries, (file) => folder.sourceOf(file));
     const port = hasNetwork ? receivePort(child) : undefined;
     const settings = [JOB_USER, FILE_TIME, CHANNEL, hasNetwork ? NETWORK_PORT : 0];
-    pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...listOf(groups), ...listOf(Object.entries(limits).flat()), ...shared]));
+    const workerPipes = options.hasChannel === true ? [WORKER_PIPES.requests, WORKER_PIPES.replies] : [];
+    const lists = [workerPipes, groups, Object.entries(limits).flat()].flatMap(listOf);
+    pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...lists, ...shared]));
     return control({ child, supervisor, ended, cgroup, folder, port }, options);
   } catch (error) {
     if (child !== undefined) killSandbox(child);
@@ -192,13 +195,14 @@ interface Started {
 
 function control(
   { child, supervisor, ended, cgroup, folder, port }: Started,
-  { scheduler, memoryBytes, tasks, environment }: TreeOptions,
+  { scheduler, memoryBytes, tasks, environment, hasChannel = false }: TreeOptions,
 ): ProcessTree {
   const root = `/proc/${supervisor}/root`;
   const lowering = lowerSessionPriority(scheduler, child.pid ?? supervisor);
   let state: 'idle' | 'preparing' | 'running' | 'ended' = 'idle';
   let current: { readonly command: TreeCommand; readonly resolve: (end: CommandEnd) => void } | null = null;
-  let isClean = true;
+  let isClean = !hasChannel;
+  let drained: (() => void) | undefined;
   let isHeld = false;
   let killing: Cancellable | undefined;
   let closing: Promise<void> | undefined;
@@ -226,6 +230,7 @@ function control(
     port?.serve(undefined);
     hold(false);
     state = 'idle';
+    drained?.();
     current?.resolve({ ...report.exit, exceeded });
     current = null;
   }
@@ -234,6 +239,7 @@ function control(
     try {
       for await (const report of readReports(pipeOf(child, 1))) {
         if (report.type === 'exit') finish(report);
+        else if (report.type === 'drained') drained?.();
         else if (report.type === 'output') await current?.command.output(report.stream, report.bytes);
         else {
           state = 'running';
@@ -244,6 +250,7 @@ function control(
       killSandbox(child);
     }
     state = 'ended';
+    drained?.();
     port?.close();
     const reason = await ended;
     lowering.cancel();
@@ -257,7 +264,21 @@ function control(
   }
   const lost = serve();
 
+  async function drainOutput(): Promise<void> {
+    if (state !== 'running') return;
+    send(['drain']);
+    await new Promise<void>((resolve) => (drained = resolve));
+  }
+
   return {
+    channel: hasChannel
+      ? {
+          requests: pipeOf(child, WORKER_PIPES.requests),
+          replies: pipeOf(child, WORKER_PIPES.replies),
+          provide: folder.provide,
+          drainOutput,
+        }
+      : undefined,
     scratchFolders: folder.scratchFolders,
     environment: hasTimeZone(environment) ? ENVIRONMENT : { ...ENVIRONMENT, TZ: 'UTC' },
     checkpointPath: CHECKPOINT_PATH,

@@ -10,6 +10,7 @@ import { KernelLaunch } from '../../jobs/gpu-kernel.ts';
 import { Limits } from '../../jobs/job-spec.ts';
 import { CheckpointSignal, MAX_BUNDLES, MAX_RUN_ARGUMENTS, OkExitCodes } from '../../jobs/process-fields.ts';
 import { JobKind } from '../../jobs/requirements.ts';
+import { WorkerSettings } from '../../jobs/worker.ts';
 import { Body, Fence, JobId, Label, MODEL_LIMIT, Sha256, SignedRequest } from '../../primitives.ts';
 import { MAX_VOTE_BATCH } from '../../receipts/vote-batch.ts';
 import { AccessOrder } from '../access-order.ts';
@@ -49,6 +50,11 @@ const ProcessSpec = z.strictObject({
   fileSet: Body.optional(),
   outputs: z.array(z.string()).optional(),
   okExitCodes: OkExitCodes,
+  /** For agents with the feature `workers`. The first `sharedBundles` bundles are the job's, and the others the shard's own. */
+  worker: WorkerSettings.extend({
+    sharedBundles: z.number().int().nonnegative(),
+    values: z.array(z.tuple([z.string(), z.string()])),
+  }).optional(),
   access: AccessOrder.optional(),
   cores: z.number().positive(),
   gpus: z.number().int().nonnegative(),
@@ -127,8 +133,8 @@ export type AttemptSpec = z.infer<typeof AttemptSpec>;
  * How long the grid waits for an attempt's result before it leases the shard again, in milliseconds. It exceeds the module's time limit, to
  * allow for transfers and suspensions.
  */
-export function resultTimeoutMs({ timeoutSeconds }: Limits): number {
-  return timeoutSeconds * 1_000 + 300_000;
+export function resultTimeoutMs({ timeoutSeconds }: Limits, worker?: WorkerSettings): number {
+  return (timeoutSeconds + (worker?.startSeconds ?? 0)) * 1_000 + 300_000;
 }
 
 /** The fields that differ between the shards of a job. */
@@ -208,6 +214,8 @@ export const ToAgent = z.discriminatedUnion('type', [
   }),
   /** Asks for those of the attempts that have not started. The reply is `reclaimed`. For agents with the feature `queues`. */
   z.strictObject({ type: z.literal('reclaim'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
+  /** The job has ended, or the device may no longer have it. For agents with the feature `workers`. */
+  z.strictObject({ type: z.literal('endWorkers'), job: JobId }),
   /** The vote is durable, or finally refused. The agent stops sending it, unless it is recalled. */
   z.strictObject({
     type: z.literal('voteSettled'),

@@ -1,0 +1,253 @@
+import { devNull } from 'node:os';
+
+import { createProxy, type Handler, type SandboxProxy } from '#agent/network/proxy.ts';
+import type { CommandEnd, WorkerChannel } from '#agent/sandbox/process-tree.ts';
+import { type FailurePlace, type FromWorker, workerReason } from '#contract/jobs/worker.ts';
+import { MIB } from '#contract/primitives.ts';
+
+import type { Outcome } from '../complete-output.ts';
+import type { DriverHost, KeptWorker, PreparedAttempt } from '../driver.ts';
+import { oneLine } from '../one-line.ts';
+import { commandOf } from './command.ts';
+import { environmentOf } from './environment.ts';
+import { exitReason, reasonFor, startReason } from './failure-reasons.ts';
+import { maskText } from './mask-secrets.ts';
+import { isOomVictim, OOM_REASON } from './oom-kills.ts';
+import type { Lease, SandboxNeeds, SandboxPool } from './sandbox-pool.ts';
+import { createScratchMeter } from './scratch-meter.ts';
+import { type LimitWatch, watchLimits } from './watch-limits.ts';
+import { FrameDecoder, type FramePart, WorkerProtocolError } from './worker-frames.ts';
+import { type WorkerCause, WorkerShard } from './worker-shard.ts';
+
+/**
+ * A command that serves the shards of its job one at a time (docs/workers.md).
+ *
+ *   starting ──ready──▶ idle ──request──▶ busy ──result or error──▶ idle
+ *   any state ──its exit, an exceeded limit, a broken protocol, a stopped attempt, or `close`──▶ ended
+ */
+
+type State = 'starting' | 'idle' | 'busy' | 'ended';
+
+const EXPECTED: Readonly<Record<State, readonly FromWorker['type'][]>> = {
+  starting: ['ready', 'error'],
+  idle: [],
+  busy: ['mark', 'result', 'error'],
+  ended: [],
+};
+
+/** Runs the attempt in the worker of its seat, and first starts one if there is none that fits. @throws for a fault of the machine */
+export async function runInWorker(host: DriverHost, pool: SandboxPool, needs: SandboxNeeds): Promise<Outcome> {
+  const { request, gpus } = needs;
+  const { process } = request;
+  if (process?.worker === undefined) throw new TypeError('the attempt has no worker');
+  const { seat, keepFiles } = process.worker;
+  // These may change while a job runs: a secret is replaced, or a link to a shared folder.
+  const key = JSON.stringify([process.env, process.sharedFolders, gpus?.devices]);
+  if (seat.worker instanceof PersistentWorker && seat.worker.isIdle && seat.worker.key === key) return seat.worker.serve(request);
+  await seat.worker?.close();
+  const layers = process.layers.filter(({ isOwn }) => !isOwn);
+  const lease = await pool.acquire({ ...needs, request: { ...request, process: { ...process, layers } } }, false);
+  const worker = new PersistentWorker(host, lease, needs, key);
+  seat.worker = worker;
+  keepFiles?.(worker.closed);
+  return worker.serve(request);
+}
+
+class PersistentWorker implements KeptWorker {
+  readonly key: string;
+  readonly closed: Promise<void>;
+  readonly #host: DriverHost;
+  readonly #lease: Lease;
+  readonly #needs: Omit<SandboxNeeds, 'request'>;
+  readonly #ready = Promise.withResolvers<void>();
+  /** Resolves when no process is left, and all messages are read. */
+  readonly #ended = Promise.withResolvers<CommandEnd>();
+  #state: State = 'starting';
+  /** The current shard, or the last one. */
+  #shard: WorkerShard | undefined;
+  /** Resolves when the current shard no longer needs the sandbox. */
+  #serving: Promise<unknown> = Promise.resolve();
+  #watch: LimitWatch | undefined;
+  /** Why the agent has ended the worker, and where the worker was then. */
+  #ending: { readonly cause: WorkerCause; readonly at: FailurePlace } | undefined;
+
+  constructor(host: DriverHost, lease: Lease, { request: _request, ...needs }: SandboxNeeds, key: string) {
+    this.key = key;
+    this.#host = host;
+    this.#lease = lease;
+    this.#needs = needs;
+    this.closed = this.#ended.promise.then(() => this.#serving).then(() => lease.release('close'));
+  }
+
+  get isIdle(): boolean {
+    return this.#state === 'idle' && this.#ending === undefined;
+  }
+
+  get memoryBytes(): number {
+    return this.#watch?.memoryBytes() ?? 0;
+  }
+
+  close(): Promise<void> {
+    this.#end('stopped');
+    return this.closed;
+  }
+
+  serve(request: PreparedAttempt): Promise<Outcome> {
+    const outcome = this.#serve(request);
+    this.#serving = outcome.catch(() => undefined);
+    return outcome;
+  }
+
+  get #channel(): WorkerChannel {
+    const { channel } = this.#lease.tree;
+    if (channel === undefined) throw new TypeError('the sandbox has no channel');
+    return channel;
+  }
+
+  async #serve(request: PreparedAttempt): Promise<Outcome> {
+    const shard = new WorkerShard(this.#host, request, this.#needs.limits, (cause) => this.#end(cause));
+    const stop = (): void => this.#end('stopped');
+    this.#shard = shard;
+    request.signal.addEventListener('abort', stop);
+    if (this.#state === 'starting') void this.#run(shard);
+    else shard.attach(this.#lease.tree);
+    if (request.signal.aborted) stop();
+    try {
+      await this.#exchange(shard);
+    } catch (error) {
+      stop();
+      await this.#ended.promise;
+      throw error;
+    } finally {
+      request.signal.removeEventListener('abort', stop);
+      await shard.close();
+    }
+    const reply = await shard.reply.promise;
+    const measured = { seconds: shard.seconds, peakMemoryBytes: this.#watch?.peakBytes() || undefined };
+    if (reply?.type === 'result' && this.#ending?.cause !== 'disk') return { ok: true, ...measured, bytes: shard.result.bytes };
+    const { at, cause, ...failure } =
+      reply?.type === 'error' ? { at: shard.at, cause: reply.message } : this.#failure(shard, await this.#ended.promise);
+    const reason = request.signal.aborted ? 'stopped' : oneLine(maskText(workerReason(at, cause), request.process?.secrets ?? []));
+    return { ok: false, reason, ...measured, ...failure };
+  }
+
+  /** Resolves when the shard has its reply and its log, and the worker is idle or has ended. */
+  async #exchange(shard: WorkerShard): Promise<void> {
+    await this.#ready.promise;
+    if (this.isIdle) {
+      this.#state = 'busy';
+      shard.begin();
+      await shard.send(this.#channel);
+    }
+    await shard.reply.promise;
+    await (this.isIdle ? this.#channel.drainOutput() : this.#ended.promise);
+  }
+
+  #end(cause: WorkerCause): void {
+    if (this.#ending !== undefined) return;
+    this.#ending = { cause, at: this.#shard === undefined ? null : this.#shard.at };
+    this.#lease.tree.kill();
+  }
+
+  /** Runs the process from its start to its end. Never rejects. */
+  async #run({ request }: WorkerShard): Promise<void> {
+    const { tree, oomKills } = this.#lease;
+    const { limits, gpus } = this.#needs;
+    let reading: Promise<void> | undefined;
+    let end: CommandEnd;
+    try {
+      const scratch = createScratchMeter(this.#host.clock, this.#lease, limits);
+      const output = { stdoutPath: undefined, follow: async () => undefined, resultBytes: () => this.#shard?.resultBytes ?? 0 };
+      end = await tree.run({
+        ...commandOf(request),
+        env: { ...environmentOf(tree, request, gpus), CORPGRID_WORKER: '1' },
+        entries: [],
+        stdinPath: devNull,
+        maxFileBytes: scratch.maxBytes + 1,
+        started: () => {
+          this.#watch = watchLimits(this.#host, { tree, limits, scratch, output, oomKills, end: (cause) => this.#end(cause) });
+          this.#shard?.attach(tree);
+          reading = this.#read();
+        },
+        connection: this.#proxy(request)?.accept,
+        output: (stream, bytes) => this.#shard?.output.write(stream, bytes),
+      });
+      await Promise.all([reading, this.#watch?.stop()]);
+    } catch (error) {
+      end = { kind: 'lost', reason: String(error), exceeded: null };
+    }
+    this.#state = 'ended';
+    this.#ready.resolve();
+    this.#shard?.reply.resolve(null);
+    this.#ended.resolve(end);
+  }
+
+  /** Connections outlive a shard, but the key for the grid's models is that of the current attempt. */
+  #proxy({ process }: PreparedAttempt): SandboxProxy | undefined {
+    const first = process?.network;
+    if (first === undefined) return undefined;
+    const current = (): typeof first => this.#shard?.request.process?.network ?? first;
+    const handlers = Array.from(first.handlers ?? [], ([target, handler]): [string, Handler] => [
+      target,
+      (...args) => (current().handlers?.get(target) ?? handler)(...args),
+    ]);
+    return createProxy({
+      ...first,
+      scopeFor: (target) => current().scopeFor(target),
+      handlers: new Map(handlers),
+      note: (text) => this.#shard?.output.note(text),
+    });
+  }
+
+  async #read(): Promise<void> {
+    const decoder = new FrameDecoder();
+    try {
+      for await (const chunk of this.#channel.replies) {
+        for (const part of decoder.push(chunk as Buffer)) {
+          if (this.#ending !== undefined) return;
+          const writing = this.#shard && this.#receive(part, this.#shard);
+          if (writing !== undefined) await writing;
+        }
+      }
+    } catch (error) {
+      // Any other error means that the sandbox has ended.
+      if (error instanceof WorkerProtocolError) this.#end({ protocol: error.message });
+    }
+  }
+
+  /** Returns a promise while the disk is slower than the worker. @throws WorkerProtocolError */
+  #receive(frame: FramePart, shard: WorkerShard): Promise<void> | undefined {
+    if (frame.part === 'body') return shard.result.write(frame.bytes);
+    const { header } = frame;
+    if (frame.part === 'head') {
+      if (!EXPECTED[this.#state].includes(header.type)) throw new WorkerProtocolError(`it sent ${header.type} while it was ${this.#state}`);
+      if (header.type !== 'result' && frame.bodySize > 0) throw new WorkerProtocolError(`it sent ${header.type} with a body`);
+      shard.resultBytes = frame.bodySize;
+      if (frame.bodySize > this.#needs.limits.outputMiB * MIB) this.#end('output');
+    } else if (header.type === 'mark') {
+      shard.at = header.item;
+    } else {
+      if (header.type !== 'ready') shard.reply.resolve(header);
+      if (header.type === 'error' && this.#state === 'starting') this.#end('stopped');
+      this.#state = 'idle';
+      this.#ready.resolve();
+    }
+    return undefined;
+  }
+
+  #failure(shard: WorkerShard, end: CommandEnd): { at: FailurePlace; cause: string; machineFailed?: boolean; exitCode?: number } {
+    const { limits } = this.#needs;
+    const { process } = shard.request;
+    const limit = end.exceeded ?? (end.kind === 'exit' && end.signal === 'SIGXFSZ' ? 'scratch' : null);
+    const { cause, at } = this.#ending ?? { cause: limit, at: shard.at };
+    if (cause === 'start') {
+      return { at, cause: `it was not ready within ${process?.worker?.startSeconds} s: send \`ready\`, or raise worker.startSeconds` };
+    }
+    if (typeof cause === 'string') return { at, cause: reasonFor(cause, limits), machineFailed: cause === 'disk' || cause === 'stopped' };
+    if (cause !== null) return { at, cause: `it broke the worker protocol: ${cause.protocol}` };
+    if (end.kind === 'lost') return { at, cause: `the sandbox ended unexpectedly: ${end.reason}`, machineFailed: true };
+    if (end.startError !== null) return { at, cause: startReason(end.startError, commandOf(shard.request).argv[0], process) };
+    if (isOomVictim(end, this.#lease.oomKills)) return { at, cause: OOM_REASON, machineFailed: true };
+    return { at, cause: exitReason(end, shard.output.tail('stderr'), limits, process), ...(end.code !== null && { exitCode: end.code }) };
+  }
+}

@@ -1,0 +1,70 @@
+import { z } from 'zod';
+
+/** Persistent workers: the spec field, the messages of a worker process, and the reasons of its failures (docs/workers.md). */
+
+/** The feature of an agent that runs persistent workers. */
+export const WORKERS = 'workers';
+
+export const WorkerSettings = z.strictObject(
+  {
+    /** The time from the start of the process to its `ready`. */
+    startSeconds: z.number().int().min(1).max(86_400).default(600),
+    /** How long a worker without a shard is kept if nothing else needs its resources. */
+    idleSeconds: z.number().int().min(0).max(86_400).default(300),
+  },
+  { error: ({ code }) => (code === 'invalid_type' ? 'expected settings such as { idleSeconds: 60 }, or {} for the defaults' : undefined) },
+);
+export type WorkerSettings = z.infer<typeof WorkerSettings>;
+
+export const MAX_WORKER_HEADER_BYTES = 65_536;
+
+/** The header of a message from a worker to its agent. */
+export const FromWorker = z.discriminatedUnion('type', [
+  z.object({ type: z.literal('ready') }),
+  z.object({ type: z.literal('mark'), item: z.uint32() }),
+  z.object({ type: z.literal('result') }),
+  z.object({ type: z.literal('error'), message: z.string() }),
+]);
+export type FromWorker = z.infer<typeof FromWorker>;
+
+/** Where a worker failed: during its start-up, at a marked item, or in a shard without a mark. */
+export type FailurePlace = 'start' | number | null;
+
+export function workerReason(at: FailurePlace, cause: string): string {
+  return `worker failed${at === 'start' ? ' to start' : at === null ? '' : ` at item ${at}`}: ${cause}`;
+}
+
+/** The reverse of `workerReason`. Null if the shard failed outside its worker. */
+export function parseWorkerReason(reason: string): { readonly at: FailurePlace; readonly cause: string } | null {
+  const [, start, item, cause] = /^worker failed(?:( to start)| at item (\d+))?: (.*)$/s.exec(reason) ?? [];
+  if (cause === undefined) return null;
+  return { at: start === undefined ? (item === undefined ? null : Number(item)) : 'start', cause };
+}
+
+/** The fields of a job, from a file or a spec, that `worker` restricts. */
+export interface WorkerFields extends Readonly<Partial<Record<keyof typeof EXCLUDED | 'run' | 'worker', unknown>>> {
+  readonly cache?: boolean | undefined;
+  readonly quorum?: number | undefined;
+  readonly trust?: object | undefined;
+}
+
+const EXCLUDED = {
+  checkpoint: 'a worker’s state belongs to no single shard',
+  outputs: 'a shard’s result is the worker’s reply',
+  stdin: 'a worker gets its input in requests; share the file with `inputs`',
+  okExitCodes: 'a worker that exits fails its shard',
+};
+
+export function fitsWorker(fields: WorkerFields, refuse: (path: string[], message: string) => void): void {
+  const { worker, run, cache, quorum = 1, trust } = fields;
+  if (worker === undefined) return;
+  if (run === undefined) return refuse(['worker'], 'belongs to `run`: give the command that serves the shards');
+  const shared = 'the shards of a job with `worker` share a process, so a result may depend on earlier shards';
+  if (trust === undefined ? quorum > 1 : !('quorum' in trust) || trust.quorum !== 1) {
+    refuse([trust === undefined ? 'quorum' : 'trust'], `${shared}: use a quorum of 1`);
+  }
+  if (cache === true) refuse(['cache'], `${shared}: remove \`cache\``);
+  for (const name of Object.keys(EXCLUDED) as (keyof typeof EXCLUDED)[]) {
+    if (fields[name] !== undefined) refuse([name], `cannot be combined with \`worker\`: ${EXCLUDED[name]}`);
+  }
+}

@@ -1,0 +1,116 @@
+import { statSync } from 'node:fs';
+import path from 'node:path';
+
+import { afterEach, describe, expect, it } from 'vitest';
+
+import type { Layer, PreparedProcess, RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { commandDriver } from '#tests/support/command-driver.ts';
+import { type Command, type Finished, writeLayer } from '#tests/support/run-command.ts';
+import { scriptedWorker } from '#tests/support/scripted-worker.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
+
+describe('a persistent worker', () => {
+  const { folder, run, sandboxes } = commandDriver();
+  const seat: WorkerSeat = { worker: null };
+  afterEach(() => seat.worker?.close());
+
+  function shard(input: string, more: Command & { startSeconds?: number } = {}): Promise<Finished> {
+    const worker = { index: 7, values: { rate: '0.10' }, startSeconds: more.startSeconds ?? 50, seat };
+    return run({ run: scriptedWorker(), input, ...more, process: { worker, ...more.process } });
+  }
+  const reasonOf = async (...args: Parameters<typeof shard>): Promise<string> => {
+    const { result } = await shard(...args);
+    if (result.ok) return expect.unreachable('the shard succeeded');
+    expect(result.machineFailed ?? false, result.reason).toBe(false);
+    return result.reason;
+  };
+
+  it('serves many shards in one process, and what it prints goes to the log of the current one', async () => {
+    const started = { run: scriptedWorker('print "loading\\n"') };
+    expect(await shard('print "one\\n"; $served', started)).toMatchObject({ output: '1', stdout: 'loading\none\n' });
+    for (let n = 2; n < 100; n++) {
+      const { output, stdout, stderr } = await shard('print $served; print STDERR "\\0" x 8; $served', started);
+      expect([output, stdout, stderr]).toEqual([`${n}`, `${n}`, '\0'.repeat(8)]);
+    }
+    await seat.worker?.close();
+    expect(sandboxes()).toEqual([]);
+  });
+
+  it('carries inputs and outputs that are larger than any buffer', async () => {
+    const text = 'x'.repeat(3_000_000);
+    expect((await shard(`'${text}'`, { limits: { outputMiB: 4 } })).output === text).toBe(true);
+  });
+
+  it('gets the files of a shard without a copy, and only while shards name them', async () => {
+    const withHashes = (layer: Layer): Layer => ({
+      ...layer,
+      entries: layer.entries.map((entry) => ({ ...entry, sha256: sha256Hex(Buffer.from(entry.path)) })),
+    });
+    const own = withHashes(writeLayer(folder, { 'args/big': 'weights' }, { isOwn: true, readOnly: true }));
+    const shared = writeLayer(folder, { 'shared.txt': 'shared' });
+    const process: Partial<PreparedProcess> = { layers: [shared, own] };
+    const file = `/corpgrid/in/${sha256Hex(Buffer.from('args/big'))}`;
+    const header = { type: 'shard', index: 7, files: { 'args/big': file }, values: { rate: '0.10' } };
+    expect(JSON.parse((await shard('$header', { process })).output ?? '')).toEqual(header);
+    const { output } = await shard(`join ' ', \`cat ${file} shared.txt\`, (stat '${file}')[1], open(F, '>', '${file}') + 0`, { process });
+    expect(output).toBe(`weightsshared ${statSync(path.join(own.folder, 'args/big')).ino} 0`);
+    expect((await shard(`"$served " . (-e '${file}' || 0)`, { process: { layers: [shared] } })).output).toBe('3 0');
+  });
+
+  it.each([
+    ['mark(0); mark(3); print STDERR "boom"; exit 5', /^worker failed at item 3: the program ended with exit code 5; .*boom$/],
+    ['kill SEGV, $$', /^worker failed: the program ended with SIGSEGV/],
+    ['exit 0', /^worker failed: the program ended with exit code 0/],
+    ['mark(1); $a = "x" x ($served * 200e6); sleep', /^worker failed at item 1: .*memory/],
+    ['mark(2); "x" x 2e6', /^worker failed at item 2: .*output/],
+    ['print $replies "not a message"; sleep', /^worker failed: it broke the worker protocol: it announced a header of/],
+    ['mark(-1); sleep', /protocol: its header is not a valid ready, mark, result or error/],
+    [`message('{"type":"ready"}', ''); sleep`, /protocol: it sent ready while it was busy/],
+  ])('fails only the current shard at `%s`, and the next one gets a new process', async (input, reason) => {
+    await shard('mark(9)');
+    expect(await reasonOf(input)).toMatch(reason);
+    expect((await shard('$served')).output).toBe('1');
+  });
+
+  it('limits the time of each shard, without the start-up', async () => {
+    const slow = { run: scriptedWorker('select undef, undef, undef, 1.2'), limits: { timeoutSeconds: 1 } };
+    expect(await reasonOf('mark(4); sleep', slow)).toMatch(/^worker failed at item 4: .*time limit/);
+  });
+
+  it('goes on after it has reported an error, and masks secrets', async () => {
+    const failing = `mark(1); print "hunter22"; message('{"type":"error","message":"bad hunter22"}', ''); next SHARD`;
+    const process = { secrets: ['hunter22'] };
+    expect(await shard(failing, { process })).toMatchObject({ result: { reason: 'worker failed at item 1: bad ***' }, stdout: '***' });
+    expect((await shard('$served', { process })).output).toBe('2');
+  });
+
+  it.each([
+    [{ run: scriptedWorker('die "no model"') }, /^worker failed to start: the program ended with exit code .*no model/],
+    [{ run: scriptedWorker(`message('{"type":"error","message":"no GPU"}', ''); sleep`) }, /^worker failed to start: no GPU$/],
+    [{ run: ['sleep', '100'], startSeconds: 1 }, /^worker failed to start: it was not ready within 1 s/],
+    [{ run: ['missing'] }, /^worker failed to start: the command "missing" was not found/],
+  ])('has a failure of its own for the start-up (%#)', async (command, reason) => {
+    expect(await reasonOf('1', command)).toMatch(reason);
+  });
+
+  it('is replaced if it ends while idle, or if its variables change', async () => {
+    await shard('`(sleep 0.05; kill $$) >/dev/null 2>&1 &`');
+    await waitUntil('the worker has ended', () => sandboxes().length === 0);
+    expect((await shard('$served')).output).toBe('1');
+    expect((await shard('"$served $ENV{KEY}"', { process: { env: { KEY: 'new' } } })).output).toBe('1 new');
+    expect(sandboxes()).toHaveLength(1);
+  });
+
+  it('is suspended with its attempt, and ends when that is stopped', async () => {
+    await shard('1');
+    const stop = new AbortController();
+    let running: RunningProcess | undefined;
+    const log = (): void => {
+      running?.pause();
+      stop.abort();
+    };
+    const { result } = await shard('print "working"; sleep', { signal: stop.signal, started: (handle) => (running = handle), log });
+    expect([result, running === undefined, seat.worker?.isIdle]).toMatchObject([{ reason: 'stopped' }, false, false]);
+  });
+});
