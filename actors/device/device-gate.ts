@@ -22,7 +22,7 @@ export class DeviceGate {
   }
 
   allows(work: WorkScope | JobScope): boolean {
-    return mayHave(this.membership, work) && (this.trusted || !('hasSecrets' in work) || !work.hasSecrets);
+    return mayHave(this.membership, work) && (this.trusted || !('needsTrust' in work) || !work.needsTrust);
   }
 
   /** Whether the device's stages of split models must end, because they were planned for its earlier pools or trust. */

@@ -40,6 +40,6 @@ export function poolLack({ rules, scope, devices }: PoolFacts, reasons: Readonly
   const where = insideText(rules, scope);
   if (inside.length === 0) return `there is no device ${where}`;
   if (reasons.has('builder') && !inside.some(({ builder }) => builder)) return `there is no builder ${where}`;
-  const needsTrust = reasons.has('core') || reasons.has('secrets');
+  const needsTrust = reasons.has('core') || reasons.has('secrets') || reasons.has('untrusted');
   return needsTrust && !inside.some(({ trusted }) => trusted) ? `there is no trusted device ${where}` : null;
 }

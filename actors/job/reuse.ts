@@ -93,7 +93,7 @@ export async function unusableBecause(earlier: JobSpec, spec: JobSpec, objects: 
 
 /** The demands on machines that can change a result or the trust in it. A program gets its cores in variables such as OMP_NUM_THREADS. */
 function machinesOf({ constraints, resources }: JobSpec): unknown[] {
-  const { os, arch, sites, excludeDevices, spread, pools } = constraints ?? {};
+  const { os, arch, sites, excludeDevices, spread, pools, trusted } = constraints ?? {};
   return [
     os,
     arch,
@@ -101,6 +101,7 @@ function machinesOf({ constraints, resources }: JobSpec): unknown[] {
     excludeDevices,
     spread,
     pools?.toSorted(),
+    trusted === true,
     Math.ceil(resources?.cores ?? 1),
     resources?.gpu?.count,
     resources?.gpu?.backend,

@@ -43,6 +43,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   if (demand.environment !== undefined && !node.layouts.includes(demand.environment.layout)) return 'environment';
   const accessReason = demand.access === undefined ? null : accessBlock(demand.access, node.access, node.trusted);
   if (accessReason !== null) return accessReason;
+  if (c.trusted === true && !node.trusted) return 'untrusted';
   if (c.sites !== undefined && (node.site === null || !c.sites.includes(node.site))) return 'site';
   if (c.excludeDevices?.includes(node.device) === true) return 'excluded';
   if (node.sandboxRank < demand.sandboxRank) return 'sandbox';

@@ -79,6 +79,8 @@ export const Constraints = z.strictObject({
   maxCelsius: z.number().min(20).max(150).default(90),
   /** Use only machines in these pools. Unlike a site, which a machine names itself, a pool is assigned by an admin. */
   pools: z.array(PoolName).min(1).max(MAX_JOB_POOLS).optional(),
+  /** Use only machines that an admin has marked as trusted. */
+  trusted: z.boolean().optional(),
   /** Use only machines at these sites. */
   sites: z.array(Label).min(1).max(100).optional(),
   /** Prefer machines of these sites, such as those near the data; use others when they are full. */

@@ -35,6 +35,7 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   hosts: ({ access }) => `allows ${access?.hosts.slice(0, 3).join(' and ')} (corpgrid agent --allow-host)`,
   mount: ({ access }) => `shares ${access?.mounts.slice(0, 3).join(' and ')} with the tenant ${access?.tenant} (corpgrid agent --share)`,
   secrets: () => 'is trusted, which secrets need (corpgrid tokens create --trusted)',
+  untrusted: () => 'is trusted, as the job demands (corpgrid tokens create --trusted)',
   site: ({ constraints }) => `is at the site ${constraints.sites?.slice(0, 3).join(' or ')}`,
   excluded: () => 'is left after constraints.excludeDevices',
   sandbox: ({ sandboxRank }) => `has a ${SANDBOX_GRADES[sandboxRank]} sandbox`,
