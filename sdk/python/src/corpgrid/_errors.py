@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pickle
+from concurrent.futures import BrokenExecutor
 from typing import Any
 
 
@@ -57,6 +59,33 @@ class NotReproducibleError(GridError):
 
 class NotReproducibleWarning(UserWarning):
     """The workers will lack packages or modules of the client. The message names each, and the reason."""
+
+
+class ResultError(GridError):
+    """A call has run, but its result is not data, or is malformed."""
+
+
+class UnpicklableError(GridError, pickle.PicklingError):
+    """The function, an argument or, with `pickle_results`, the result cannot be pickled."""
+
+
+class WorkerError(GridError):
+    """The call crashed its worker, or exceeded a limit. Other calls are not affected."""
+
+
+class StartError(GridError, BrokenExecutor):
+    """A worker could not start, or its initializer raised. All unfinished calls fail with it; a later call starts new workers."""
+
+
+class RemoteTraceback(Exception):
+    """The `__cause__` of an exception that a call has raised: its traceback on the worker, as text."""
+
+
+def not_data(what: str) -> ResultError:
+    """The error for a result that contains `what`, which only a pickle could carry."""
+    message = f"The result contains {what}. Only data is accepted from a worker, because loading a pickle runs code that its author chose."
+    fix = "Return plain data, arrays or data frames, or use Executor(pickle_results=True), which runs the calls on trusted devices only."
+    return ResultError("RESULT_NOT_DATA", message, fix=fix)
 
 
 _CLASSES: dict[str, type[GridError]] = {

@@ -11,9 +11,9 @@ from typing import Any
 from ._connection import Connection
 
 
-def upload_file_set(connection: Connection, files: Mapping[str, Path]) -> dict[str, Any]:
+def upload_file_set(connection: Connection, files: Mapping[str, Path | bytes]) -> dict[str, Any]:
     """Uploads the files, each under its key, and returns the reference to the set. Equal files give the same object on every system."""
-    contents = {path: files[path].read_bytes() for path in sorted(files)}
+    contents = {path: file if isinstance(file := files[path], bytes) else file.read_bytes() for path in sorted(files)}
     entries = [
         {"type": "file", "path": path, "size": len(data), "sha256": hashlib.sha256(data).hexdigest(), "executable": False}
         for path, data in contents.items()

@@ -1,0 +1,77 @@
+"""Shows what the calls print, and why they wait."""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import contextlib
+import re
+import shutil
+import sys
+import time
+from collections.abc import Mapping
+from typing import Any
+
+_CONTROL = re.compile(r"(\x1b\[[0-9;]{0,40}m)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]")
+_QUIET_SECONDS = 2
+_PLAIN_LINE_SECONDS = 10
+
+
+def printable(text: str) -> str:
+    """Without the control characters, other than colours, by which a worker could command the terminal."""
+    return _CONTROL.sub(lambda match: match[1] or "\ufffd", text)
+
+
+def _write(stream: str, text: str) -> None:
+    # A closed or missing stream must not fail the calls.
+    with contextlib.suppress(OSError, ValueError, AttributeError):
+        target = getattr(sys, stream)
+        encoding = getattr(target, "encoding", None) or "utf-8"
+        target.write(text.encode(encoding, "replace").decode(encoding))
+        target.flush()
+
+
+class Console:
+    def __init__(self, progress: bool) -> None:
+        self._progress = progress
+        self._since: float | None = None
+        self._shown = ("", 0.0)
+        self._line_width = 0
+        self._unfinished: dict[tuple[int, int, str], bytes] = {}
+        """The first bytes of a character whose remainder is in the next entry of the log."""
+
+    def log(self, entry: Mapping[str, Any]) -> None:
+        self._erase()
+        key = entry["shard"], entry["attempt"], entry["stream"]
+        data = self._unfinished.pop(key, b"") + base64.b64decode(entry["base64"])
+        text, used = codecs.utf_8_decode(data, "replace", False)
+        if used < len(data):
+            self._unfinished[key] = data[used:]
+        _write("stdout" if entry["stream"] == "stdout" else "stderr", printable(text))
+
+    def waiting(self, reason: str, detail: str) -> None:
+        """A terminal or a notebook gets one line that is rewritten. A file gets a line for each new reason, and at intervals."""
+        now = time.monotonic()
+        self._since = self._since or now
+        if not self._progress or now - self._since < _QUIET_SECONDS:
+            return
+        line = " ".join(printable(f"corpgrid: {reason} ({now - self._since:.0f} s; {detail})").split())
+        is_new = reason != self._shown[0]
+        is_live = hasattr(sys.stderr, "isatty") and (sys.stderr.isatty() or type(sys.stderr).__module__.startswith("ipykernel"))
+        if is_new or (not is_live and now - self._shown[1] >= max(_PLAIN_LINE_SECONDS, (now - self._since) / 5)):
+            self._erase()
+            self._shown = reason, now
+            _write("stderr", f"{line}\n")
+        elif is_live:
+            line = " ".join(printable(f"corpgrid: {now - self._since:.0f} s; {detail}").split())[: shutil.get_terminal_size().columns - 1]
+            _write("stderr", f"\r{line:{self._line_width}}")
+            self._line_width = len(line)
+
+    def running(self) -> None:
+        self._erase()
+        self._since, self._shown = None, ("", 0.0)
+
+    def _erase(self) -> None:
+        if self._line_width:
+            _write("stderr", f"\r{'':{self._line_width}}\r")
+            self._line_width = 0

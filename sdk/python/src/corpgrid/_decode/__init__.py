@@ -1,0 +1,90 @@
+"""Rebuilds a result that a machine without trust has written (`corpgrid._worker.encode` describes the format).
+
+No byte chooses a function to call or a module to import: a tag selects one of the builders of this package, which checks its parts.
+Time and memory are proportional to the number of bytes.
+"""
+
+from __future__ import annotations
+
+import collections
+import struct
+from typing import Any
+
+from .._errors import ResultError
+from .._worker.encode import MAX_DEPTH
+from . import classes, scientific, standard
+from .checks import require
+
+_BUILDERS = {**standard.BUILDERS, **classes.BUILDERS, **scientific.BUILDERS}
+_COUNT = struct.Struct("<I").unpack_from
+_INTEGER = struct.Struct("<q").unpack_from
+_FLOAT = struct.Struct("<d").unpack_from
+_CONSTANTS = {"N": None, "T": True, "F": False}
+_MAX_EQUAL_HASHES = 256
+
+
+def decode(data: bytes) -> Any:
+    """The value that `data` describes. Raises ResultError, and nothing else, if it is malformed or cannot be rebuilt here."""
+    try:
+        value, end = _read(data, 0, 0)
+        require(end == len(data), "bytes follow the value")
+    except ResultError:
+        raise
+    except ImportError as error:
+        raise ResultError("RESULT_NOT_DATA", f"The result needs the package {error.name}.", fix="Install it on the client.") from None
+    except Exception as error:
+        reason = "it ends early" if isinstance(error, struct.error) else str(error)[:200]
+        raise malformed(reason) from None
+    return value
+
+
+def malformed(reason: str) -> ResultError:
+    return ResultError("RESULT_MALFORMED", f"The worker sent a malformed result: {reason!r}.", fix="Run the call again.")
+
+
+def _read(data: bytes, at: int, depth: int) -> tuple[Any, int]:
+    require(at < len(data), "it ends early")
+    tag = chr(data[at])
+    if tag == "i":
+        return _INTEGER(data, at + 1)[0], at + 9
+    if tag == "f":
+        return _FLOAT(data, at + 1)[0], at + 9
+    if tag in _CONSTANTS:
+        return _CONSTANTS[tag], at + 1
+    (count,) = _COUNT(data, at + 1)
+    at += 5
+    require(count <= len(data) - at, "it ends early")
+    if tag == "s":
+        return data[at : at + count].decode("utf-8", "surrogatepass"), at + count
+    if tag == "b":
+        return data[at : at + count], at + count
+    if tag == "I":
+        return int.from_bytes(data[at : at + count], "little", signed=True), at + count
+    if tag in "DQ":
+        return list(struct.unpack_from(f"<{count}{tag.lower()}", data, at)), at + 8 * count
+    require(tag in "ltSZdx", "a tag is unknown")
+    require(depth < MAX_DEPTH, "it has too many levels")
+    name = ""
+    if tag == "x":
+        end = at + 1 + data[at]
+        name, at = data[at + 1 : end].decode(), end
+        require(name in _BUILDERS, "a kind of value is unknown")
+    items = []
+    for _ in range(2 * count if tag == "d" else count):
+        item, at = _read(data, at, depth + 1)
+        items.append(item)
+    return _BUILDERS[name](*items) if tag == "x" else _collection(tag, items), at
+
+
+def _collection(tag: str, items: list[Any]) -> object:
+    if tag == "l":
+        return items
+    if tag == "t":
+        return tuple(items)
+    keys = items[::2] if tag == "d" else items
+    # The hashes of numbers are predictable, and many equal ones take quadratic time to insert.
+    if len(keys) > _MAX_EQUAL_HASHES:
+        require(max(collections.Counter(map(hash, keys)).values()) <= _MAX_EQUAL_HASHES, "too many keys have the same hash")
+    if tag == "d":
+        return dict(zip(keys, items[1::2], strict=True))
+    return set(keys) if tag == "S" else frozenset(keys)

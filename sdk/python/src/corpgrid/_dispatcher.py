@@ -1,0 +1,383 @@
+"""Sends the calls of an executor to an open job, and delivers their results.
+
+    waiting ──▶ in a batch of the job ──▶ finished
+       ▲  │            │
+       │  └▶ cancelled │  the worker stopped early, another call of the batch crashed, or the job was replaced
+       └───────────────┘
+
+A call is in `_waiting`, in `OpenJob.batches`, or with the one thread that has removed it from there under the lock. That thread finishes
+it or puts it back, so no call is finished twice. One thread appends shards, and one receives results and runs the callbacks of futures.
+A job is opened for the first call, and again after any failure, so the executor stays usable.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import re
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import CancelledError
+from typing import Any
+
+from ._batches import Batcher, Call, shard_of
+from ._connection import Connection
+from ._console import Console, printable
+from ._errors import ConflictError, GridError, ResultError, StartError, WorkerError
+from ._open_job import MAX_SHARDS, OpenJob
+from ._options import Options
+from ._outcomes import Record, ending_of, read_records
+from ._session import Session
+from ._worker.messages import Outcome
+
+_MAX_REPEATS = 3
+_MAX_BATCHES = 5000
+_BATCHES_PER_APPEND = 64
+_POLL_SECONDS = 1
+_HEARTBEAT_SECONDS = 60
+_COUNT_SECONDS = 10
+_FAILED_ITEM = re.compile(r"worker failed at item (\d{1,10}): ")
+_FAILED_START = "worker failed to start: "
+
+
+class Dispatcher:
+    def __init__(self, connect: Callable[[], Connection], options: Options) -> None:
+        self._connect = connect
+        self._options = options
+        self._console = Console(options.progress)
+        self._batcher = Batcher()
+        self._preparing = threading.RLock()
+        self._session: Session | None = None
+        self._lock = threading.RLock()
+        self._can_send = threading.Condition(self._lock)
+        self._can_receive = threading.Condition(self._lock)
+        self._threads: list[threading.Thread] = []
+        self._waiting: deque[Call] = deque()
+        self._job: OpenJob | None = None
+        self._submitted = 0
+        self._finished = 0
+        self._aborts = 0
+        """Counts `abort`, so that a thread that holds calls meanwhile does not put them back."""
+        self._is_outdated = False
+        self._is_closing = False
+        self._has_stopped = False
+        self._log_read_at = self._counted_at = time.monotonic()
+
+    @property
+    def unfinished(self) -> int:
+        return self._submitted - self._finished
+
+    def session(self) -> Session:
+        """Prepares the session in the calling thread, so that a wrong key or environment is raised there. A later call tries again."""
+        with self._preparing:
+            self._check_open()
+            self._session = self._session or Session(self._connect, self._options)
+            return self._session
+
+    def add(self, call: Call) -> None:
+        with self._lock:
+            self._check_open()
+            if not self._threads:
+                self._threads = [threading.Thread(target=run, name="corpgrid", daemon=True) for run in (self._send_all, self._receive_all)]
+                for thread in self._threads:
+                    thread.start()
+            self._submitted += 1
+            self._waiting.append(call)
+            if self._has_room():
+                self._can_send.notify()
+
+    def close(self, wait: bool, cancel_waiting: bool = False) -> None:
+        """Takes no more calls, and closes the job when all have finished."""
+        with self._lock:
+            self._is_closing = True
+            cancelled = [call for call in self._waiting if not call.started] if cancel_waiting else []
+            if cancelled:
+                self._waiting = deque(call for call in self._waiting if call.started)
+            self._can_send.notify()
+        self._fail(cancelled, None)
+        if not self._threads and self._session is not None:
+            self._session.connection.close()
+        if wait and threading.current_thread() not in self._threads:
+            for thread in self._threads:
+                thread.join()
+
+    def abort(self, error: BaseException | None = None, only: OpenJob | None = None) -> None:
+        """Cancels the job, and ends every call with `error`, or as cancelled. With `only`, it does nothing once that job was replaced."""
+        with self._lock:
+            if only is not None and only is not self._job:
+                return
+            job, sent = self._detach()
+            calls = [*sent, *self._waiting]
+            self._waiting.clear()
+            self._aborts += 1
+        if job is not None:
+            job.cancel()
+        self._fail(calls, error)
+
+    def _check_open(self) -> None:
+        if self._is_closing:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+
+    def _detach(self) -> tuple[OpenJob | None, list[Call]]:
+        job, self._job = self._job, None
+        calls = [call for batch in job.batches.values() for call in batch] if job else []
+        if job is not None:
+            job.batches.clear()
+        self._can_send.notify()
+        return job, calls
+
+    def _fail(self, calls: list[Call], error: BaseException | None) -> None:
+        for call in calls:
+            if error is None and not call.started:
+                call.receiver.cancel()
+            if call.started or call.receiver.set_running_or_notify_cancel():
+                call.receiver.set_exception(error or CancelledError("the call was interrupted"))
+        self._count_finished(len(calls))
+
+    def _count_finished(self, count: int) -> None:
+        with self._lock:
+            self._finished += count
+            if self.unfinished == 0 and self._session is not None:
+                self._session.packer.drop_copies()
+            self._can_send.notify()
+
+    def _put_back(self, calls: list[Call], aborts: int) -> None:
+        with self._lock:
+            if aborts == self._aborts:
+                self._waiting.extendleft(reversed(calls))
+                self._can_send.notify()
+                return
+        self._fail(calls, None)
+
+    def _repeat(self, calls: list[Call], aborts: int, error: GridError) -> None:
+        """Sends calls again after a failure that none of them is known to have caused."""
+        for call in calls:
+            call.repeats += 1
+        self._put_back([call for call in calls if call.repeats <= _MAX_REPEATS], aborts)
+        self._fail([call for call in calls if call.repeats > _MAX_REPEATS], error)
+
+    # The sending thread
+
+    def _has_room(self) -> bool:
+        job, session = self._job, self._session
+        if not self._waiting or session is None:
+            return False
+        if job is None:
+            return True
+        if job.refuses or ((self._is_outdated or job.shards == MAX_SHARDS) and job.batches):
+            return False
+        # A second batch for each worker hides the round trip. Long calls stay here instead, where they can be cancelled.
+        depth = 1 if self._options.max_workers and not self._batcher.is_short(self._waiting[0]) else 2
+        return len(job.batches) < min(_MAX_BATCHES, depth * session.workers)
+
+    def _send_all(self) -> None:
+        while True:
+            with self._lock:
+                self._can_send.wait_for(lambda: self._has_room() or (self._is_closing and self.unfinished == 0))
+                if not self._has_room():
+                    self._has_stopped = True
+                    self._can_receive.notify()
+                    return
+            self._send()
+
+    def _send(self) -> None:
+        assert self._session is not None
+        session, job = self._session, None
+        try:
+            job = self._open_job(session)
+            with self._lock:
+                first, batches = job.shards, list[list[Call]]()
+                while job is self._job and self._has_room() and len(batches) < _BATCHES_PER_APPEND and job.shards < MAX_SHARDS:
+                    batch, cancelled = self._batcher.take(self._waiting, 2 * session.workers)
+                    self._finished += cancelled
+                    if batch:
+                        batches.append(batch)
+                        job.batches[job.shards] = batch
+                        job.shards += 1
+                self._can_receive.notify()
+            if batches:
+                job.append(first, [shard_of(batch) for batch in batches])
+        except Exception as error:
+            if isinstance(error, ConflictError) and job is not None:
+                job.refuses = True
+            else:
+                self.abort(error.with_traceback(None), job)
+
+    def _open_job(self, session: Session) -> OpenJob:
+        with self._lock:
+            job = self._job
+            if job is not None and (job.batches or not (self._is_outdated or job.shards == MAX_SHARDS)):
+                return job
+            self._job = None
+        if job is not None:
+            job.close()
+        if self._is_outdated:
+            session.describe()
+            self._is_outdated = False
+        self._job = job = OpenJob(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
+        job.submit(session.spec)
+        job.exists = True
+        if job is not self._job:
+            job.cancel()  # An abort came before the job existed.
+        return job
+
+    # The receiving thread
+
+    def _receive_all(self) -> None:
+        was_busy = False
+        while True:
+            with self._lock:
+                # One more round after the last result shows what child processes have printed.
+                pause = _POLL_SECONDS if was_busy else _HEARTBEAT_SECONDS
+                was_busy = bool(self._can_receive.wait_for(lambda: self._has_stopped or (self._job and self._job.batches), pause))
+                job = self._job
+                if self._has_stopped:
+                    break
+            if job is not None and job.exists:
+                try:
+                    self._receive(job)
+                except BaseException as error:  # A callback of a future may raise SystemExit.
+                    self.abort(error.with_traceback(None), job)
+        if job is not None:
+            with contextlib.suppress(GridError):
+                job.stop_waiting()
+                self._read_log(job)
+            job.close()
+        assert self._session is not None
+        self._session.connection.close()
+
+    def _receive(self, job: OpenJob) -> None:
+        stored, refuses = job.stored, job.refuses
+        answer = job.results(_POLL_SECONDS if job.batches else 0)
+        if "waiting" in answer and job.batches and not answer["results"]:
+            self._explain_wait(answer["waiting"])
+        else:
+            self._console.running()
+        self._deliver_all(job, answer["results"])
+        if answer["ended"]:
+            self._ended(job, answer)
+        elif answer["shards"] < stored or (refuses and not answer["closed"] and answer["state"] in ("queued", "running", "paused")):
+            self._replace(job, GridError("JOB_FAILED", f"The coordinator has lost shards of job {job.id}."))
+        now = time.monotonic()
+        if now - self._log_read_at >= _POLL_SECONDS:
+            self._read_log(job)
+        if now - self._counted_at > _COUNT_SECONDS and self._waiting and self._session is not None:
+            self._counted_at = now
+            with contextlib.suppress(GridError):
+                self._session.count_workers()
+            self._count_finished(0)
+
+    def _ended(self, job: OpenJob, answer: Mapping[str, Any]) -> None:
+        reason = f": {printable(answer['reason'])}" if answer.get("reason") else "."
+        is_cancelled = answer["state"] == "cancelled"
+        error = GridError(
+            "JOB_CANCELLED" if is_cancelled else "JOB_FAILED", f"Job {job.id} {'was cancelled' if is_cancelled else 'ended'}{reason}"
+        )
+        with self._lock:
+            was_idle = answer["shards"] > 0 and all(index >= answer["shards"] for index in job.batches)
+        if was_idle:
+            self._replace(job, error)
+        else:
+            self.abort(error, job)
+
+    def _replace(self, job: OpenJob, error: GridError) -> None:
+        with self._lock:
+            if job is not self._job:
+                return
+            aborts, (_, calls) = self._aborts, self._detach()
+        job.cancel()
+        self._repeat(calls, aborts, error)
+
+    def _read_log(self, job: OpenJob) -> None:
+        for entry in job.new_log_entries():
+            self._console.log(entry)
+        self._log_read_at = time.monotonic()
+
+    def _explain_wait(self, waiting: Mapping[str, Any]) -> None:
+        build = waiting.get("build") or {}
+        parts = [f"{build['progress']:.0%}" if build.get("progress") is not None else "", build.get("line") or ""]
+        self._explain(waiting["text"], " ".join(filter(None, parts))[:200])
+
+    def _explain(self, reason: str, detail: str) -> None:
+        self._console.waiting(reason, detail or f"{self._finished:,} of {self._submitted:,} calls have finished")
+
+    def _deliver_all(self, job: OpenJob, results: Iterable[Mapping[str, Any]]) -> None:
+        has_read_log = False
+        for result in results:
+            if (batch := job.batches.get(result["shard"])) is None:
+                continue
+            device = printable(result.get("deviceName") or result.get("device") or "a device")
+            printed, records, error = True, list[Record](), None
+            try:
+                if result["state"] == "done":
+                    printed, records = read_records(job.output(result), len(batch))
+            except ResultError as malformed:
+                error = malformed.with_traceback(None)
+            if (printed or result.get("stderrBase64")) and not has_read_log:
+                self._read_log(job)
+                has_read_log = True
+            with self._lock:
+                if job.batches.pop(result["shard"], None) is None:
+                    continue
+                aborts = self._aborts
+                for call, record in zip(batch, records, strict=False):
+                    self._batcher.measured(call.kind, record.seconds)
+                self._put_back(batch[len(records) :] if records else [], aborts)
+            if records:
+                self._deliver(job, batch[: len(records)], records, device, aborts)
+            elif error is not None:
+                self._fail(batch, error)
+            else:
+                self._crashed(job, batch, result, device, aborts)
+
+    def _deliver(self, job: OpenJob, calls: list[Call], records: list[Record], device: str, aborts: int) -> None:
+        repeated: list[Call] = []
+        failed_start = None
+        for call, record in zip(calls, records, strict=True):
+            value, error = ending_of(record, self._options, device)
+            if error is None:
+                call.receiver.set_result(value)
+            elif self._needs_new_environment(error) and call.repeats < _MAX_REPEATS:
+                call.repeats += 1
+                repeated.append(call)
+            else:
+                failed_start = error if isinstance(error, StartError) and record.outcome == Outcome.INITIALIZER_RAISED else failed_start
+                call.receiver.set_exception(error)
+        self._put_back(repeated, aborts)
+        if failed_start is not None:
+            self.abort(failed_start, job)
+        self._count_finished(len(calls) - len(repeated))
+
+    def _needs_new_environment(self, error: BaseException) -> bool:
+        """If a new environment would not bring a missing module either, the error gets the reason as a note."""
+        error = error.__cause__ if isinstance(error, StartError) and error.__cause__ else error
+        if self._session is None or type(error) is not ModuleNotFoundError or type(error.name) is not str:
+            return False
+        if self._session.has_imported_since(error.name):
+            self._is_outdated = True
+            return True
+        if note := self._session.environment.explain(error.name):
+            error.msg = f"{error.msg}. {note}"
+        return False
+
+    def _crashed(self, job: OpenJob, batch: list[Call], result: Mapping[str, Any], device: str, aborts: int) -> None:
+        reason = printable(result.get("reason") or "")
+        if reason.startswith(_FAILED_START):
+            output = printable(base64.b64decode(result.get("stderrBase64") or "")[-2000:].decode(errors="replace")).strip()
+            failure = StartError(
+                "WORKER_START_FAILED", f"A worker failed to start on {device}: {reason.removeprefix(_FAILED_START)}\n{output}".strip()
+            )
+            self.abort(failure, job)
+            self._fail(batch, failure)
+            return
+        marked = _FAILED_ITEM.match(reason)
+        fix = 'If it exceeded a limit, raise it, as in Executor(memory="8G", time_limit=3600).'
+        error = WorkerError("WORKER_FAILED", f"The call ended its worker on {device}: {reason[marked.end() if marked else 0 :]}", fix=fix)
+        if marked and int(marked[1]) < len(batch):
+            culprit = batch.pop(int(marked[1]))
+            self._put_back(batch, aborts)
+            self._fail([culprit], error)
+        else:
+            self._repeat(batch, aborts, error)

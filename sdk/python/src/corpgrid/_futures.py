@@ -1,0 +1,89 @@
+"""Where the results of calls arrive: a Future for `submit`, and a smaller slot for each item of `map`."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import threading
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+class Future(concurrent.futures.Future[T]):
+    """Ctrl-C while waiting for it cancels the executor's calls. In a notebook, nothing else would."""
+
+    def __init__(self, interrupt: Callable[[], None]) -> None:
+        super().__init__()
+        self._interrupt = interrupt
+
+    def result(self, timeout: float | None = None) -> T:
+        try:
+            return super().result(timeout)
+        except KeyboardInterrupt:
+            if not self.done():
+                self._interrupt()
+            raise
+        finally:
+            del self  # The traceback of the exception would keep the future in a cycle.
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        try:
+            return super().exception(timeout)
+        except KeyboardInterrupt:
+            self._interrupt()
+            raise
+
+
+_WAITING, _RUNNING, _CANCELLED, _RETURNED, _RAISED = range(5)
+
+
+class Slot:
+    """Takes about 60 bytes, where a Future takes 1,600. The slots of one `map` share a condition."""
+
+    __slots__ = ("_changed", "_state", "_value")
+
+    def __init__(self, changed: threading.Condition) -> None:
+        self._changed = changed
+        self._state = _WAITING
+        self._value: Any = None
+
+    def cancel(self) -> bool:
+        with self._changed:
+            if self._state == _WAITING:
+                self._end(_CANCELLED, None)
+            return self._state == _CANCELLED
+
+    def set_running_or_notify_cancel(self) -> bool:
+        with self._changed:
+            if self._state == _WAITING:
+                self._state = _RUNNING
+            return self._state == _RUNNING
+
+    def set_result(self, result: Any) -> None:
+        self._end(_RETURNED, result)
+
+    def set_exception(self, exception: BaseException | None) -> None:
+        self._end(_RAISED, exception)
+
+    def wait(self, timeout: float | None) -> bool:
+        if self._state <= _RUNNING:
+            with self._changed:
+                self._changed.wait_for(lambda: self._state > _RUNNING, timeout)
+        return self._state > _RUNNING
+
+    def take(self) -> Any:
+        """The result of a call that has ended. The slot keeps no reference to it."""
+        if self._state == _CANCELLED:
+            raise concurrent.futures.CancelledError
+        try:
+            if self._state == _RAISED:
+                raise self._value
+            return self._value
+        finally:
+            self._value = None
+
+    def _end(self, state: int, value: Any) -> None:
+        with self._changed:
+            self._value, self._state = value, state
+            self._changed.notify_all()

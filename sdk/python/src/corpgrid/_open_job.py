@@ -1,0 +1,113 @@
+"""The requests of one open job (docs/open-jobs.md). Each of them can be repeated, and is repeated through an outage."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import threading
+import time
+import uuid
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, TypeVar
+from urllib.parse import quote
+
+from ._batches import Call
+from ._connection import Connection
+from ._errors import BusyError, GridError, UnreachableError
+from ._pickling import Reference
+
+T = TypeVar("T")
+
+MAX_SHARDS = 1_000_000
+OUTAGE_SECONDS = 600
+"""How long calls wait for a coordinator that does not answer."""
+_INLINE_BYTES = 64 * 2**10
+
+
+class OpenJob:
+    def __init__(self, connection: Connection, on_outage: Callable[[GridError], object]) -> None:
+        self.id = str(uuid.uuid4())
+        self.batches: dict[int, list[Call]] = {}
+        """The shards without a result, by index."""
+        self.shards = 0
+        """The number of indexes that were given out."""
+        self.stored = 0
+        """The number of shards that the grid has confirmed."""
+        self.exists = False
+        self.refuses = False
+        """An append has met a conflict. The next response with results shows why."""
+        self._connection = connection
+        self._on_outage = on_outage
+        self._abandoned = threading.Event()
+        self._path = f"/api/jobs/{self.id}"
+        self._cursor = ""
+        self._log_cursor = ""
+
+    def submit(self, spec: Mapping[str, Any]) -> None:
+        self._request("POST", "/api/jobs", {"id": self.id, "spec": spec})
+
+    def append(self, first: int, shards: list[tuple[bytes, list[Reference]]]) -> None:
+        body = {"first": first, "shards": [self._shard(data, files) for data, files in shards]}
+        self._request("POST", f"{self._path}/shards", body)
+        self.stored = first + len(shards)
+
+    def results(self, wait_seconds: float) -> dict[str, Any]:
+        """The results that no earlier call has returned."""
+        answer: dict[str, Any] = self._request(
+            "POST", f"{self._path}/results", {"cursor": self._cursor, "waitMs": int(wait_seconds * 1000)}
+        )
+        self._cursor = answer["cursor"]
+        return answer
+
+    def output(self, result: Mapping[str, Any]) -> bytes:
+        if "outputBase64" in result:
+            return base64.b64decode(result["outputBase64"])
+        return self._patiently(
+            lambda: self._connection.download(result["output"]["sha256"], f"{self._path}/shards/{result['shard']}/output")
+        )
+
+    def new_log_entries(self) -> Iterator[dict[str, Any]]:
+        # A limit, because calls that never stop printing must not hold back the results.
+        for _ in range(100):
+            page = self._request("GET", f"{self._path}/logs?order=arrival&after={quote(self._log_cursor)}")
+            self._log_cursor = page["next"]
+            if not page["entries"]:
+                return
+            yield from page["entries"]
+
+    def stop_waiting(self) -> None:
+        """From now on, a request fails at once during an outage."""
+        self._abandoned.set()
+
+    def close(self) -> None:
+        self._end("close", {"shards": self.shards})
+
+    def cancel(self) -> None:
+        self._end("cancel", {})
+
+    def _end(self, action: str, body: object) -> None:
+        self.stop_waiting()
+        # If this fails, the coordinator ends the job when its client has been silent for `open.idleSeconds`.
+        with contextlib.suppress(GridError):
+            self._connection.request("POST", f"{self._path}/{action}", body, timeout=5)
+
+    def _shard(self, data: bytes, files: list[Reference]) -> dict[str, Any]:
+        shard: dict[str, Any] = {"bundles": [{"object": file, "readOnly": True} for file in files]} if files else {}
+        if len(data) <= _INLINE_BYTES:
+            return {**shard, "inputBase64": base64.b64encode(data).decode()}
+        return {**shard, "input": {"sha256": self._patiently(lambda: self._connection.upload(data)), "size": len(data)}}
+
+    def _request(self, method: str, path: str, body: object = None) -> Any:
+        return self._patiently(lambda: self._connection.request(method, path, body))
+
+    def _patiently(self, request: Callable[[], T]) -> T:
+        deadline, pause = None, 0.05
+        while True:
+            try:
+                return request()
+            except (UnreachableError, BusyError) as error:
+                deadline = deadline or time.monotonic() + OUTAGE_SECONDS
+                if time.monotonic() > deadline or self._abandoned.wait(pause):
+                    raise
+                self._on_outage(error)
+            pause = min(2 * pause, 1)

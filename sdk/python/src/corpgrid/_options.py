@@ -1,0 +1,98 @@
+"""The options of an executor, and the fields of the job spec that they become."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from ._worker.messages import BATCH_BYTES
+
+MAX_RESULT_MIB = 4000
+_MIB_OF = {"k": 1 / 1024, "m": 1, "": 1, "g": 1024, "t": 1024**2}
+_OWN_FIELDS = ("version", "run", "open", "worker", "bundles", "environment", "shards")
+
+
+def mebibytes(size: str | int, name: str, most: int) -> int:
+    """`size` is text such as "512M" or "8 GiB", or a number of MiB."""
+    match = re.fullmatch(r"(\d+(?:\.\d+)?) ?(?:([kmgt])(?:i?b)?)?", str(size).strip().lower())
+    value = math.ceil(float(match[1]) * _MIB_OF[match[2] or ""]) if match else 0
+    if not 1 <= value <= most:
+        raise ValueError(f'{name} must be a size such as "512M" or "8G", or a number of MiB, from 1 to {most:,} MiB; it is {size!r}')
+    return value
+
+
+@dataclass(frozen=True)
+class Options:
+    max_workers: int | None = None
+    pip: str | Iterable[str] | None = None
+    conda: str | Iterable[str] | None = None
+    cpus: float = 1
+    memory_mib: int = 2048
+    gpus: int = 0
+    pools: tuple[str, ...] = ()
+    initializer: bytes | None = None
+    """The pickled function and its arguments."""
+    pickle_results: bool = False
+    result_mib: int = 256
+    time_limit: float | None = None
+    name: str = "python"
+    job: Mapping[str, Any] | None = None
+    progress: bool = True
+
+    def __post_init__(self) -> None:
+        if self.max_workers is not None and self.max_workers <= 0:
+            raise ValueError("max_workers must be greater than 0")
+        if not self.cpus > 0:
+            raise ValueError("cpus must be greater than 0")
+        if not isinstance(self.gpus, int) or self.gpus < 0:
+            raise ValueError("gpus must be a whole number, and not negative")
+        if self.time_limit is not None and not self.time_limit > 0:
+            raise ValueError("time_limit must be greater than 0")
+        if not isinstance(self.pickle_results, bool):
+            raise TypeError("pickle_results must be True or False")
+        if own := [field for field in self.job or {} if field in _OWN_FIELDS]:
+            raise ValueError(f"job cannot set {own[0]!r}, which the executor sets")
+
+    def spec(self, environment: Mapping[str, Any], bundles: list[dict[str, Any]]) -> dict[str, Any]:
+        """`environment` has the fields that start the worker program, and `bundles` are further files for it."""
+        spec: dict[str, Any] = {"version": 1, "name": self.name, "open": {}, "worker": {}, **(self.job or {})}
+        fields = {
+            **environment,
+            "run": [*environment["run"], str(self.result_mib * 2**20), "pickle" if self.pickle_results else "data"],
+            "bundles": [*environment["bundles"], *bundles],
+            "maxParallel": self.max_workers,
+            "limits": {
+                "memoryMiB": self.memory_mib,
+                "outputMiB": self.result_mib + BATCH_BYTES // 2**20 + 1,
+                "timeoutSeconds": self.time_limit and math.ceil(self.time_limit),
+            },
+            "resources": {"cores": self.cpus, "gpu": {"count": self.gpus} if self.gpus else None},
+            "constraints": {"pools": list(self.pools) or None, "trusted": self.pickle_results or None},
+        }
+        return _merged(spec, fields)
+
+    def workers_on(self, devices: Iterable[Mapping[str, Any]]) -> int:
+        """An estimate of the calls that these devices can run at the same time, and at least 1."""
+
+        def workers(device: Mapping[str, Any]) -> int:
+            if device["state"] != "present" or (self.pickle_results and not device["trusted"]):
+                return 0
+            if self.pools and not set(self.pools) & set(device.get("pools", ())):
+                return 0
+            gpus = len(device["gpus"]) // self.gpus if self.gpus else math.inf
+            memory = (device["memoryBytes"] or 0) // (self.memory_mib * 2**20)
+            return int(min(device["slots"] or 0, (device["cores"] or 0) // self.cpus, memory, gpus))
+
+        return max(1, sum(map(workers, devices)))
+
+
+def _merged(base: Mapping[str, Any], fields: Mapping[str, Any]) -> dict[str, Any]:
+    """`fields` replace those of `base` at every level, unless they are None."""
+    merged = dict(base)
+    for name, value in fields.items():
+        if value is not None:
+            merged[name] = _merged(merged.get(name, {}), value) if isinstance(value, dict) else value
+    return merged

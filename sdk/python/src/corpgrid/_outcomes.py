@@ -1,0 +1,92 @@
+"""Turns the output of a shard, which may be forged, into the results and exceptions of its calls."""
+
+from __future__ import annotations
+
+import contextlib
+import linecache
+import pickle
+import re
+from typing import Any, NamedTuple
+
+from ._console import printable
+from ._decode import decode, malformed
+from ._errors import RemoteTraceback, ResultError, StartError, TooLargeError, UnpicklableError, not_data
+from ._options import Options
+from ._pickling import source_files
+from ._worker.messages import RECORD, Outcome
+
+_FRAME_WITHOUT_LINE = re.compile(r'^  File "(.{1,1000})", line (\d{1,9}), in .{1,200}\n(?!    )', re.MULTILINE)
+
+
+class Record(NamedTuple):
+    outcome: int
+    seconds: float
+    payload: bytes
+
+
+def read_records(output: bytes, calls: int) -> tuple[bool, list[Record]]:
+    """Whether the calls printed, and the records of at least the first of them."""
+    records: list[Record] = []
+    at = 1
+    while at + RECORD.size <= len(output) and len(records) < calls:
+        outcome, seconds, size = RECORD.unpack_from(output, at)
+        at += RECORD.size + size
+        records.append(Record(outcome, seconds if 0 <= seconds < 1e7 else 1.0, output[at - size : at]))
+    if at != len(output) or not records:
+        raise malformed("its records do not match the calls")
+    return output[0] != 0, records
+
+
+def ending_of(record: Record, options: Options, device: str) -> tuple[Any, BaseException | None]:
+    """The result of a call, or its exception."""
+    outcome, _, payload = record
+    try:
+        if outcome == Outcome.VALUE:
+            return decode(payload), None
+        if outcome == Outcome.PICKLE and options.pickle_results:
+            return _unpickled(payload), None
+        if outcome in (Outcome.RAISED, Outcome.INITIALIZER_RAISED):
+            error = _exception(decode(payload), options, device)
+            if outcome == Outcome.RAISED:
+                return None, error
+            failure = StartError("WORKER_START_FAILED", f"The initializer raised {type(error).__name__} on {device}.")
+            failure.__cause__ = error
+            return None, failure
+        if outcome == Outcome.TOO_LARGE:
+            message = f"The result exceeds the limit of {options.result_mib} MiB."
+            return None, TooLargeError("TOO_LARGE", message, fix='Return less, or raise the limit, as in Executor(result_limit="1G").')
+        if outcome in (Outcome.NOT_DATA, Outcome.NOT_PICKLABLE) and type(text := decode(payload)) is str:
+            text = printable(text[:1000])
+            return None, not_data(text) if outcome == Outcome.NOT_DATA else UnpicklableError(
+                "UNPICKLABLE", f"Cannot pickle the result: {text}"
+            )
+        return None, malformed("the outcome of a call is invalid")
+    except ResultError as error:
+        return None, error.with_traceback(None)
+
+
+def _unpickled(payload: bytes) -> Any:
+    try:
+        return pickle.loads(payload)
+    except Exception as error:
+        raise ResultError("RESULT_MALFORMED", f"The client cannot unpickle the result: {error!r}") from error
+
+
+def _exception(parts: Any, options: Options, device: str) -> BaseException:
+    if not (type(parts) is tuple and len(parts) == 3 and isinstance(parts[0], BaseException) and type(parts[1]) is str):
+        raise malformed("an exception is invalid")
+    error: BaseException = parts[0]
+    if options.pickle_results and parts[2] is not None:
+        # The pickle also has the attributes that are not data, but many exceptions do not survive pickling.
+        with contextlib.suppress(Exception):
+            if isinstance(whole := pickle.loads(parts[2]), BaseException) and str(whole) == str(error):
+                error = whole
+    text = _FRAME_WITHOUT_LINE.sub(_with_line, printable(parts[1][-100_000:]))
+    # Not by assignment, which the class may have overridden.
+    vars(BaseException)["__cause__"].__set__(error, RemoteTraceback(f"on {device}\n{text.rstrip()}"))
+    return error
+
+
+def _with_line(frame: re.Match[str]) -> str:
+    line = linecache.getline(frame[1], int(frame[2])).strip() if frame[1] in source_files else ""
+    return f"{frame[0]}    {line}\n" if line else frame[0]

@@ -1,0 +1,173 @@
+"""Pickles functions and arguments, and uploads their large parts once.
+
+A pickle is cut where the pickler has written a large value, and arrays stay out of band. The pieces are recognized by their content, so a
+value that has changed is uploaded again, and a bad cut can cost only time.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import itertools
+import marshal
+import pickle
+import sys
+import threading
+import time
+import types
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+import cloudpickle
+
+from ._errors import UnpicklableError
+from ._worker.messages import MODULE_MARK, Part, Pickled
+
+MAX_FILES = 16
+"""Of one pickled value. A shard has at most 64 bundles."""
+_SHARED_BYTES = 32 * 2**10
+"""A piece of this size is uploaded as a file when it is seen for the second time."""
+_LARGE_BYTES = 2**20
+"""A piece of this size is always uploaded as a file."""
+_PAYLOAD_BYTES = 160 * 2**10
+"""More than a frame of a pickle, so a write of this size is the content of one bytes object or string."""
+_REMEMBERED_SECONDS = 600
+
+Reference = dict[str, Any]
+Piece = bytes | memoryview
+
+source_files: set[str] = set()
+"""The files of the functions that were pickled by value. The workers do not have them, so their tracebacks lack the lines."""
+
+
+class Packed(NamedTuple):
+    pickled: Pickled
+    size: int
+    """Of the inline parts."""
+    files: tuple[tuple[str, Reference], ...]
+    """The name and the file set of each uploaded part."""
+
+
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    def reducer_override(self, value: Any) -> Any:
+        if type(value) is types.CodeType:
+            # cloudpickle drops the name of the file, which tracebacks need. In version 2, the bytes do not depend on reference counts.
+            return marshal.loads, (marshal.dumps(value, 2),)
+        reduced = super().reducer_override(value)
+        if reduced is not NotImplemented and type(value) is types.FunctionType:
+            source_files.add(value.__code__.co_filename)
+            name = value.__globals__.get("__name__")
+            if getattr(sys.modules.get(name), "__dict__", None) is value.__globals__:  # type: ignore[arg-type]
+                self.globals_ref[id(value.__globals__)][MODULE_MARK] = name
+        return reduced
+
+
+class _Writes(list[Any]):
+    write = list.append
+
+
+def _dump(pickler: _Pickler, value: object, what: str) -> None:
+    try:
+        pickler.dump(value)
+    except Exception as error:
+        fix = "Pass plain values, and create locks, connections and open files inside the function or in an initializer."
+        raise UnpicklableError("UNPICKLABLE", f"Cannot pickle {what}: {error}", fix=fix) from error
+
+
+def pickle_whole(value: object, what: str) -> bytes:
+    writes = _Writes()
+    _dump(_Pickler(writes, 5), value, what)
+    return b"".join(map(_flat, writes))
+
+
+def _flat(write: Any) -> Piece:
+    return write if type(write) is bytes else pickle.PickleBuffer(write).raw()
+
+
+def may_be_large(value: Any) -> bool:
+    kind = type(value)
+    if kind in (list, tuple, dict, set, frozenset, str, bytes):
+        return len(value) >= 256
+    return str(kind.__module__).startswith(("numpy", "pandas", "scipy"))
+
+
+def _cut(writes: list[Any]) -> list[Piece]:
+    """The first and the last frame hold the small values around a large one, which may differ from call to call."""
+    pieces: list[Piece] = [_flat(writes[0])]
+    for is_payload, group in itertools.groupby(map(_flat, writes[1:-1]), lambda write: len(write) >= _PAYLOAD_BYTES):
+        run = list(group)
+        pieces += run if is_payload else [b"".join(run)]
+    return [*pieces, _flat(writes[-1])] if len(writes) > 1 else pieces
+
+
+class Packer:
+    """Threads may share it. `upload` stores one file under a name, and returns the reference to its file set."""
+
+    def __init__(self, upload: Callable[[str, bytes], Reference]) -> None:
+        self._upload = upload
+        self._lock = threading.Lock()
+        self._seen: dict[str, tuple[float, Reference | None]] = {}
+        self._copies: dict[str, bytes] = {}
+        """Of the pieces that were seen twice. Comparing with a copy is several times as fast as hashing."""
+
+    def pack(self, value: object, what: str, first: Iterable[object] = ()) -> Packed:
+        """`first` are parts of the value that may be large. Each is pickled before the rest, so its bytes do not depend on the rest."""
+        writes = _Writes()
+        buffers: list[Piece] = []
+
+        def is_in_band(buffer: pickle.PickleBuffer) -> bool:
+            if buffer.raw().nbytes >= _SHARED_BYTES:
+                buffers.append(buffer.raw())
+                return False
+            return True
+
+        pickler = _Pickler(writes, 5, is_in_band)
+        stream: list[Piece] = []
+        values = [*first, value]
+        for each in values:
+            _dump(pickler, each, what)
+            stream += _cut(writes)
+            writes.clear()
+        if not buffers and sum(map(len, stream)) < _SHARED_BYTES:
+            data = b"".join(stream)
+            return Packed((len(values), (data,), ()), len(data), ())
+        files: dict[str, Reference] = {}
+        with self._lock:
+            parts = self._parts([*stream, *buffers], files)
+        size = sum(len(part) for part in parts if isinstance(part, bytes))
+        return Packed((len(values), tuple(parts[: len(stream)]), tuple(parts[len(stream) :])), size, tuple(files.items()))
+
+    def drop_copies(self) -> None:
+        self._copies = {}
+
+    def _parts(self, pieces: list[Piece], files: dict[str, Reference]) -> list[Part]:
+        large = [piece for piece in pieces if len(piece) >= _SHARED_BYTES]
+        if len(large) <= MAX_FILES:
+            names = [self._store(piece, files) if len(piece) >= _SHARED_BYTES else None for piece in pieces]
+            return [bytes(piece) if name is None else (name, 0, len(piece)) for piece, name in zip(pieces, names, strict=True)]
+        # Arrays are aligned, as they are in memory.
+        name = self._store(b"".join(each for piece in large for each in (piece, bytes(-len(piece) % 64))), files)
+        offsets = itertools.accumulate((len(piece) + -len(piece) % 64 for piece in large), initial=0)
+        return [bytes(piece) if name is None or len(piece) < _SHARED_BYTES else (name, next(offsets), len(piece)) for piece in pieces]
+
+    def _store(self, piece: Piece, files: dict[str, Reference]) -> str | None:
+        """The name of the file with this content; None if it travels with the call."""
+        copies = self._copies
+        name = next((name for name, copy in copies.items() if copy is piece or (len(copy) == len(piece) and copy.startswith(piece))), None)
+        data = copies.pop(name) if name else bytes(piece)
+        name = name or hashlib.sha256(data).hexdigest()
+        is_repeated = name in self._seen
+        since, reference = self._seen.pop(name, (0, None))
+        # The grid removes an object that no job names any longer.
+        if (is_repeated or len(data) >= _LARGE_BYTES) and (reference is None or time.monotonic() - since > _REMEMBERED_SECONDS):
+            since, reference = time.monotonic(), self._upload(name, data)
+        self._seen[name] = since, reference
+        if len(self._seen) > 4096:
+            del self._seen[next(iter(self._seen))]
+        if is_repeated:
+            copies[name] = data
+            while len(copies) > 2 * MAX_FILES or (len(copies) > 2 and sum(map(len, copies.values())) > 2**29):
+                del copies[next(iter(copies))]
+        if reference is None:
+            return None
+        files[name] = reference
+        return name

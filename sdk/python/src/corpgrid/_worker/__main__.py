@@ -1,0 +1,66 @@
+"""Serves shards as a persistent worker (docs/workers.md). Arguments: the limit of a result in bytes, and `pickle` or `data`."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import faulthandler
+import io
+import json
+import os
+import struct
+import sys
+from pathlib import Path
+from typing import Any
+
+from .calls import Runner
+from .messages import INITIALIZER_FILE
+
+_SIZES = struct.Struct("<II")
+
+
+class _Output(io.FileIO):
+    """Records that a call has printed, so that the client reads the log before it delivers the result."""
+
+    used = False
+
+    def write(self, data: Any) -> int:
+        _Output.used = True
+        return super().write(data)
+
+
+def main(result_limit: str, results: str) -> None:
+    os.set_inheritable(3, False)
+    os.set_inheritable(4, False)
+    requests, replies = os.fdopen(3, "rb"), os.fdopen(4, "wb")
+    streams = [
+        io.TextIOWrapper(io.BufferedWriter(_Output(descriptor, "w", closefd=False)), "utf-8", "backslashreplace", line_buffering=True)
+        for descriptor in (1, 2)
+    ]
+    sys.stdout, sys.stderr = streams
+    faulthandler.enable()
+    flush_c_streams = ctypes.CDLL(None).fflush
+
+    def send(header: bytes, *body: bytes | bytearray) -> None:
+        replies.writelines([_SIZES.pack(len(header), sum(map(len, body))), header, *body])
+        replies.flush()
+
+    runner = Runner(int(result_limit), results == "pickle")
+    if Path(INITIALIZER_FILE).exists():
+        runner.initialize(Path(INITIALIZER_FILE).read_bytes())
+    send(b'{"type":"ready"}')
+    while sizes := requests.read(_SIZES.size):
+        header_size, body_size = _SIZES.unpack(sizes)
+        header = json.loads(requests.read(header_size))
+        records = runner.run(requests.read(body_size), header.get("files", {}), lambda item: send(b'{"type":"mark","item":%d}' % item))
+        for stream in streams:
+            with contextlib.suppress(ValueError):  # A call may have closed it.
+                stream.flush()
+        flush_c_streams(None)
+        send(b'{"type":"result"}', bytes([_Output.used]), records)
+        _Output.used = False
+        del records
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,107 @@
+"""Runs the calls of a shard, and records how each one ended."""
+
+from __future__ import annotations
+
+import contextlib
+import pickle
+import time
+import traceback
+import types
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import cloudpickle
+
+from .encode import OversizeError, encode
+from .messages import BATCH_BYTES, RECORD, Outcome, Pickled
+from .scientific import UnsupportedError
+from .unpickling import initialize, load
+
+BATCH_SECONDS = 0.5
+"""A batch that takes longer was sized by faster calls. The worker then returns the rest, so that other workers can share it."""
+_ERROR_BYTES = 2**20
+_TRACEBACK_CHARACTERS = 50_000
+
+Ending = tuple[Outcome, bytes | bytearray]
+
+
+class Runner:
+    def __init__(self, result_limit: int, pickle_results: bool) -> None:
+        self._limit = result_limit
+        self._pickle_results = pickle_results
+        self._failed_start: Ending | None = None
+        self._last: tuple[Pickled, Any] | None = None
+
+    def initialize(self, data: bytes) -> None:
+        """A failure is reported as the outcome of every call, because only an outcome can carry the exception."""
+        try:
+            initialize(data)
+        except BaseException as error:
+            self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
+
+    def run(self, batch: bytes, files: Mapping[str, str], mark: Callable[[int], object]) -> bytearray:
+        records = bytearray()
+        begin = last = time.perf_counter()
+        for item, (function, arguments) in enumerate(pickle.loads(batch)):
+            mark(item)
+            outcome, payload = self._failed_start or self._call(function, arguments, files)
+            now = time.perf_counter()
+            records += RECORD.pack(outcome, now - last, len(payload))
+            records += payload
+            last = now
+            if now - begin > BATCH_SECONDS or len(records) > BATCH_BYTES:
+                break
+        return records
+
+    def _call(self, function: Pickled, arguments: Pickled, files: Mapping[str, str]) -> Ending:
+        try:
+            target = self._function(function, files)
+            args, kwargs = load(arguments, files)
+            value = target(*args, **kwargs)
+            del args, kwargs
+            return self._pickled(value) if self._pickle_results else self._encoded(value)
+        except BaseException as error:
+            return Outcome.RAISED, self._describe(error)
+
+    def _function(self, pickled: Pickled, files: Mapping[str, str]) -> Any:
+        if self._last is not None and self._last[0] == pickled:
+            return self._last[1]
+        self._last = None
+        function = load(pickled, files)
+        # A closure or a callable object has state, of which each call gets its own copy.
+        if type(function) is types.FunctionType and function.__closure__ is None and _are_constants(function):
+            self._last = pickled, function
+        return function
+
+    def _encoded(self, value: object) -> Ending:
+        try:
+            return Outcome.VALUE, encode(value, self._limit)
+        except UnsupportedError as error:
+            return Outcome.NOT_DATA, encode(str(error), _ERROR_BYTES)
+        except OversizeError:
+            return Outcome.TOO_LARGE, b""
+
+    def _pickled(self, value: object) -> Ending:
+        try:
+            data = cloudpickle.dumps(value)
+        except Exception as error:
+            return Outcome.NOT_PICKLABLE, encode(str(error)[:1000], _ERROR_BYTES)
+        return (Outcome.PICKLE, data) if len(data) <= self._limit else (Outcome.TOO_LARGE, b"")
+
+    def _describe(self, error: BaseException) -> bytearray:
+        # The first frame is that of this class.
+        text = "".join(traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next))
+        text = text[-_TRACEBACK_CHARACTERS:]
+        limit = max(self._limit, _ERROR_BYTES)
+        if self._pickle_results:
+            with contextlib.suppress(Exception):
+                return encode((error, text, cloudpickle.dumps(error)), limit)
+        try:
+            return encode((error, text, None), limit)
+        except Exception:
+            return encode((RuntimeError(f"the call raised a {type(error).__name__} that cannot be sent"), text, None), limit)
+
+
+def _are_constants(function: types.FunctionType) -> bool:
+    defaults = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
+    return all(value is None or type(value) in (bool, int, float, str, bytes) for value in defaults)

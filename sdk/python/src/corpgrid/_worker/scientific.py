@@ -1,0 +1,141 @@
+"""Takes values of NumPy, SciPy and pandas apart for `encode`. A library is imported only when a value of it is at hand."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from typing import Any
+
+Parts = tuple[str, tuple[Any, ...]]
+
+SPARSE_CLASSES = [f"{form}_{kind}" for form in ("csr", "csc", "coo") for kind in ("matrix", "array")]
+# Without custom business days and business hours, whose names leave out the holidays and the opening hours.
+FREQUENCY = re.compile(r"-?[0-9]{0,12}(?![Cc]|[Bb][Hh])[A-Za-z]{1,4}(-[A-Z0-9]{1,4}){0,4}")
+
+
+class UnsupportedError(Exception):
+    """The value cannot travel as data. The message describes the part that cannot."""
+
+
+def type_name(value: object) -> str:
+    kind = type(value)
+    return kind.__qualname__ if kind.__module__ in ("builtins", "__main__") else f"{kind.__module__}.{kind.__qualname__}"
+
+
+def time_zone(zone: datetime.tzinfo | None) -> datetime.tzinfo | None:
+    """The standard library's equivalent of a zone of pytz, or of a fixed offset of any library."""
+    if zone is None or type_name(zone) in ("datetime.timezone", "zoneinfo.ZoneInfo"):
+        return zone
+    if (offset := zone.utcoffset(None)) is not None:
+        return datetime.timezone(offset)
+    if type(zone).__module__.startswith("pytz"):
+        import zoneinfo
+
+        return zoneinfo.ZoneInfo(str(zone))
+    raise UnsupportedError(f"a time zone of type {type_name(zone)}")
+
+
+def scientific_parts(value: Any) -> Parts:
+    library = _LIBRARIES.get(str(type(value).__module__).partition(".")[0])
+    parts = library and library(value)
+    if parts is None:
+        raise UnsupportedError(f"an object of type {type_name(value)}")
+    return parts
+
+
+def _numpy(value: Any) -> Parts | None:
+    import numpy as np
+
+    kind = type(value)
+    if kind in (np.ndarray, np.memmap):
+        return _array(np.asarray(value))
+    if kind in (np.str_, np.bytes_):
+        return "numpy.text", (value[:] if kind is np.bytes_ else str.__str__(value),)
+    if isinstance(value, np.generic):
+        return "numpy.scalar", (np.asarray(value),)
+    if isinstance(value, np.dtype):
+        return "numpy.dtype", (np.empty(0, value),)
+    if kind in (np.matrix, np.recarray):
+        return "numpy.view", (kind.__name__, np.asarray(value))
+    if kind is np.ma.MaskedArray:
+        return "numpy.masked", (np.asarray(value.data), np.ma.getmaskarray(value), np.asarray(value.fill_value))
+    return ("numpy.masked-constant", ()) if value is np.ma.masked else None
+
+
+def _array(array: Any) -> Parts:
+    import numpy as np
+
+    dtype = array.dtype
+    if dtype.names is not None:
+        return "numpy.structured", (array.shape, {name: array[name] for name in dtype.names}, dtype.isalignedstruct)
+    if dtype.kind == "O" or (dtype.kind == "T" and not hasattr(dtype, "na_object")):
+        return "numpy.objects", (array.shape, array.ravel().tolist(), dtype.kind == "T")
+    if dtype.kind not in "biufcSUVmM" or dtype.isbuiltin == 2 or dtype.itemsize == 0:
+        raise UnsupportedError(f"an array of dtype {dtype}")
+    order = "F" if array.flags.f_contiguous and not array.flags.c_contiguous else "C"
+    return "numpy.array", (array.shape, dtype.str, order, memoryview(array.ravel(order).view(np.uint8)))
+
+
+def _scipy(value: Any) -> Parts | None:
+    name = type(value).__name__
+    if name not in SPARSE_CLASSES or value.ndim != 2:
+        return None
+    positions = (value.row, value.col) if value.format == "coo" else (value.indices, value.indptr)
+    return "scipy.sparse", (name, tuple(map(int, value.shape)), value.data, *positions)
+
+
+def _pandas(value: Any) -> Parts | None:
+    import pandas as pd
+
+    kind = type(value)
+    if kind is pd.DataFrame:
+        return "pandas.DataFrame", ([_column(column) for _, column in value.items()], value.index, value.columns, dict(value.attrs))
+    if kind is pd.Series:
+        return "pandas.Series", (_column(value), value.index, value.name, dict(value.attrs))
+    if kind is pd.RangeIndex:
+        return "pandas.RangeIndex", (range(value.start, value.stop, value.step), value.name)
+    if kind is pd.MultiIndex:
+        return "pandas.MultiIndex", ([_column(level) for level in value.levels], list(value.codes), list(value.names))
+    if isinstance(value, pd.Index):
+        step = getattr(value, "freqstr", None) if kind in (pd.DatetimeIndex, pd.TimedeltaIndex) else None
+        return "pandas.Index", (_column(value), value.name, step if step and FREQUENCY.fullmatch(step) else None)
+    if value is pd.NA or value is pd.NaT:
+        return "pandas.missing", (value is pd.NA,)
+    if kind is pd.Timestamp:
+        return "pandas.Timestamp", (value.to_datetime64(), time_zone(value.tz))
+    if kind is pd.Timedelta:
+        return "pandas.Timedelta", (value.to_timedelta64(),)
+    if kind is pd.Period:
+        return "pandas.Period", (int(value.ordinal), value.freqstr)
+    if kind is pd.Interval:
+        return "pandas.Interval", (value.left, value.right, value.closed)
+    return _extension_array(value) if isinstance(value, pd.api.extensions.ExtensionArray) else None
+
+
+def _column(values: Any) -> Any:
+    """The values of a series or an index: a NumPy array, or an extension array of pandas."""
+    import numpy as np
+
+    return values.to_numpy() if isinstance(values.dtype, np.dtype) else values.array
+
+
+def _extension_array(array: Any) -> Parts:
+    import pandas as pd
+
+    dtype = array.dtype
+    if isinstance(array, pd.Categorical):
+        return "pandas.Categorical", (array.codes, _column(array.categories), bool(array.ordered))
+    if isinstance(dtype, pd.DatetimeTZDtype):
+        return "pandas.zoned", (array.tz_convert(None).to_numpy(), time_zone(dtype.tz))
+    if isinstance(dtype, pd.StringDtype):
+        return "pandas.strings", (array.to_numpy(dtype=object, na_value=None).tolist(), dtype.na_value is pd.NA)
+    if isinstance(array, pd.arrays.IntegerArray | pd.arrays.FloatingArray | pd.arrays.BooleanArray):
+        return "pandas.nullable", (array.to_numpy(dtype=dtype.numpy_dtype, na_value=dtype.numpy_dtype.type(0)), array.isna())
+    if isinstance(dtype, pd.PeriodDtype):
+        return "pandas.periods", (array.asi8, array.freqstr)
+    if isinstance(dtype, pd.IntervalDtype):
+        return "pandas.intervals", (_column(array.left), _column(array.right), array.closed)
+    raise UnsupportedError(f"a pandas array of dtype {dtype}")
+
+
+_LIBRARIES = {"numpy": _numpy, "scipy": _scipy, "pandas": _pandas}

@@ -1,0 +1,151 @@
+"""Whatever bytes a worker sends, the client gets a value or a ResultError, and runs no code of the worker's choice."""
+
+from __future__ import annotations
+
+import pickle
+import random
+import struct
+import sys
+import tracemalloc
+import warnings
+from typing import Any
+
+import numpy as np
+import pytest
+from test_results import ARRAYS, EXCEPTIONS, FRAME, INDEXES, PLAIN, SCALARS, SERIES, SPARSE
+
+from corpgrid import ResultError
+from corpgrid._decode import _BUILDERS, decode
+from corpgrid._worker.encode import encode
+
+
+class Raw(bytes):
+    """Bytes that are already encoded."""
+
+
+def forged(kind: str, *parts: object) -> Raw:
+    body = b"".join(part if isinstance(part, Raw) else encode(part, 2**24) for part in parts)
+    return Raw(struct.pack("<cIB", b"x", len(parts), len(kind)) + kind.encode() + body)
+
+
+def exception(module: str, name: str, arguments: tuple[object, ...] = (), **attributes: object) -> Raw:
+    return forged("exception", [(module, name, None), ("builtins", "Exception", None)], arguments, attributes, "remote message", True)
+
+
+ONE = np.ones(1)
+MALFORMED = {
+    "nothing": b"",
+    "a pickle": pickle.dumps(print),
+    "trailing bytes": b"NN",
+    "a count without items": b"l\xff\xff\xff\xff",
+    "endless nesting": b"l\1\0\0\0" * 100_000 + b"N",
+    "an unknown kind": forged("eval", "1"),
+    "an unhashable key": b"S\1\0\0\0l\0\0\0\0",
+    "colliding keys": b"S" + encode([index * (2**61 - 1) for index in range(1000)], 2**20)[1:],
+    "pointers as bytes": forged("numpy.array", (1,), "|O8", "C", b"A" * 8),
+    "pointers in a field": forged("numpy.array", (1,), "<i8,O", "C", b"A" * 16),
+    "an array without its bytes": forged("numpy.array", (2**40,), "|S0", "C", b""),
+    "objects without their items": forged("numpy.objects", (2**40,), [], False),
+    "a character outside Unicode": forged("numpy.array", (1,), "<U1", "C", b"\xff" * 4),
+    "a sparse index out of range": forged("scipy.sparse", "csr_matrix", (1, 1), ONE, np.array([9**9]), np.array([0, 1])),
+    "sparse rows that go back": forged("scipy.sparse", "csr_matrix", (2, 1), ONE, np.array([0]), np.array([0, 9**9, 1])),
+    "another function of SciPy": forged("scipy.sparse", "load_npz", (1, 1), ONE, ONE, ONE),
+    "a category out of range": forged("pandas.Categorical", np.array([5]), ONE, False),
+    "a level out of range": forged("pandas.MultiIndex", [ONE], [np.array([5])], [None]),
+    "a range as a column": forged("pandas.Index", range(2**40), None, None),
+    "a short column under a long index": forged("pandas.Series", ONE, forged("pandas.RangeIndex", range(2**40), None), None, {}),
+    "a file as a time zone": forged("pandas.Timestamp", np.datetime64(1, "s"), "dateutil//etc/localtime"),
+    "a module as a time zone": forged("ZoneInfo", "this/UTC"),
+    "a long fraction": forged("Fraction", 3**100_000, 2**100_000),
+    "a bytearray of a size": forged("bytearray", 2**40),
+}
+
+
+@pytest.mark.parametrize("name", MALFORMED)
+def test_malformed_bytes_are_refused(name: str) -> None:
+    with pytest.raises(ResultError):
+        decode(bytes(MALFORMED[name]))
+
+
+CALLS: list[str] = []
+
+
+class ConstructedError(Exception):
+    def __init__(self) -> None:
+        CALLS.append("__init__")
+
+    def __new__(cls) -> Any:
+        CALLS.append("__new__")
+
+    def __setattr__(self, name: str, value: object) -> None:
+        CALLS.append("__setattr__")
+
+
+class FinalizedError(Exception):
+    def __del__(self) -> None:
+        CALLS.append("__del__")
+
+
+def test_no_method_of_an_exception_class_runs() -> None:
+    assert type(decode(exception(__name__, "ConstructedError", path="x"))) is ConstructedError
+    assert not isinstance(decode(exception(__name__, "FinalizedError")), FinalizedError)
+    assert CALLS == []
+
+
+@pytest.mark.parametrize(("module", "name"), [("this", "Error"), ("os", "system"), ("subprocess", "Popen"), ("builtins", "eval")])
+def test_an_unknown_exception_keeps_its_name_and_imports_nothing(module: str, name: str) -> None:
+    error = decode(exception(module, name, ("1",)))
+    assert (type(error).__name__, type(error).__bases__, str(error)) == (name, (Exception,), "remote message")
+    assert "this" not in sys.modules
+
+
+def test_an_exception_gets_no_attribute_that_python_or_numpy_would_obey() -> None:
+    error = decode(exception("builtins", "ValueError", __array_interface__={"data": (8, False)}, with_traceback=1, detail=2))
+    assert vars(error) == {"detail": 2}
+
+
+SAMPLES = [*PLAIN, *ARRAYS, *SCALARS, *SERIES, *INDEXES, *SPARSE, *EXCEPTIONS, FRAME]
+
+
+def outcomes(inputs: list[bytes]) -> set[bool]:
+    """Whether each was accepted. Any other error fails the test, and so does an allocation out of proportion."""
+    accepted = set()
+    tracemalloc.start()
+    try:
+        for data in inputs:
+            try:
+                with warnings.catch_warnings():
+                    warnings.simplefilter("ignore")
+                    decode(data)
+                accepted.add(True)
+            except ResultError:
+                accepted.add(False)
+        assert tracemalloc.get_traced_memory()[1] < 2**25
+    finally:
+        tracemalloc.stop()
+    return accepted
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_changed_bytes_give_a_value_or_a_result_error(seed: int) -> None:
+    generator = random.Random(seed)
+    inputs = []
+    for data in generator.choices([encode(sample, 2**20) for sample in SAMPLES], k=1000):
+        changed = bytearray(data)
+        at = generator.randrange(len(data))
+        changed[at : at + generator.choice((0, 1, 1, 1, 8))] = generator.randbytes(generator.choice((0, 1, 1, 1, 8)))
+        inputs.append(bytes(changed))
+    assert outcomes(inputs) == {True, False}
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_any_parts_give_a_value_or_a_result_error(seed: int) -> None:
+    generator = random.Random(seed)
+    parts = [Raw(encode(sample, 2**20)) for sample in [*SAMPLES, range(2**40), 2**40, (2**40,), [range(2**40)]]]
+    inputs = [bytes(forged(kind, *generator.choices(parts, k=generator.randrange(6)))) for kind in _BUILDERS for _ in range(40)]
+    assert outcomes(inputs) == {True, False}
+
+
+def test_no_truncation_is_accepted() -> None:
+    data = bytes(encode([PLAIN[:30], ARRAYS[0]], 2**20))
+    assert outcomes([data[:length] for length in range(len(data))]) == {False}
