@@ -107,6 +107,7 @@ const unasked = (): never => {
 };
 /** Job messages that this stand-in ignores. */
 const UNASKED = { quorum: unasked, control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked, failedFiles: unasked };
+const NOT_OPEN = { append: unasked, close: unasked, finished: unasked };
 const IGNORED = { leased: ignore, attempt: ignore, checkpoint: ignore, jobEnded: ignore, reopened: ignore, shardFailed: ignore };
 
 function answerOf(text: string): Answer {
@@ -169,6 +170,7 @@ const ownerActor = defineActor({
       decided: ({ provisional }) => provisional.forEach(({ index, output }) => observations.accepted.set(index, output)),
       abort: ({ reason }) => void (observations.failure ??= reason),
       ...UNASKED,
+      ...NOT_OPEN,
     };
   },
 });

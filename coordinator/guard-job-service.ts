@@ -44,6 +44,10 @@ export function guardJobService(service: JobService, { host, epochs, diskFull }:
       await admit(args[1]);
       return service.environment(...args);
     },
+    async append(...args) {
+      await admit(args[0]);
+      return service.append(...args);
+    },
     async why(...args) {
       const [why, full] = await Promise.all([service.why(...args), diskFull()]);
       return withDiskHold(why, full);

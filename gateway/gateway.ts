@@ -17,6 +17,7 @@ import { guardRoutes } from './access/guard-routes.ts';
 import type { GatewayArgs } from './context.ts';
 import { dialectRoutes, resumeStream, sendDialectError } from './dialects/routes.ts';
 import { archiveRoutes } from './downloads/archive-routes.ts';
+import { openJobRoutes } from './rest/open-job-routes.ts';
 import { poolRoutes } from './rest/pool-routes.ts';
 import { tableRoute } from './tables/table-route.ts';
 import { routedUrl } from './http/api-paths.ts';
@@ -115,6 +116,7 @@ export async function createGateway(args: GatewayArgs): Promise<Gateway> {
   objectRoutes(app, args);
   const jobUpdates = new JobUpdates(args);
   jobRoutes(app, args, jobUpdates);
+  openJobRoutes(app, args);
   archiveRoutes(app, args);
   erasureRoutes(app, args);
   tableRoute(app, args);

@@ -1,4 +1,5 @@
 import { ApiKey, AuditEvent, EnrolmentToken, Secret, SignInCode, Tenant } from './entities/access.ts';
+import { AppendedShardInput } from './entities/appended-shards.ts';
 import { ReusedShardVotes } from './entities/reused-shards.ts';
 import { AttemptLog, AttemptReport } from './entities/attempt-reports.ts';
 import { ClusterEntity, ClusterNode, ClusterSecret, ClusterTimer, Coordinator, Partition } from './entities/cluster.ts';
@@ -61,6 +62,7 @@ export const entities = [
   VoteSignature,
   RefusedVote,
   ReusedShardVotes,
+  AppendedShardInput,
   AttemptLog,
   AttemptReport,
   DeletedJob,

@@ -1,6 +1,7 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
 import { type JobSpec, maxErrorOf, needsOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { takesShards } from '#contract/jobs/open-job.ts';
 
 import type { JobTally } from './job-tally.ts';
 import { programOf } from './program.ts';
@@ -24,6 +25,7 @@ export type JobOutline = Pick<
   | 'from'
   | 'needs'
   | 'shardsUnknown'
+  | 'open'
 >;
 
 /** A job as lists show it. */
@@ -70,6 +72,7 @@ export function outlineOf(spec: JobSpec): JobOutline {
     ...(spec.from && { from: spec.from }),
     ...(needs.length > 0 && { needs }),
     ...('each' in spec.shards && { shardsUnknown: true }),
+    ...(spec.open && { open: { closed: !takesShards(spec) } }),
   };
 }
 

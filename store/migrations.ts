@@ -2,6 +2,7 @@ import { AuditedCompletions } from './migrations/2026-12-26-audited-completions.
 import { EnvironmentBuilders } from './migrations/2026-12-27-environment-builders.ts';
 import { DevicePools } from './migrations/2026-12-28-device-pools.ts';
 import { FailedFiles } from './migrations/2026-12-28-failed-files.ts';
+import { OpenJobs } from './migrations/2026-12-28-open-jobs.ts';
 import { Erasures } from './migrations/2026-12-28-erasures.ts';
 import { JobAccess } from './migrations/2026-12-26-job-access.ts';
 import { ModelSettings } from './migrations/2026-12-26-model-settings.ts';
@@ -89,4 +90,5 @@ export const migrations = [
   { name: '2026-12-28-sign-in-issuers', class: SignInIssuers },
   { name: '2026-12-28-pool-limits', class: PoolLimits },
   { name: '2026-12-28-erasures', class: Erasures },
+  { name: '2026-12-28-open-jobs', class: OpenJobs },
 ];

@@ -5,6 +5,7 @@ import type { DeviceState, JobState } from '#contract/jobs/job-states.ts';
 
 import type { AccessLogMethods } from './access-log.ts';
 import type { AnswerMethods } from './answers.ts';
+import type { AppendMethods } from './appended-shards.ts';
 import type { AttemptReportMethods } from './attempt-reports.ts';
 import type { Change, Outcome } from './changes.ts';
 import type { ClaimRequest, Lease } from './claims.ts';
@@ -69,6 +70,7 @@ export interface Store
   extends
     AccessLogMethods,
     AnswerMethods,
+    AppendMethods,
     AttemptReportMethods,
     EnvironmentMethods,
     ErasureMethods,

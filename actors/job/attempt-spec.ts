@@ -8,8 +8,10 @@ import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { INLINE_LIMIT, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { inputDigestOf } from '#contract/receipts/receipt.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import type { AppendedShard } from '#store/appended-shards.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
 import { programOf, settingsOf } from '#store/program.ts';
@@ -97,6 +99,8 @@ async function* linesOf(outputs: readonly ObjectRef[], tools: CommandTools): Asy
 
 /** Signed URLs are reused for this long. They stay valid for days afterwards. */
 const SIGN_AGAIN_MS = 3_600_000;
+/** The shards of an open job may name any number of bundles. */
+const MAX_REMEMBERED = 1_024;
 
 /** Returns the recent or pending value of this name, or else makes it. */
 export type Remembered<T> = (name: string, make: () => Promise<T>) => Promise<T>;
@@ -112,6 +116,7 @@ export function rememberSigned<T>(now: () => number, keepMs = SIGN_AGAIN_MS): Re
     if (known !== undefined && now() - known.at < keepMs) return known.made;
     const made = make();
     signed.set(name, { at: now(), made });
+    evictOldest(signed, MAX_REMEMBERED);
     // A failure must not stay in the cache.
     made.catch(() => signed.delete(name));
     return made;
@@ -191,5 +196,21 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, address, job.tenant) }),
     through: throughOf(spec),
     about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },
+  };
+}
+
+/** Gives the command of an open job the input and the bundles of its shard. */
+export async function withAppended(command: AttemptSpec, shard: AppendedShard | undefined, tools: CommandTools): Promise<AttemptSpec> {
+  const { process } = command;
+  if (shard === undefined || process === undefined) throw new Error(`job ${command.job} has no input for shard ${command.shard}`);
+  const { input, bytes, digest } = shard;
+  const bundles = shard.bundles.map(async ({ object, readOnly = false }) => {
+    return { body: await tools.shared(object.sha256, () => addressedBody(object, tools.objects)), readOnly };
+  });
+  return {
+    ...command,
+    process: { ...process, bundles: [...process.bundles, ...(await Promise.all(bundles))] },
+    input: input.size === 0 ? [] : [bytes === null ? await addressedBody(input, tools.objects) : { ...input, bytes }],
+    inputDigest: digest,
   };
 }

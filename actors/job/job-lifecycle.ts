@@ -18,11 +18,13 @@ export class JobLifecycle {
   /** Starts a queued job once everything that it needs is there. */
   readonly startIfReady: () => void;
   readonly #parts: JobParts;
+  readonly #onEnded: () => void;
 
-  constructor(parts: JobParts) {
+  constructor(parts: JobParts, onEnded: () => void) {
     const { context, args, job, results, trust, quorum, commands } = parts;
     const { services, epoch, placement, reports } = args;
     this.#parts = parts;
+    this.#onEnded = onEnded;
     this.advance = createJobSealing({
       context,
       services,
@@ -110,7 +112,7 @@ export class JobLifecycle {
     const { deadlineSeconds } = job.row.spec;
     if (deadlineSeconds === undefined || isFinal(job.state)) return;
     const left = job.row.submittedAt + deadlineSeconds * 1_000 - context.clock.wall();
-    context.after(Math.max(0, left), () => this.#fail(`its deadline passed, ${deadlineSeconds} s after it was submitted`));
+    context.after(Math.max(0, left), () => this.end('failed', `its deadline passed, ${deadlineSeconds} s after it was submitted`));
   }
 
   /** Any coordinator may revoke a device, so the store is asked. */
@@ -119,15 +121,16 @@ export class JobLifecycle {
     context.after(BUILDER_CHECK_MS, () =>
       context.pipe(revokedBuilder(args.services.store, job.row), (result) => {
         // If the database is unavailable, the next check asks again.
-        if (result.ok && result.value !== null) this.#fail(result.value);
+        if (result.ok && result.value !== null) this.end('failed', result.value);
         this.#watchBuilder();
       }),
     );
   }
 
-  #fail(reason: string): void {
+  /** Ends the job, unless it is being sealed. */
+  end(state: 'failed' | 'cancelled', reason: string): void {
     const { context, job } = this.#parts;
-    context.pipe(job.move(['queued', 'running', 'paused'], 'failed', reason), (result) => {
+    context.pipe(job.move(['queued', 'running', 'paused'], state, reason), (result) => {
       if (!result.ok) throw result.error;
       if (result.value) this.#finish();
     });
@@ -136,6 +139,7 @@ export class JobLifecycle {
   #finish(): void {
     const { context, job, shards } = this.#parts;
     job.flush();
+    this.#onEnded();
     // Stopping now would stop the ShardActor before it has stopped the attempts.
     context.watch(shards, () => context.stop());
     shards.ended(job.state === 'done' ? 'superseded' : 'cancelled');

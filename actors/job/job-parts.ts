@@ -8,6 +8,7 @@ import type { ShardArgs } from '#actors/shard/shard.actor.ts';
 import type { ShardProtocol, ShardRef } from '#actors/shard/shard.protocol.ts';
 import type { ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { AppendedShard } from '#store/appended-shards.ts';
 import type { Lease } from '#store/claims.ts';
 import type { ActiveJob } from '#store/rows.ts';
 
@@ -18,6 +19,7 @@ import { needsPreparation } from './job-start.ts';
 import { openJobTrust } from './job-trust.ts';
 import { isFinal } from './job.state.ts';
 import type { JobServices } from './job.store.ts';
+import { AppendedInputs } from './open/appended-inputs.ts';
 import type { ReportWriter } from './report-writer.ts';
 import { inputDigest, moduleOf } from './attempt-spec.ts';
 import { createShardCommands, type ShardCommands } from './shard-commands.ts';
@@ -52,6 +54,7 @@ export interface JobParts {
   readonly results: JobResults;
   readonly trust: Awaited<ReturnType<typeof openJobTrust>>;
   readonly commands: ShardCommands;
+  readonly inputs: AppendedInputs;
   readonly quorum: QuorumRef;
   readonly shards: ShardRef;
 }
@@ -70,8 +73,8 @@ export async function openJob(context: JobContext, args: JobArgs, active: Active
   // An earlier incarnation withdrew results, and stopped before it moved the job back.
   if (job.state === 'sealing' && !job.shards.isComplete) await job.move(['sealing'], 'running');
 
-  function commandOf(lease: Lease): ReturnType<ShardCommands['commandOf']> {
-    return commands.commandOf(lease).catch((error: unknown) => {
+  function commandOf(lease: Lease, appended?: AppendedShard): ReturnType<ShardCommands['commandOf']> {
+    return commands.commandOf(lease, appended).catch((error: unknown) => {
       const isLost = error instanceof GridError && (error.code === 'OBJECT_MISSING' || error instanceof AccessWithdrawn);
       if (isLost) context.self.abort({ index: lease.index, reason: `${error.message}: ${error.fix}` });
       throw error;
@@ -87,7 +90,12 @@ export async function openJob(context: JobContext, args: JobArgs, active: Active
     mailbox: { capacity: 65_536 },
     args: { ...active, ...shared, trust: trust.page, registry, auditSecret, claimRules: CLAIM_RULES, mergeDigest },
   });
-  const commandsOf: ShardArgs['commandsOf'] = (leases) => services.retrying(() => Promise.all(leases.map(commandOf)));
+  const inputs = new AppendedInputs(services.store, args.job);
+  const commandsOf: ShardArgs['commandsOf'] = (leases) =>
+    services.retrying(async () => {
+      const appended = job.row.spec.open && (await inputs.take(leases.map(({ index }) => index)));
+      return Promise.all(leases.map((lease) => commandOf(lease, appended?.get(lease.index))));
+    });
   const shards = context.spawn({ id: 'shards', actor: args.shard, restart: 'transient', args: { ...shared, commandsOf } });
-  return { context, args, job, results, trust, commands, quorum, shards };
+  return { context, args, job, results, trust, commands, inputs, quorum, shards };
 }

@@ -5,14 +5,9 @@ const MIN_OBSERVED_MS = 2_000;
 
 /** The share of a job's work that is done, including what running shards report, and the time that the rest will take at the rate so far. */
 export class JobProgress {
-  readonly #shards: number;
   readonly #running = new Map<number, number>();
   #runningSum = 0;
   #start: { readonly at: number; readonly done: number } | null = null;
-
-  constructor(shards: number) {
-    this.#shards = shards;
-  }
 
   /** Work is under way. The first call after the start or after `pause` begins the observation. `finished` counts whole shards. */
   working(at: number, finished: number): void {
@@ -35,13 +30,13 @@ export class JobProgress {
     if (this.#running.size === 0) this.#runningSum = 0;
   }
 
-  view(at: number, finished: number): NonNullable<JobSummary['progress']> {
-    const done = Math.min(this.#shards, finished + this.#runningSum);
+  view(at: number, finished: number, shards: number): NonNullable<JobSummary['progress']> {
+    const done = Math.min(shards, finished + this.#runningSum);
     const [observedMs, gained] = this.#start === null ? [0, 0] : [at - this.#start.at, done - this.#start.done];
     const isKnown = observedMs >= MIN_OBSERVED_MS && gained > 0;
     return {
-      fraction: done / this.#shards,
-      secondsLeft: isKnown ? Math.round(((this.#shards - done) * observedMs) / gained / 1_000) : null,
+      fraction: done / shards,
+      secondsLeft: isKnown ? Math.round(((shards - done) * observedMs) / gained / 1_000) : null,
     };
   }
 }

@@ -2,6 +2,7 @@ import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { type JobState, SHARD_STATES } from '#contract/jobs/job-states.ts';
+import { keepingClosed, takesShards } from '#contract/jobs/open-job.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { ActiveJob, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
@@ -44,7 +45,7 @@ export class JobRecord {
     this.row = active.job;
     this.votes = active.voteCount;
     this.shards = new ShardTable(active.states);
-    this.progress = new JobProgress(active.states.length);
+    this.progress = new JobProgress();
     this.#options = options;
     this.#incarnation = `${options.epoch}.${options.context.clock.now()}`;
   }
@@ -69,7 +70,7 @@ export class JobRecord {
   /** Applies a change that the caller stores. */
   update(change: Partial<JobRow>): void {
     const hadEach = 'each' in this.row.spec.shards;
-    this.row = { ...this.row, ...change };
+    this.row = { ...this.row, ...change, spec: keepingClosed(this.row.spec, change.spec ?? this.row.spec) };
     if (hadEach && !('each' in this.row.spec.shards)) this.#replaceShards();
     this.publish();
   }
@@ -78,7 +79,7 @@ export class JobRecord {
   #replaceShards(): void {
     const count = shardCount(this.row.spec);
     this.shards = new ShardTable(new Uint8Array(count).fill(SHARD_STATES.indexOf('pending')));
-    this.progress = new JobProgress(count);
+    this.progress = new JobProgress();
     // The gap makes clients read a new snapshot.
     this.#seq += 1;
   }
@@ -86,7 +87,8 @@ export class JobRecord {
   summary(): JobSummary {
     const { row, shards, votes, byTrusted } = this;
     const view = jobSummary(row, { counts: shards.counts(), votes, ...(byTrusted !== undefined && { byTrusted }) });
-    return row.state === 'running' ? { ...view, progress: this.progress.view(this.#options.context.clock.now(), shards.finished) } : view;
+    if (row.state !== 'running' || takesShards(row.spec) || view.shards === 0) return view;
+    return { ...view, progress: this.progress.view(this.#options.context.clock.now(), shards.finished, shards.states.length) };
   }
 
   snapshot(): JobSnapshot {

@@ -88,6 +88,8 @@ export function createJobSealing(options: JobSealingOptions): () => void {
   }
 
   async function seal(): Promise<void> {
+    // An open job was closed without shards, so there is nothing to sign.
+    if (job.shards.states.length === 0) return void (await job.move(['running'], 'done'));
     const evidence = await review();
     if (evidence === null) return;
     if (job.state !== 'sealing' && !(await job.move(['running'], 'sealing'))) return;

@@ -4,6 +4,7 @@ import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import { mapShardCount, needsOf, type JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
+import { takesShards } from '#contract/jobs/open-job.ts';
 import { substitutionCheck } from '#contract/jobs/shard-command.ts';
 import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
@@ -25,6 +26,7 @@ import { jobSummary, listedSummary } from './job-view.ts';
 import type { JobRef } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
 import type { JobService, JobRoutes, Submitter } from './jobs.protocol.ts';
+import { createOpenJobService } from './open/open-job-service.ts';
 import { provingVotes } from './proving-votes.ts';
 import { readLogs } from './read-logs.ts';
 import { outlineOf } from './job-outline.ts';
@@ -92,6 +94,13 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       if (!('outputsOf' in spec.shards) || spec.shards.outputsOf !== id) continue;
       sources.push(job.spec);
       const count = outputCount(job.spec);
+      if (count === 0) {
+        const fix = takesShards(job.spec) ? 'submit this job after that one was closed, or use `from`' : 'name another job';
+        throw new GridError('CONFLICT', `shards.outputsOf: job ${id} is an open job without a fixed number of outputs`, {
+          path: path(id),
+          fix,
+        });
+      }
       if (count > MAX_INLINE_SHARDS || (spec.shards.count ?? count) !== count) {
         const limitText = count > MAX_INLINE_SHARDS ? `; the limit is ${MAX_INLINE_SHARDS}` : '';
         throw new GridError('BAD_SPEC', `shards.outputsOf: job ${id} has ${count} outputs${limitText}`, {
@@ -175,6 +184,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   }
 
   return {
+    ...createOpenJobService(services, jobs, clock),
     async submit(submission, by) {
       // Not for a retry, which keeps its pools even if some have been closed to it since.
       await checkPools(store, tenantOf(submission.spec, by), submission.spec);
@@ -187,6 +197,9 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
         throw new GridError('CONFLICT', `job ${job} is the build of an environment`, {
           fix: 'retry the job that asked for the environment',
         });
+      }
+      if (row.spec.open !== undefined) {
+        throw new GridError('CONFLICT', `job ${job} is an open job, whose results only its client uses`, { fix: 'run that client again' });
       }
       if (state !== 'failed' && state !== 'cancelled') {
         throw new GridError('CONFLICT', `job ${job} is ${state}: only failed or cancelled jobs can be retried`, {

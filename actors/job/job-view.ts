@@ -18,6 +18,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     finishedAt: job.finishedAt,
     ...outline,
     ...tally,
+    ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
     ...(job.warning !== undefined && { warning: job.warning }),
     reasons:
       job.reason === null ? [] : [{ reason: job.reason, shards: job.state === 'queued' ? tally.counts.pending : tally.counts.failed }],

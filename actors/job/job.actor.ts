@@ -8,6 +8,7 @@ import { JobLifecycle } from './job-lifecycle.ts';
 import { type JobArgs, type JobParts, openJob } from './job-parts.ts';
 import { JobProtocol } from './job.protocol.ts';
 import { afterVote, isClosed } from './job.state.ts';
+import { OpenJob } from './open/open-job.ts';
 
 /**
  * One job. Claims its row, starts the QuorumActor, delegates leased shards to the ShardActor, and advances the job when its shards are
@@ -30,15 +31,16 @@ export const jobActor = defineActor({
       return goneJob(args.job);
     }
     const parts = await openJob(context, args, active);
-    const lifecycle = new JobLifecycle(parts);
+    const lifecycle = new JobLifecycle(parts, () => open.changed());
+    const open: OpenJob = new OpenJob(parts, lifecycle);
     lifecycle.tellPlacement();
     const leases = new JobLeases(parts, active.attempts);
     lifecycle.resume();
-    return handlersOf(parts, lifecycle, leases);
+    return handlersOf(parts, lifecycle, leases, open);
   },
 });
 
-function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases): Handlers<typeof JobProtocol> {
+function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases, open: OpenJob): Handlers<typeof JobProtocol> {
   const { context, job, results, commands, quorum, shards } = parts;
   const { services, placement, job: id } = parts.args;
   return {
@@ -57,7 +59,9 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases)
       results.announce(quorum);
       shards.decided({ voted: counted.map(({ fence }) => fence), settled: provisional.map(({ index }) => index) });
       job.publish();
-      if (provisional.length > 0) lifecycle.advance();
+      if (provisional.length === 0) return;
+      open.changed();
+      lifecycle.advance();
     },
     reopened({ index, lost }) {
       job.progress.forget(index);
@@ -77,6 +81,7 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases)
       quorum.failed(index);
       placement.wake(id);
       job.publish();
+      open.changed();
       lifecycle.advance();
     },
     abort: (failure) => lifecycle.abort(failure),
@@ -92,6 +97,9 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases)
       job.publish();
     },
     control: (action) => lifecycle.control(action),
+    append: (order) => open.append(order),
+    close: (order) => open.close(order),
+    finished: (query) => context.answerLater((reply) => open.finished(query, (found) => reply.resolve(found))),
     summary: () => job.summary(),
     snapshot: () => job.snapshot(),
     storeReports: () => context.answerLater((reply) => context.pipe(parts.args.reports.flush(), () => reply.resolve(undefined))),

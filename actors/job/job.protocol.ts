@@ -1,15 +1,42 @@
 import type { AttemptEvent, AttemptReport, CheckpointEvent, FailedFilesEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
+import type { Appended, ResultsPage } from '#contract/api/open-jobs.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
+import type { AppendedShard } from '#store/appended-shards.ts';
+
+import type { Delivered } from './open/cursor.ts';
 
 export interface ShardFailure {
   readonly index: number;
   readonly reason: string;
   /** An object that the last attempt found damaged. */
   readonly damagedObject?: string | undefined;
+}
+
+/** The requests of an open job's client. A `tenant` of null matches any. */
+export interface AppendOrder {
+  readonly tenant: string | null;
+  /** With consecutive indexes. */
+  readonly shards: readonly AppendedShard[];
+}
+
+export interface CloseOrder {
+  readonly tenant: string | null;
+  readonly shards: number;
+}
+
+export interface FinishedQuery {
+  readonly tenant: string | null;
+  readonly delivered: Delivered;
+  readonly waitMs: number;
+}
+
+export interface FinishedShards extends Pick<ResultsPage, 'shards' | 'unfinished' | 'state' | 'closed'> {
+  /** Finished shards that were not delivered, in ascending order. Their outcomes and logs are in the store. */
+  readonly indexes: readonly number[];
 }
 
 /** One job: its state, progress, sealing and manifest. The job's QuorumActor and ShardActor are its children. */
@@ -38,6 +65,9 @@ export const JobProtocol = protocol('job', {
   /** Another job has ended, which may be a dependency of this one. */
   jobEnded: tell<string>(),
   control: ask<'pause' | 'resume' | 'cancel', JobSummary>(),
+  append: ask<AppendOrder, Appended>(),
+  close: ask<CloseOrder>(),
+  finished: ask<FinishedQuery, FinishedShards>(),
   summary: ask<void, JobSummary>(),
   /** Replies when the attempt reports that have arrived are in the store. */
   storeReports: ask(),

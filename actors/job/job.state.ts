@@ -1,5 +1,7 @@
 import { continuesOnFailure, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
+import { takesShards } from '#contract/jobs/open-job.ts';
+import { grown } from '#runtime/grown-bytes.ts';
 
 /**
  * A job.
@@ -12,6 +14,8 @@ import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job
  *   running ──a shard failed, and the job stops on failure──▶ failed
  *   running ──every shard has a result or has failed──▶ sealing ──manifest signed──▶ failed
  *   queued, running, paused ──a user──▶ cancelled
+ *
+ * An open job is not sealed before its client has closed it (open/open-job.ts).
  *
  * Persisted: the state, each shard's state and accepted output. Everything here is recomputed from them on activation.
  */
@@ -37,16 +41,28 @@ function codeOf(state: ShardState): number {
 
 /** States of all shards of one job, one byte each, with their tally kept up to date. */
 export class ShardTable {
-  readonly states: Uint8Array;
+  #states: Uint8Array;
   readonly #counts: number[];
   #changes = new Map<number, number>();
 
   /** `states` has each shard's state, as an index into SHARD_STATES. */
   constructor(states: Uint8Array) {
-    this.states = states;
+    this.#states = states;
     this.#counts = SHARD_STATES.map(() => 0);
     // No iterator, because it would allocate an object per shard until the JIT compiler has optimized the loop.
     for (let i = 0; i < states.length; i++) this.#counts[states[i] ?? 0] = (this.#counts[states[i] ?? 0] ?? 0) + 1;
+  }
+
+  get states(): Uint8Array {
+    return this.#states;
+  }
+
+  /** Adds pending shards until there are `count`. */
+  grow(count: number): void {
+    const pending = codeOf('pending');
+    for (let index = this.#states.length; index < count; index++) this.#changes.set(index, pending);
+    this.#counts[pending] = this.count('pending') + count - this.#states.length;
+    this.#states = grown(this.#states, count, pending);
   }
 
   get(index: number): ShardState {
@@ -107,7 +123,7 @@ export class ShardTable {
 /** The JobActor's next step. */
 export function nextStep(spec: JobSpec, state: JobState, table: ShardTable): 'none' | 'unblockMerge' | 'seal' {
   if (state === 'sealing') return 'seal';
-  if (state !== 'running') return 'none';
+  if (state !== 'running' || takesShards(spec)) return 'none';
   // A job that stops on failure is about to fail.
   if (table.count('failed') > 0 && !continuesOnFailure(spec)) return 'none';
   if (table.isComplete) return 'seal';

@@ -15,6 +15,7 @@ type StateMethods =
   | 'noteDecided'
   | 'seal';
 type ReuseMethods = 'finishedJobsOf' | 'reuseShards' | 'reusedVotes';
+type OpenJobMethods = 'appendShards' | 'closeJob' | 'appendedShards' | 'appendedDigests';
 type AccessMethods = 'tenantPolicies' | 'findDevice';
 type ReadMethods = 'shardsOf' | 'attemptsOf' | 'votesOf' | 'checkpointsOf' | 'tallyJobs' | 'historyOf' | 'listDevices' | 'formerKeys';
 
@@ -23,6 +24,7 @@ export type JobStoreMethods =
   | StateMethods
   | ReadMethods
   | ReuseMethods
+  | OpenJobMethods
   | ChildMethods
   | AccessMethods
   | EnvironmentStoreMethods

@@ -4,6 +4,7 @@ import type { CheckpointMessage, FailedFilesOffer, VoteMessage, VotesMessage } f
 import type { Role } from '#contract/api/access.ts';
 import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
+import type { Append, Appended, ResultsPage, ResultsQuery } from '#contract/api/open-jobs.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
@@ -124,8 +125,16 @@ export interface Submitter {
   readonly keyId?: string;
 }
 
+/** The requests of an open job's client (docs/open-jobs.md). Each can be repeated. */
+export interface OpenJobService {
+  append(job: string, append: Append, by: Submitter): Promise<Appended>;
+  close(job: string, shards: number, tenant: string | null): Promise<void>;
+  /** Waits until a shard that the cursor does not cover has finished, or the job has ended. */
+  results(job: string, query: ResultsQuery, tenant: string | null): Promise<Omit<ResultsPage, 'waiting'>>;
+}
+
 /** The operations on jobs that the API offers. It reads the store itself, so that a long response never delays the routing actors. */
-export interface JobService {
+export interface JobService extends OpenJobService {
   submit(submission: Submission, by: Submitter): Promise<JobSummary>;
   /** Submits the spec of a job that failed or was cancelled again, as the job `id`. With `failedOnly` it inherits the accepted shards. */
   retry(job: string, id: string, by: Submitter, failedOnly?: boolean, changes?: RetryChanges): Promise<JobSummary>;

@@ -36,6 +36,8 @@ export interface Evidence {
   readonly formerKeys?: ReadonlyMap<string, readonly string[]>;
   /** The result group of each vote, by the text of its fence. Only for a job with a comparator, where outputs differ in their bytes. */
   readonly groups?: ReadonlyMap<string, string>;
+  /** The input digest of each shard. Only for an open job, whose spec does not determine it. */
+  readonly inputDigests?: ReadonlyMap<number, string>;
 }
 
 /** The digest of a vote's result: that of its own output, or of the output that represents its comparator group. */
@@ -60,7 +62,8 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
     if (output === null) throw new Error(`shard ${shard.index} of job ${job.id} has no accepted output`);
     const agreeing = (byIndex.get(shard.index) ?? []).filter((v) => resultOf(v, groups ?? null) === output.sha256);
     const [first] = agreeing;
-    const digest = first?.signed?.inputDigest ?? inputDigest(signedSpecOf(job.spec, first?.job ?? job.id), shard.index, mapOutputs);
+    const stored = evidence.inputDigests?.get(shard.index) ?? first?.signed?.inputDigest;
+    const digest = stored ?? inputDigest(signedSpecOf(job.spec, first?.job ?? job.id), shard.index, mapOutputs);
     const sealed = agreeing.map((v) => {
       const publicKey = keyOf(evidence, v, digest);
       return {

@@ -14,7 +14,7 @@ import { isMergeShard } from './attempt-spec.ts';
 const WINDOW = 2_000;
 
 export type EvidenceSource = {
-  readonly store: VoteSource & Pick<Store, 'listDevices' | 'formerKeys' | 'findManifest' | 'attemptsOf'>;
+  readonly store: VoteSource & Pick<Store, 'listDevices' | 'formerKeys' | 'findManifest' | 'attemptsOf' | 'appendedDigests'>;
   readonly objects: Pick<Services['objects'], 'open'>;
 };
 
@@ -48,7 +48,8 @@ export async function* readEvidence({ store, objects }: EvidenceSource, job: Job
     for (const { index, output } of job.spec.merge ? shards : [])
       if (output !== null && !isMergeShard(job.spec, index)) mapOutputs.push(output);
     const groups = await groupsByComparator(objects, job, votes);
-    yield { job, mapOutputs, shards, votes, publicKeys, formerKeys, ...(groups === null ? {} : { groups }) };
+    const inputDigests = job.spec.open && (await store.appendedDigests(job.id, shards.map(({ index }) => index))); // prettier-ignore
+    yield { job, mapOutputs, shards, votes, publicKeys, formerKeys, ...(groups && { groups }), ...(inputDigests && { inputDigests }) };
   }
 }
 

@@ -6,6 +6,7 @@ import { shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
+import type { AppendedShard } from '#store/appended-shards.ts';
 import type { Lease } from '#store/claims.ts';
 import type { JobRow } from '#store/rows.ts';
 
@@ -14,7 +15,7 @@ import { deleteDamaged } from './damaged-object.ts';
 import { createAccessGranter } from './grant-access.ts';
 import type { JobServices } from './job.store.ts';
 import type { MergeInput } from './merge-input.ts';
-import { type CommandTools, isMergeShard, rememberSigned, attemptSpecOf } from './attempt-spec.ts';
+import { type CommandTools, isMergeShard, rememberSigned, attemptSpecOf, withAppended } from './attempt-spec.ts';
 import { restrictUrls } from './restrict-urls.ts';
 import { smallOutputs } from './small-outputs.ts';
 import { TableRows } from './table-rows.ts';
@@ -33,8 +34,8 @@ export interface ShardCommandsArgs {
 
 /** Makes the commands of one job's attempts, and knows what each of its shards works on. */
 export interface ShardCommands {
-  /** @throws GridError OBJECT_MISSING if the shard table is lost; AccessWithdrawn */
-  commandOf(lease: Lease): Promise<AttemptSpec>;
+  /** The shard of an open job needs `appended`. @throws GridError OBJECT_MISSING if the shard table is lost; AccessWithdrawn */
+  commandOf(lease: Lease, appended?: AppendedShard): Promise<AttemptSpec>;
   /** Never rejects: an input that cannot be read is empty. */
   inputOf(index: number): Promise<ShardInput>;
   /** If an attempt failed on an object that is damaged in the store, deletes that object and returns true. Never rejects. */
@@ -77,9 +78,10 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
   }
 
   return {
-    async commandOf(lease) {
+    async commandOf(lease, appended) {
       const isMerge = isMergeShard(job().spec, lease.index);
-      const command = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
+      const common = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
+      const command = job().spec.open === undefined ? common : await withAppended(common, appended, tools);
       command.terms = await terms('', readTerms);
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
       return restrictUrls(await withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command), lease.device);

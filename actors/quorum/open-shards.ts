@@ -1,4 +1,5 @@
 import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
+import { grown } from '#runtime/grown-bytes.ts';
 import type { ShardRow } from '#store/rows.ts';
 
 /** An open shard that was leased. Other open shards need no state. */
@@ -25,6 +26,11 @@ export class OpenShards {
   /** A job with `each` learns the number of its shards before the first one is leased. */
   resize(count: number): void {
     if (count !== this.#open.length) this.#open = new Uint8Array(count).fill(1);
+  }
+
+  /** An open job has got further shards. */
+  grow(count: number): void {
+    this.#open = grown(this.#open, count, 1);
   }
 
   has(index: number): boolean {

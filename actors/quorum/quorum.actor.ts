@@ -35,7 +35,7 @@ import { Turns } from './vote-order.ts';
 const RECHECK_MS = 5_000;
 
 export interface QuorumArgs extends Rows {
-  readonly services: Services<'votesOf' | 'grantObjects' | 'ownedObjects'>;
+  readonly services: Services<'votesOf' | 'grantObjects' | 'ownedObjects' | 'appendedDigests'>;
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;
@@ -191,7 +191,22 @@ export const quorumActor = defineActor({
       else judgeAll([{ vote, stored }]);
     }
 
+    /** Calls `judge` once the claims of these shards are known. After a restart, those of an open job are read as its votes arrive. */
+    function withClaims(votes: readonly { readonly shard: number }[], judge: () => void): void {
+      const indexes = votes.map(({ shard }) => shard);
+      if (!claims.lacks(indexes)) return judge();
+      context.pipe(
+        services.retrying(() => services.store.appendedDigests(job.id, indexes)),
+        (result) => {
+          if (!result.ok) throw result.error;
+          for (const [index, digest] of result.value) claims.appended.set(index, digest);
+          judge();
+        },
+      );
+    }
+
     function recheck(): void {
+      for (const index of claims.appended.keys()) if (!open.has(index) && !turns.isHeld(index)) claims.appended.delete(index);
       if (!stalled.mayNeedHelp()) return;
       context.pipe(Promise.all([args.registry.refresh(), rule.type === 'belief' ? trust.refresh() : null]), (result) => {
         // PostgreSQL may be unavailable. The next check retries.
@@ -213,28 +228,36 @@ export const quorumActor = defineActor({
       failed(index) {
         ballots.close(index);
         ballots.forget(index);
+        // Its window can no longer become complete.
+        leaves.takenBack(index);
       },
       inputs(inputs) {
         claims.inputs = inputs;
-        open.resize(shardCount(inputs.spec));
+        if (inputs.spec.open === undefined) open.resize(shardCount(inputs.spec));
+      },
+      appended({ first, digests }) {
+        open.grow(first + digests.length);
+        for (const [n, digest] of digests.entries()) claims.appended.set(first + n, digest);
       },
       leased(attempts) {
         for (const attempt of attempts) ballots.leased(attempt);
       },
       vote(vote) {
-        if (vote.message.bytes !== undefined && !hasFileSets) return admit(vote, null);
+        if (vote.message.bytes !== undefined && !hasFileSets) return withClaims([vote.message], () => admit(vote, null));
         context.pipe(outputs.measured([vote.message]), (result) => {
           if (!result.ok) throw result.error;
           const { sha256 } = vote.message.output;
           const { values: compared, problems, stored } = result.value;
-          admit({ ...vote, value: compared?.get(sha256) ?? null, problem: problems?.get(sha256) }, stored.get(sha256) ?? null);
+          const prepared = { ...vote, value: compared?.get(sha256) ?? null, problem: problems?.get(sha256) };
+          withClaims([vote.message], () => admit(prepared, stored.get(sha256) ?? null));
         });
       },
       votes(votes) {
-        if (!hasFileSets && votes.message.votes.every(({ bytes }) => bytes !== undefined)) return judgeBatch(votes, NOTHING_MEASURED);
+        const judge = (measured: Measured): void => withClaims(votes.message.votes, () => judgeBatch(votes, measured));
+        if (!hasFileSets && votes.message.votes.every(({ bytes }) => bytes !== undefined)) return judge(NOTHING_MEASURED);
         context.pipe(outputs.measured(votes.message.votes), (result) => {
           if (!result.ok) throw result.error;
-          judgeBatch(votes, result.value);
+          judge(result.value);
         });
       },
       review: createReviewer({

@@ -19,6 +19,8 @@ export interface JobInputs {
 /** What a vote on each shard must sign: the module and the input digest. */
 export class ShardClaims {
   inputs: JobInputs;
+  /** For an open job: the input digests of the shards that may still get votes. */
+  readonly appended = new Map<number, string>();
   readonly #rules: ClaimRules;
 
   constructor(rules: ClaimRules, inputs: JobInputs) {
@@ -28,8 +30,14 @@ export class ShardClaims {
 
   of(index: number): Claim {
     const { spec, mergeDigest = '' } = this.inputs;
+    if (spec.open !== undefined) return { module: this.#rules.moduleOf(spec, index), inputDigest: this.appended.get(index) ?? '' };
     const inputDigest = this.#isMerge(index) ? mergeDigest : this.#rules.mapInputDigest(spec, index);
     return { module: this.#rules.moduleOf(spec, index), inputDigest };
+  }
+
+  /** Whether the input digest of one of these shards has to be read from the store first. */
+  lacks(indexes: readonly number[]): boolean {
+    return this.inputs.spec.open !== undefined && indexes.some((index) => !this.appended.has(index));
   }
 
   #isMerge(index: number): boolean {

@@ -56,6 +56,8 @@ export const JobSummary = z.strictObject({
   needs: z.array(JobId).optional(),
   /** Present until the files of its sources determine the number of its shards. `shards` is 1 meanwhile. */
   shardsUnknown: z.literal(true).optional(),
+  /** Present for an open job. Until it is `closed`, `shards` is the number appended so far, and there is no `progress`. */
+  open: z.strictObject({ closed: z.boolean() }).optional(),
   environment: JobEnvironment.optional(),
   /** While it runs: the share of its work that is done, including what programs report. `secondsLeft` is null until a rate is known. */
   progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable() }).optional(),

@@ -11,6 +11,7 @@ import { ACCESS_FIELDS, hasEffects, withEffectDefaults } from './job-access.ts';
 import { awaitedSources, type Received, SourcePatterns } from './job-sources.ts';
 import { checkKernelJob, type KernelFields, type Refuse } from './kernel-rules.ts';
 import { ClassBy } from './machine-class.ts';
+import { AppendedShards, fitsOpen, OpenSettings, withOpenDefaults } from './open-job.ts';
 import { combinationOf, gridSize, longestValues, ParameterGrid } from './parameter-grid.ts';
 import {
   Bundle,
@@ -78,6 +79,7 @@ export const Shards = z.union(
     z.strictObject({ table: ShardTable }),
     z.strictObject({ grid: ParameterGrid }),
     z.strictObject({ each: SourcePatterns }),
+    AppendedShards,
     z.strictObject({
       outputsOf: JobId,
       /** Set by the coordinator to the number of outputs of that job. */
@@ -262,6 +264,8 @@ const Fields = z.strictObject({
   ...ACCESS_FIELDS,
   kernel: KernelLaunch.optional(),
   shards: Shards,
+  /** In place of `shards`: the client appends them while the job runs. */
+  open: OpenSettings.optional(),
   merge: Merge.optional(),
   limits: Limits.default({ memoryMiB: 256, timeoutSeconds: 300, outputMiB: 64 }),
   /** How many equal votes from different devices accept a shard. 1 means unverified and is shown as such. */
@@ -296,6 +300,7 @@ const Fields = z.strictObject({
 const MAX_FILLED = 64 * 4096;
 
 const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) => {
+  fitsOpen(spec, context);
   const { shards, args } = spec;
   const path = findUnstorableText(spec);
   if (path !== null)
@@ -346,7 +351,7 @@ const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) =
     });
   }
 });
-export const JobSpec = z.preprocess((job) => withEffectDefaults(withRunDefaults(job)), CheckedFields);
+export const JobSpec = z.preprocess((job) => withEffectDefaults(withRunDefaults(withOpenDefaults(job))), CheckedFields);
 export type JobSpec = z.infer<typeof Fields> & {
   /** Only the coordinator sets these: the job from which this one inherited accepted shards, and their number. */
   readonly retryOf?: string | undefined;
@@ -440,9 +445,10 @@ export function quorumOf({ quorum, trust }: Pick<JobSpec, 'quorum' | 'trust'>): 
   return 'maxError' in trust ? 1 : trust.quorum;
 }
 
-/** A job with `each` counts as one shard until it has the files of its sources. */
+/** A job with `each` counts as one shard until it has the files of its sources, and an open job as none until it is closed. */
 export function mapShardCount({ shards }: Pick<JobSpec, 'shards'>): number {
   if ('each' in shards) return 1;
+  if ('appended' in shards) return 0;
   if ('inputs' in shards) return shards.inputs.length;
   if ('grid' in shards) return gridSize(shards.grid);
   if ('array' in shards) return indexCount(shards.array);

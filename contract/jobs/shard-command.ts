@@ -13,7 +13,7 @@ import { fillScript } from './shell-script.ts';
 
 /** What one shard runs once its placeholders are filled in. The coordinator and `corpgrid run --local` both use this. */
 
-type Template = Pick<JobSpec, 'shards' | 'args' | 'run' | 'env' | 'outputs' | 'cache' | 'worker'>;
+type Template = Pick<JobSpec, 'shards' | 'args' | 'run' | 'env' | 'outputs' | 'cache' | 'worker' | 'open'>;
 
 export interface ShardCommand {
   /** With `run`: the program and its arguments. Otherwise the arguments of the module. */
@@ -51,6 +51,7 @@ function valuesOf(spec: Template, index: number, row: TableRow | null): Readonly
     ['shard', String(index)],
     ['shards', String(mapShardCount(spec))],
   ]);
+  if (spec.open !== undefined) builtIn.delete('shards');
   if ('each' in spec.shards || ('table' in spec.shards && spec.shards.table.placeFiles === true)) {
     const path = row?.path ?? '';
     const name = path.slice(path.lastIndexOf('/') + 1);

@@ -71,6 +71,9 @@ const ALLOWED: Readonly<Partial<Record<Role, ReadonlySet<string>>>> = {
 const NOT_AUDITED = new Set([
   ...MODEL_CALLS,
   ...SOCKET_READS,
+  // A client sends these many times per second. The submission and the end of its open job are recorded.
+  'POST /api/jobs/:id/shards',
+  'POST /api/jobs/:id/results',
   'OPTIONS /v1/*',
   'PUT /objects/*',
   'POST /api/sign-in/oidc/start',

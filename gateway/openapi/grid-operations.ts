@@ -16,6 +16,7 @@ import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import { FitQuery, PreviewModel } from '#contract/inference/model-fit.ts';
 import { AddModel, ConfigureModel, JoinModel, LoadModel, PullModel, UnloadModel } from '#contract/inference/models.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
+import { Append, Appended, Close, ResultsPage, ResultsQuery } from '#contract/api/open-jobs.ts';
 import { ResultTable } from '#contract/api/result-table.ts';
 import { ReuseReport } from '#contract/api/reuse-report.ts';
 import { WhyPending } from '#contract/jobs/why-pending.ts';
@@ -78,6 +79,9 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /api/jobs/:id/pause': { id: 'pauseJob', summary: 'Pause a job', ...job, response: JobSummary },
     'POST /api/jobs/:id/resume': { id: 'resumeJob', summary: 'Resume a paused job', ...job, response: JobSummary },
     'POST /api/jobs/:id/cancel': { id: 'cancelJob', summary: 'Cancel a job', ...job, response: JobSummary },
+    'POST /api/jobs/:id/shards': { id: 'appendShards', summary: 'Append shards to an open job', description: 'Idempotent by `first`. See docs/open-jobs.md.', ...job, body: Append, response: Appended },
+    'POST /api/jobs/:id/results': { id: 'awaitResults', summary: 'Wait for the next results of an open job', ...job, body: ResultsQuery, response: ResultsPage },
+    'POST /api/jobs/:id/close': { id: 'closeJob', summary: 'Close an open job, which is sealed once its shards have finished', ...job, body: Close, response: JobSummary },
     'POST /api/jobs/:id/retry': { id: 'retryJob', summary: 'Run a failed or cancelled job again, as a new job', ...job, body: jobs.Again, status: 201, response: JobSummary },
     'GET /api/jobs/:id/files': { id: 'listJobFiles', summary: 'List the files that a job was submitted with', ...job },
     'GET /api/jobs/:id/outputs': { id: 'listOutputs', summary: 'List the shard index, hash and size of each output', ...job },

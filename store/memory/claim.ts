@@ -173,7 +173,7 @@ function lockShardsOf(
 
 /** Shards with rows, including the merge shard, come first. */
 function inOrderOfLocks({ shards, started, row }: MemoryJob): readonly ShardUnderChange[] {
-  const merge = mapShardCount(row.spec);
+  const merge = row.spec.merge === undefined ? shards.length : mapShardCount(row.spec);
   return [...shards.slice(0, started), ...shards.slice(merge), ...shards.slice(started, merge)];
 }
 

@@ -1,5 +1,6 @@
 import { mapShardCount, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
 import { SHARD_STATES, type JobState } from '#contract/jobs/job-states.ts';
+import { keepingClosed } from '#contract/jobs/open-job.ts';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
@@ -120,7 +121,7 @@ export function jobMethods(connection: Connection, tables: Tables): Jobs {
           for (const shard of job.shards) tx.remove(tables.shards, shard.id);
           tx.set<MemoryJob>(job, newShards(tx, tables, { id, spec }));
         }
-        tx.set<MemoryJob>(job, { row: { ...job.row, spec: structuredClone(spec) } });
+        tx.set<MemoryJob>(job, { row: { ...job.row, spec: structuredClone(keepingClosed(job.row.spec, spec)) } });
         return true;
       }),
     unblockMerge: (id, epoch) =>
@@ -313,7 +314,7 @@ function newJob(tx: Transaction, tables: Tables, given: NewJob): MemoryJob {
     submittedAt: at,
     finishedAt: null,
   };
-  const job: MemoryJob = { row, ...newShards(tx, tables, given), votes: [], reused: [], logs: [], reports: new Map() };
+  const job: MemoryJob = { row, ...newShards(tx, tables, given), votes: [], reused: [], appended: [], logs: [], reports: new Map() };
   tx.put(tables.jobs, id, job);
   return job;
 }

@@ -8,6 +8,7 @@ import { accessLogMethods } from './access-log.ts';
 import { accessMethods } from './access.ts';
 import { answerMethods } from './answers.ts';
 import { poolMethods } from './pools.ts';
+import { appendMethods } from './appended-shards.ts';
 import { reuseMethods } from './reused-shards.ts';
 import { attemptReportMethods } from './attempt-reports.ts';
 import { checkpointMethods } from './checkpoints.ts';
@@ -103,6 +104,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...checkpointMethods(connection, tables),
         ...attemptReportMethods(connection, tables),
         ...reuseMethods(connection, tables),
+        ...appendMethods(connection, tables),
         ...retentionMethods(connection, tables),
         ...modelMethods(connection, tables),
         ...servingMethods(connection, tables),

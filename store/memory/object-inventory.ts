@@ -1,3 +1,4 @@
+import { storedInputsOf } from '../appended-shards.ts';
 import type { ObjectInventoryMethods } from '../object-inventory.ts';
 import { wanted } from './objects.ts';
 import type { Tables } from './tables.ts';
@@ -5,12 +6,13 @@ import type { Connection } from './transaction.ts';
 
 function usersOf(tables: Tables, sha256: string): string[] {
   const users = new Set<string>();
-  for (const { row, votes, reused, reports } of tables.jobs.values()) {
+  for (const { row, votes, reused, appended, reports } of tables.jobs.values()) {
     const isOutput = [...votes, ...reused].some(
       ({ output, bytes, refusal }) => output.sha256 === sha256 && bytes === null && refusal === null,
     );
     const isFailedOutput = [...reports.values()].some(({ failedFiles }) => failedFiles?.sha256 === sha256);
-    if (isOutput || isFailedOutput || JSON.stringify(row.spec).includes(`"${sha256}"`)) users.add(`job ${row.id}`);
+    const isInput = appended.flatMap(storedInputsOf).includes(sha256);
+    if (isOutput || isFailedOutput || isInput || JSON.stringify(row.spec).includes(`"${sha256}"`)) users.add(`job ${row.id}`);
   }
   for (const checkpoint of tables.checkpoints.values()) if (checkpoint?.object.sha256 === sha256) users.add(`job ${checkpoint.job}`);
   for (const { name, adapter, projector, ...model } of tables.storedModels.values()) {

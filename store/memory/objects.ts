@@ -1,5 +1,6 @@
 import type { ObjectRef } from '#contract/primitives.ts';
 
+import { storedInputsOf } from '../appended-shards.ts';
 import { SINGLE_USER_TIME, type ObjectMethods } from '../objects.ts';
 import type { ObjectOwnerMethods } from '../object-owners.ts';
 import { FINAL } from './jobs.ts';
@@ -23,9 +24,10 @@ type Objects = Pick<
 
 export function wanted(tables: Tables): ReadonlySet<string> {
   const all = new Set<string>();
-  for (const { row, votes, reused, reports } of tables.jobs.values()) {
+  for (const { row, votes, reused, appended, reports } of tables.jobs.values()) {
     for (const hash of JSON.stringify(row.spec).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
     for (const { output, bytes, refusal } of [...votes, ...reused]) if (bytes === null && refusal === null) all.add(output.sha256);
+    for (const sha256 of appended.flatMap(storedInputsOf)) all.add(sha256);
     for (const { failedFiles } of reports.values()) if (failedFiles !== undefined) all.add(failedFiles.sha256);
   }
   for (const checkpoint of tables.checkpoints.values())

@@ -12,6 +12,7 @@ import type { EnvironmentRow } from '../environments.ts';
 import type { ErasureRow } from '../erasures.ts';
 import type { ReusedVote } from '../reused-shards.ts';
 import type { AnswerRow } from '../answers.ts';
+import type { AppendedShard } from '../appended-shards.ts';
 import type { AttemptReportRow, LogRow } from '../attempt-reports.ts';
 import type { HistoryBucketRow } from '../grid-history.ts';
 import type { CheckpointRow } from '../objects.ts';
@@ -54,6 +55,8 @@ export interface MemoryJob {
   readonly votes: VoteRow[];
   /** Copies of the votes of earlier jobs, by shard. */
   reused: readonly ReusedVote[];
+  /** The inputs of an open job's shards, by index. */
+  appended: readonly AppendedShard[];
   /** In the order of their ids. */
   logs: readonly LogRow[];
   /** By attempt. */
@@ -241,7 +244,7 @@ export function checkEpoch(tables: Tables, partition: number, epoch: number | un
 
 /** Whether the shard would have its own lockable row in PostgreSQL. Shards without one are locked together (`UnbegunShards`). */
 export function hasRow({ row, started }: Pick<MemoryJob, 'row' | 'started'>, { index }: Pick<ShardUnderChange, 'index'>): boolean {
-  return index < started || index >= mapShardCount(row.spec);
+  return index < started || (row.spec.merge !== undefined && index === mapShardCount(row.spec));
 }
 
 export function addAttempt(tx: Transaction, tables: Tables, attempt: MemoryAttempt): void {

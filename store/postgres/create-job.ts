@@ -57,7 +57,7 @@ export async function insertShards(tx: Tx, { id, spec, inherited }: Pick<NewJob,
       where not exists (select from deleted_jobs where job_id = ${id}) and not exists (select from manifest_log where job_id = ${id})
     ), unbegun as (
       insert into unbegun_shards (job_id, first_id, begun, total, wanted)
-      select ${id}::uuid, first, 0, ${unbegun}::int, ${quorumOf(spec)}::int from ids where ${unbegun}::int > 0
+      select ${id}::uuid, first, 0, ${unbegun}::int, ${quorumOf(spec)}::int from ids where ${unbegun > 0 || spec.open !== undefined}::boolean
     ), shards as (
       insert into job_shards (id, job_id, shard_index, state, wanted, failures)
       select first + i, ${id}::uuid, i, case when i < ${mapShardCount(spec)}::int then 'pending' else 'blocked' end, ${quorumOf(spec)}::int, 0

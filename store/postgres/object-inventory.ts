@@ -3,6 +3,7 @@ import { sql } from 'kysely';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import type { ObjectInventoryMethods } from '../object-inventory.ts';
+import { APPENDED_OBJECTS } from './appended-shards.ts';
 import { chunkedAttempts } from './chunks.ts';
 import { WANTED } from './objects.ts';
 import { REUSED_OBJECTS } from './reused-shards.ts';
@@ -13,6 +14,7 @@ const USERS = sql`
   union all select sha256, 'job ' || job_id from shard_attempts where state = 'voted' and bytes is null
   union all select sha256, 'job ' || job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256, 'job ' || job_id from (${REUSED_OBJECTS}) r
+  union all select sha256, 'job ' || job_id from (${APPENDED_OBJECTS}) i
   union all select sha256, 'job ' || job_id from checkpoints
   union all select failed_files->>'sha256', 'job ' || job_id from attempt_reports where failed_files is not null
   union all select unnest(array[sha256, chunks, range_table, adapter->>'sha256', adapter->>'chunks', projector->>'sha256', projector->>'chunks']),

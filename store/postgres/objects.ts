@@ -4,6 +4,7 @@ import type { ObjectRef } from '#contract/primitives.ts';
 
 import { SINGLE_USER_TIME, type ObjectMethods } from '../objects.ts';
 import type { ObjectOwnerMethods } from '../object-owners.ts';
+import { APPENDED_OBJECTS } from './appended-shards.ts';
 import { chunkedAttempts } from './chunks.ts';
 import { REUSED_OBJECTS } from './reused-shards.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
@@ -36,6 +37,7 @@ export const WANTED = sql`
   union all select sha256 from shard_attempts where state = 'voted' and bytes is null
   union all select sha256 from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256 from (${REUSED_OBJECTS}) r
+  union all select sha256 from (${APPENDED_OBJECTS}) i
   union all select c.sha256 from checkpoints c join jobs j on j.id = c.job_id where j.state not in ${FINISHED}
   union all select failed_files->>'sha256' from attempt_reports where failed_files is not null
   union all select sha256 from stored_models

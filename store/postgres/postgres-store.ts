@@ -36,6 +36,7 @@ import { votesOf } from './read-votes.ts';
 import { poolMethods } from './pools.ts';
 import { recordModels } from './records.ts';
 import { retentionMethods } from './retention.ts';
+import { appendMethods } from './appended-shards.ts';
 import { reuseMethods } from './reused-shards.ts';
 import { resolveSpec } from './resolve-spec.ts';
 import { seal } from './seal.ts';
@@ -133,6 +134,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     ...retentionMethods(db),
     ...erasureMethods(db),
     ...reuseMethods(db),
+    ...appendMethods(db),
 
     recordModels: (models, at) => recordModels(db, models, at),
     modelsFirstSeen: (models) => modelsFirstSeen(db, models),

@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
 import { type JobSpec, maxErrorOf } from '#contract/jobs/job-spec.ts';
+import { keepingClosed } from '#contract/jobs/open-job.ts';
 
 import { partitionOf } from '../partition.ts';
 import { programOf } from '../program.ts';
@@ -11,15 +12,17 @@ import { isJobId } from './rows.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
 /** No other transaction locks the pending shards of a queued job, so the job's row may be locked before them. */
-export async function resolveSpec(db: Database, id: string, epoch: number, spec: JobSpec): Promise<boolean> {
+export async function resolveSpec(db: Database, id: string, epoch: number, resolved: JobSpec): Promise<boolean> {
   if (!isJobId(id)) return false;
   return inTransaction(db, async (tx) => {
     await holdEpochs(tx, [[partitionOf(id), epoch]]);
-    const { rows } = await sql<{ has_each: boolean }>`
-      select spec -> 'shards' -> 'each' is not null as has_each from jobs where id = ${id} and state = 'queued' for no key update
+    const { rows } = await sql<{ has_each: boolean; count: number | null }>`
+      select spec -> 'shards' -> 'each' is not null as has_each, (spec -> 'shards' ->> 'count')::int as count
+      from jobs where id = ${id} and state = 'queued' for no key update
     `.execute(tx);
     const [stored] = rows;
     if (stored === undefined) return false;
+    const spec = stored.count === null ? resolved : keepingClosed({ ...resolved, shards: { count: stored.count } }, resolved);
     await sql`
       update jobs set spec = ${JSON.stringify(spec)}::json, command_hash = ${commandHashOf(spec)}, outline = null,
         app = ${maxErrorOf(spec) === null ? null : programOf(spec).sha256}

@@ -86,7 +86,7 @@ async function clearShards(db: Database, limit: number): Promise<boolean> {
   `.execute(db);
   if (rows.length === 0) return false;
   const jobs = rows.map(({ job_id: id }) => id);
-  for (const table of ['attempt_logs', 'attempt_reports', 'reused_shards'].map((name) => sql.table(name))) {
+  for (const table of ['attempt_logs', 'attempt_reports', 'reused_shards', 'appended_shards'].map((name) => sql.table(name))) {
     const reports = await sql`
       delete from ${table} where ctid = any(array(select ctid from ${table} where job_id = any(${jobs}::uuid[]) limit ${limit}))
     `.execute(db);

@@ -1,6 +1,7 @@
 import type { EnvironmentSummary, ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import type { JobUpdate, UpdateQuery } from '#contract/api/job-update.ts';
 import type { HistoryEntry, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { Append, Appended, ResultsPage, ResultsQuery } from '#contract/api/open-jobs.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import type { ReuseReport } from '#contract/api/reuse-report.ts';
@@ -38,6 +39,13 @@ export function jobRoutes({ get, post, remove, open }: Verbs) {
     /** The job and the jobs that `from` and `needs` connect it with, oldest first. */
     pipeline: (id: string) => get<JobSummary[]>(`${job(id)}/pipeline`),
     reuse: (id: string) => get<ReuseReport>(`${job(id)}/reuse`),
+
+    /** Adds shards to an open job. The request can be repeated. */
+    appendShards: (id: string, append: Append) => post<Appended>(`${job(id)}/shards`, append),
+    /** Waits for the results of an open job that `cursor` does not cover. */
+    nextResults: (id: string, query: Partial<ResultsQuery>, signal?: AbortSignal) => post<ResultsPage>(`${job(id)}/results`, query, signal),
+    /** `shards` is the number of shards that were appended. */
+    closeJob: (id: string, shards: number) => post<JobSummary>(`${job(id)}/close`, { shards }),
 
     outputs: (id: string) => get<{ index: number; ref: ObjectRef }[]>(`${job(id)}/outputs`),
     /** One page of reports, starting at the shard `from`. */

@@ -42,7 +42,7 @@ export function verbsOf({ json, open }: Transport) {
   return {
     open,
     get: <T>(path: string, query: Query = {}, signal?: AbortSignal) => json({ path: withQuery(path, query), signal }) as Promise<T>,
-    post: <T>(path: string, body?: unknown) => json({ method: 'POST', path, body }) as Promise<T>,
+    post: <T>(path: string, body?: unknown, signal?: AbortSignal) => json({ method: 'POST', path, body, signal }) as Promise<T>,
     postSlow: <T>(path: string, body: unknown) => json({ method: 'POST', path, body, isSlow: true }) as Promise<T>,
     put: <T>(path: string, body: unknown) => json({ method: 'PUT', path, body }) as Promise<T>,
     remove: <T>(path: string) => json({ method: 'DELETE', path }) as Promise<T>,

@@ -40,7 +40,7 @@ export const OPEN_TO = {
 
 /** The rows that leave no entry in the audit log. */
 export const UNAUDITED =
-  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/oidc|join\/)|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/;
+  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/oidc|api\/jobs\/:id\/(shards|results)$|join\/)|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/;
 
 export interface Row {
   readonly access: keyof typeof ACCESS;
@@ -97,6 +97,9 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/jobs/:id/resume': { ...job, status: 409 },
   'POST /api/jobs/:id/cancel': { ...job, of: the.openJob },
   'POST /api/jobs/:id/retry': { ...job, of: the.cancelledJob, body: () => ({ id: randomUUID() }) },
+  'POST /api/jobs/:id/shards': { ...job, of: the.unclosedJob, body: { first: 0, shards: [{ inputBase64: 'aGk=' }] } },
+  'POST /api/jobs/:id/results': { ...job, of: the.unclosedJob, body: { cursor: '', waitMs: 0 } },
+  'POST /api/jobs/:id/close': { ...job, of: the.unclosedJob, body: { shards: 0 } },
   'GET /api/jobs/:id/files': job,
   'GET /api/jobs/:id/outputs': job,
   'GET /api/jobs/:id/receipts': job,

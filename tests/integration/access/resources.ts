@@ -21,6 +21,12 @@ export const servedModel: Resource = () => MODEL;
 export const openJob: Resource = async ({ owner, job }) =>
   idOf(await owner.submit({ id: randomUUID(), spec: { ...job.spec, trust: { quorum: 9 }, constraints: { sites: ['nowhere'] } } } as never));
 
+/** An open job without shards. */
+export const unclosedJob: Resource = async ({ owner }) => {
+  const spec = { version: 1, name: 'secret-job', run: ['true'], open: {}, constraints: { sites: ['nowhere'] } };
+  return idOf(await owner.submit({ id: randomUUID(), spec } as never));
+};
+
 export const cancelledJob: Resource = async (scene) => {
   const id = await openJob(scene);
   await scene.owner.control(id, 'cancel');

@@ -1,0 +1,149 @@
+import { buffer } from 'node:stream/consumers';
+
+import { requireObjects } from '#actors/ownership/claim-objects.ts';
+import type { Services } from '#actors/services.ts';
+import { type Append, type FinishedShard, MAX_INLINE_OUTPUT_BYTES, MAX_RESULTS, type ResultsPage } from '#contract/api/open-jobs.ts';
+import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { takesShards } from '#contract/jobs/open-job.ts';
+import { MAX_BUNDLES } from '#contract/jobs/process-fields.ts';
+import type { NamedObject } from '#contract/jobs/spec-objects.ts';
+import { MIB } from '#contract/primitives.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { GridError, isListed } from '#runtime/errors.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+import type { ShardOutcome } from '#store/appended-shards.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import type { JobRef } from '../job.protocol.ts';
+import { isFinal, ShardTable } from '../job.state.ts';
+import type { JobRoutes, OpenJobService, Submitter } from '../jobs.protocol.ts';
+import { appendedShardOf } from './appended-inputs.ts';
+import { cursorAfter, type Delivered, parseCursor, undelivered } from './cursor.ts';
+import { closedRefusal, miscounted, requireOpenJob } from './refusals.ts';
+
+/** The time that a job's actor gets for a request, besides the wait for results. */
+const ASK_MS = 10_000;
+/** A response ends with the result whose inline output reaches this total. */
+const OUTPUT_PAGE_BYTES = 4 * MIB;
+const MAX_PARALLEL_READS = 16;
+
+type Source = Pick<Services, 'store' | 'objects'>;
+
+/** Passes the requests of an open job's client to the job's actor. Once the job has ended, the store answers them. */
+export function createOpenJobService(services: Services, jobs: JobRoutes, clock: Clock): OpenJobService {
+  const { store } = services;
+
+  /** Returns the actor's answer, or the job's row if it has ended. An answer of null means that the actor is about to stop. */
+  async function ask<T>(id: string, tenant: string | null, question: (job: JobRef) => Promise<T | null>): Promise<{ answer: T } | JobRow> {
+    for (let tries = 0; tries < 2; tries++) {
+      const ref = await jobs.find(id, { timeoutMs: ASK_MS });
+      const answer = ref && (await question(ref).catch(unlessRefused));
+      if (answer !== null) return { answer };
+      const job = requireOpenJob(id, await store.findJob(id), tenant);
+      if (isFinal(job.state)) return job;
+      // The notification of the submission may have been lost.
+      jobs.created(id);
+    }
+    throw new GridError('UNREACHABLE', `job ${id} is restarting, or moving to another coordinator`, { fix: 'repeat the request' });
+  }
+
+  async function checkObjects(id: string, append: Append, by: Submitter): Promise<void> {
+    const named = objectsOf(append);
+    if (named.length === 0) return;
+    const { tenant, spec } = requireOpenJob(id, await store.findJob(id), scopeOf(by));
+    const room = MAX_BUNDLES - (spec.bundles?.length ?? 0);
+    const n = append.shards.findIndex(({ bundles = [] }) => bundles.length > room);
+    const path = `shards[${n}].bundles`;
+    if (n >= 0) throw new GridError('BAD_REQUEST', `${path}: expected at most ${room}, which is ${MAX_BUNDLES} with the job's`, { path });
+    await requireObjects(services, { tenant, uploader: by.tenant }, named, clock.wall());
+  }
+
+  async function endedPage(job: JobRow, delivered: Delivered): Promise<ResultsPage> {
+    const { states, finished } = new ShardTable(await store.shardStates(job.id));
+    const indexes = undelivered(states, delivered, MAX_RESULTS + 1);
+    const page = await readResults(services, job.id, delivered, indexes.slice(0, MAX_RESULTS));
+    const counts = { shards: states.length, unfinished: states.length - finished };
+    const ended = page.results.length === indexes.length;
+    return { ...page, ...counts, state: job.state, ...(job.reason !== null && { reason: job.reason }), closed: true, ended };
+  }
+
+  return {
+    async append(id, append, by) {
+      await checkObjects(id, append, by);
+      const order = { tenant: scopeOf(by), shards: append.shards.map((shard, n) => appendedShardOf(shard, append.first + n)) };
+      const found = await ask(id, order.tenant, (job) => job.append(order, { timeoutMs: ASK_MS }));
+      if ('answer' in found) return found.answer;
+      throw closedRefusal(found) ?? new Error(`job ${id} has ended but takes shards`);
+    },
+    async close(id, shards, tenant) {
+      const found = await ask(id, tenant, (job) => job.close({ tenant, shards }, { timeoutMs: ASK_MS }));
+      if ('answer' in found) return;
+      if (takesShards(found.spec)) throw closedRefusal(found) ?? new Error(`job ${id} has ended but takes shards`);
+      if (mapShardCount(found.spec) !== shards) throw miscounted(id, shards, mapShardCount(found.spec));
+    },
+    async results(id, { cursor, waitMs }, tenant) {
+      const delivered = parseCursor(cursor);
+      const found = await ask(id, tenant, async (job) => {
+        const answer = await job.finished({ tenant, delivered, waitMs }, { timeoutMs: waitMs + ASK_MS });
+        // Votes may have been committed that the actor has not heard of.
+        return isFinal(answer.state) ? null : answer;
+      });
+      if (!('answer' in found)) return endedPage(found, delivered);
+      const { indexes, ...job } = found.answer;
+      return { ...(await readResults(services, id, delivered, indexes)), ...job, ended: false };
+    },
+  };
+}
+
+function scopeOf({ role, tenant }: Submitter): string | null {
+  return role === 'admin' ? null : tenant;
+}
+
+/** Passes on the actor's own refusals. Any other error means that it has stopped, crashed or moved. */
+function unlessRefused(error: unknown): null {
+  if (isListed(error)) throw error;
+  return null;
+}
+
+function objectsOf({ shards }: Append): NamedObject[] {
+  return shards.flatMap(({ input, bundles = [] }, n) => [
+    ...(input === undefined ? [] : [{ path: `shards[${n}].input`, ref: input }]),
+    ...bundles.map(({ object }, i) => ({ path: `shards[${n}].bundles[${i}].object`, ref: object })),
+  ]);
+}
+
+/** The results of the first of these shards that fit into a response, and the cursor that covers exactly those. */
+async function readResults(
+  { store, objects }: Source,
+  id: string,
+  delivered: Delivered,
+  indexes: readonly number[],
+): Promise<Pick<ResultsPage, 'results' | 'cursor'>> {
+  let total = 0;
+  const outcomes = (indexes.length === 0 ? [] : await store.shardOutcomes(id, indexes)).filter(({ output }) => {
+    const fits = total < OUTPUT_PAGE_BYTES;
+    if (output !== null && output.size <= MAX_INLINE_OUTPUT_BYTES) total += output.size;
+    return fits;
+  });
+  const results = await mapBounded(outcomes, MAX_PARALLEL_READS, async (outcome) => resultOf(outcome, await smallOutput(objects, outcome)));
+  return { results, cursor: cursorAfter(delivered, results.map(({ shard }) => shard)) }; // prettier-ignore
+}
+
+/** Null also if the object cannot be read: its download then says why, and the other results are not held back. */
+async function smallOutput(objects: Source['objects'], { output, bytes }: ShardOutcome): Promise<Uint8Array | null> {
+  if (bytes !== null || output === null || output.size > MAX_INLINE_OUTPUT_BYTES) return bytes;
+  const stored = await objects
+    .open(output.sha256)
+    .then((opened) => opened && buffer(opened.stream))
+    .catch(() => null);
+  return stored !== null && sha256Hex(stored) === output.sha256 ? stored : null;
+}
+
+function resultOf({ index, output, reason, stderr, stderrSize, ...attempt }: ShardOutcome, bytes: Uint8Array | null): FinishedShard {
+  const { exitCode, seconds, device, deviceName } = attempt;
+  const omitted = stderrSize > stderr.length && { stderrOmitted: stderrSize - stderr.length };
+  const reported = { stderrBase64: Buffer.from(stderr).toString('base64'), ...omitted, exitCode, seconds, device, deviceName };
+  if (output === null) return { shard: index, state: 'failed', reason: reason ?? 'the reason is unknown', ...reported };
+  return { shard: index, state: 'done', output, ...(bytes && { outputBase64: Buffer.from(bytes).toString('base64') }), ...reported };
+}

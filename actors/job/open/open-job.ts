@@ -1,0 +1,161 @@
+import { type Appended, MAX_RESULTS, MAX_UNFINISHED_SHARDS } from '#contract/api/open-jobs.ts';
+import { takesShards } from '#contract/jobs/open-job.ts';
+import { MAX_SHARDS } from '#contract/primitives.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { AppendedShard } from '#store/appended-shards.ts';
+
+import type { JobLifecycle } from '../job-lifecycle.ts';
+import type { JobParts } from '../job-parts.ts';
+import type { AppendOrder, CloseOrder, FinishedQuery, FinishedShards } from '../job.protocol.ts';
+import { isFinal } from '../job.state.ts';
+import { type Delivered, undelivered } from './cursor.ts';
+import { closedRefusal, miscounted, requireOpenJob } from './refusals.ts';
+
+interface Waiter {
+  readonly delivered: Delivered;
+  readonly answer: (found: FinishedShards) => void;
+  readonly timer: Timer;
+}
+
+/**
+ * The JobActor's side of an open job's client.
+ *
+ *   open ──append──▶ open
+ *   open ──close──▶ closed, and from then on like a job with a fixed number of shards
+ *   open ──no request for `idleSeconds`──▶ cancelled
+ */
+export class OpenJob {
+  readonly #parts: JobParts;
+  readonly #lifecycle: JobLifecycle;
+  readonly #waiters = new Set<Waiter>();
+  /** Monotonic, ms. */
+  #heardAt: number;
+
+  constructor(parts: JobParts, lifecycle: JobLifecycle) {
+    this.#parts = parts;
+    this.#lifecycle = lifecycle;
+    this.#heardAt = parts.context.clock.now();
+    this.#watchClient();
+  }
+
+  /** The actor handles nothing else meanwhile, so it knows the new shards before their leases. */
+  async append({ tenant, shards }: AppendOrder): Promise<Appended> {
+    const { job, args, quorum, inputs } = this.#parts;
+    const { services, epoch, placement, job: id } = args;
+    this.#hear(tenant);
+    const count = job.shards.states.length;
+    const fresh = shards.filter(({ index }) => index >= count);
+    if (fresh.length > 0) this.#checkRoom(fresh);
+    if (fresh.length < shards.length) await this.#checkRepeated(shards.slice(0, shards.length - fresh.length));
+    if (fresh.length === 0) return this.#counts();
+    const total = await services.retrying(() => services.store.appendShards(id, epoch, fresh)).catch(unknownOutcome);
+    if (total === null) throw new GridError('CONFLICT', `job ${id} has ended`, { fix: 'submit another open job for further shards' });
+    // The crash restarts the job, which reads what the database still has.
+    if (total !== count + fresh.length) throw new Error(`job ${id} has ${total} stored shards instead of ${count + fresh.length}`);
+    job.shards.grow(total);
+    inputs.keep(fresh);
+    quorum.appended({ first: count, digests: fresh.map(({ digest }) => digest) });
+    placement.wake(id);
+    job.publish();
+    return this.#counts();
+  }
+
+  async close({ tenant, shards }: CloseOrder): Promise<void> {
+    const { job, args } = this.#parts;
+    const { services, epoch, job: id } = args;
+    this.#hear(tenant);
+    if (shards !== job.shards.states.length) throw miscounted(id, shards, job.shards.states.length);
+    if (!takesShards(job.row.spec)) return;
+    if (!(await services.retrying(() => services.store.closeJob(id, epoch, shards)).catch(unknownOutcome))) {
+      throw closedRefusal(job.row) ?? new Error(`job ${id} could not be closed with ${shards} shards`);
+    }
+    job.update({ spec: { ...job.row.spec, shards: { count: shards } } });
+    this.#lifecycle.advance();
+  }
+
+  /** Answers as soon as a shard that was not delivered has finished. If the job ends first, the actor stops and the ask fails. */
+  finished({ tenant, delivered, waitMs }: FinishedQuery, answer: Waiter['answer']): void {
+    this.#hear(tenant);
+    const waiter: Waiter = { delivered, answer, timer: this.#parts.context.after(waitMs, () => this.#offer(waiter, true)) };
+    this.#waiters.add(waiter);
+    this.#offer(waiter, waitMs === 0);
+  }
+
+  /** Shards have finished, or the job has ended. */
+  changed(): void {
+    for (const waiter of this.#waiters) this.#offer(waiter, false);
+  }
+
+  #offer(waiter: Waiter, isDue: boolean): void {
+    const { context, job, args } = this.#parts;
+    const indexes = undelivered(job.shards.states, waiter.delivered, MAX_RESULTS);
+    if (indexes.length === 0 && !isDue && !isFinal(job.state)) return;
+    this.#waiters.delete(waiter);
+    waiter.timer.cancel();
+    this.#heardAt = context.clock.now();
+    const found = { indexes, ...this.#counts(), state: job.state, closed: !takesShards(job.row.spec) };
+    // The logs of a failed or a long attempt are not in the commit of its outcome.
+    if (indexes.length > 0) void args.reports.flush().then(() => waiter.answer(found));
+    else waiter.answer(found);
+  }
+
+  #counts(): Appended {
+    const { states, finished } = this.#parts.job.shards;
+    return { shards: states.length, unfinished: states.length - finished };
+  }
+
+  #hear(tenant: string | null): void {
+    const { context, job } = this.#parts;
+    requireOpenJob(job.row.id, job.row, tenant);
+    this.#heardAt = context.clock.now();
+  }
+
+  #checkRoom(fresh: readonly AppendedShard[]): void {
+    const { row } = this.#parts.job;
+    const { shards, unfinished } = this.#counts();
+    const refusal = closedRefusal(row);
+    if (refusal !== null) throw refusal;
+    if (fresh[0]?.index !== shards) {
+      throw new GridError('CONFLICT', `first: job ${row.id} has ${shards} shards, so ${fresh[0]?.index} leaves a gap`, {
+        path: 'first',
+        fix: `append the shards from ${shards} on`,
+      });
+    }
+    if (shards + fresh.length > MAX_SHARDS) {
+      throw new GridError('TOO_LARGE', `a job has at most ${MAX_SHARDS} shards`, { fix: 'close it, and submit another open job' });
+    }
+    if (unfinished + fresh.length > MAX_UNFINISHED_SHARDS) {
+      throw new GridError('BUSY', `job ${row.id} has ${unfinished} unfinished shards, and the limit is ${MAX_UNFINISHED_SHARDS}`, {
+        fix: 'wait for results, and repeat the request',
+      });
+    }
+  }
+
+  async #checkRepeated(shards: readonly AppendedShard[]): Promise<void> {
+    const { services, job: id } = this.#parts.args;
+    const indexes = shards.map(({ index }) => index);
+    const stored = await services.retrying(() => services.store.appendedDigests(id, indexes));
+    const n = shards.findIndex(({ index, digest }) => stored.get(index) !== digest);
+    if (n < 0) return;
+    throw new GridError('CONFLICT', `shards[${n}]: job ${id} already has a different shard ${indexes[n]}`, {
+      path: `shards[${n}]`,
+      fix: `append new shards from ${this.#counts().shards} on`,
+    });
+  }
+
+  #watchClient(): void {
+    const { context, job } = this.#parts;
+    const { open } = job.row.spec;
+    if (open === undefined || closedRefusal(job.row) !== null) return;
+    const silentMs = this.#waiters.size > 0 ? 0 : context.clock.now() - this.#heardAt;
+    const leftMs = open.idleSeconds * 1_000 - silentMs;
+    if (leftMs > 0) context.after(leftMs, () => this.#watchClient());
+    else this.#lifecycle.end('cancelled', `its client was not heard for ${open.idleSeconds} s`);
+  }
+}
+
+/** A refusal would only answer the ask. After a write that may have been committed, the actor must crash and read the job again. */
+function unknownOutcome(cause: unknown): never {
+  throw new Error('a change of an open job may or may not be stored', { cause });
+}

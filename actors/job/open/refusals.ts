@@ -1,0 +1,28 @@
+import { takesShards } from '#contract/jobs/open-job.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import { isFinal } from '../job.state.ts';
+
+/** Checks that this is an open job of the tenant. A `tenant` of null matches any. @throws GridError NOT_FOUND, CONFLICT */
+export function requireOpenJob(id: string, job: JobRow | null, tenant: string | null): JobRow {
+  if (job === null || (tenant !== null && job.tenant !== tenant)) {
+    throw new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' });
+  }
+  if (job.spec.open !== undefined) return job;
+  throw new GridError('CONFLICT', `job ${id} is not an open job`, { fix: 'submit a job with `open` in place of `shards`' });
+}
+
+/** Why the job takes no more shards, or null if it does. */
+export function closedRefusal({ id, spec, state, reason }: JobRow): GridError | null {
+  if (takesShards(spec) && !isFinal(state)) return null;
+  const condition = isFinal(state) ? `${state}${reason === null ? '' : `: ${reason}`}` : 'closed';
+  return new GridError('CONFLICT', `job ${id} is ${condition}`, { fix: 'submit another open job for further shards' });
+}
+
+export function miscounted(id: string, stated: number, shards: number): GridError {
+  return new GridError('CONFLICT', `shards: job ${id} has ${shards} shards, not ${stated}`, {
+    path: 'shards',
+    fix: 'close the job after the last append has succeeded',
+  });
+}

@@ -1,0 +1,95 @@
+import { z } from 'zod';
+
+import { JobState } from '../jobs/job-states.ts';
+import { Bundle, MAX_BUNDLES } from '../jobs/process-fields.ts';
+import { JobWait } from '../jobs/why-pending.ts';
+import { DeviceId, JobId, MAX_SHARDS, ObjectRef } from '../primitives.ts';
+
+/** The requests and responses of open jobs (docs/open-jobs.md). */
+
+export const MAX_APPENDED_SHARDS = 1_000;
+export const MAX_INLINE_INPUT_BYTES = 64 * 1024;
+export const MAX_UNFINISHED_SHARDS = 10_000;
+export const MAX_RESULTS = 1_000;
+export const MAX_RESULTS_WAIT_MS = 25_000;
+export const MAX_INLINE_OUTPUT_BYTES = 256 * 1024;
+export const MAX_INLINE_STDERR_BYTES = 64 * 1024;
+/** A cursor has at most one range of 16 characters for each unfinished shard, and one more. */
+const MAX_CURSOR_LENGTH = 20 * MAX_UNFINISHED_SHARDS;
+
+const Count = z.number().int().min(0).max(MAX_SHARDS);
+
+const InlineInput = z
+  .base64()
+  .refine(
+    (text) => (text.length / 4) * 3 - (text.endsWith('==') ? 2 : Number(text.endsWith('='))) <= MAX_INLINE_INPUT_BYTES,
+    `expected at most ${MAX_INLINE_INPUT_BYTES} bytes: upload a larger input, and name it in \`input\``,
+  );
+
+export const NewShard = z
+  .strictObject({
+    /** The standard input, inline or as an uploaded object. */
+    inputBase64: InlineInput.optional(),
+    input: ObjectRef.optional(),
+    /** File sets in the shard's working directory, on top of those of the job. */
+    bundles: z.array(Bundle).max(MAX_BUNDLES).optional(),
+  })
+  .refine(({ input, inputBase64 }) => input === undefined || inputBase64 === undefined, 'expected `input` or `inputBase64`, not both');
+export type NewShard = z.infer<typeof NewShard>;
+
+/** `first` is the index of the first of these shards, which makes the request idempotent. */
+export const Append = z.strictObject({ first: Count, shards: z.array(NewShard).min(1).max(MAX_APPENDED_SHARDS) });
+export type Append = z.infer<typeof Append>;
+
+/** The number of the job's shards, and of those without an outcome. */
+export const Appended = z.strictObject({ shards: Count, unfinished: Count });
+export type Appended = z.infer<typeof Appended>;
+
+/** The number of shards that the client has appended. */
+export const Close = z.strictObject({ shards: Count });
+
+export const ResultsQuery = z.strictObject({
+  cursor: z.string().max(MAX_CURSOR_LENGTH).default(''),
+  waitMs: z.number().int().min(0).max(MAX_RESULTS_WAIT_MS).default(MAX_RESULTS_WAIT_MS),
+});
+export type ResultsQuery = z.infer<typeof ResultsQuery>;
+
+/** What the agent reported about the deciding attempt. */
+const Reported = {
+  shard: Count,
+  /** The end of the standard error, and the number of bytes before it. */
+  stderrBase64: z.string(),
+  stderrOmitted: z.number().int().optional(),
+  exitCode: z.number().int().nullable(),
+  seconds: z.number().nullable(),
+  device: DeviceId.nullable(),
+  deviceName: z.string().nullable(),
+};
+
+export const FinishedShard = z.discriminatedUnion('state', [
+  z.strictObject({ state: z.literal('done'), output: ObjectRef, outputBase64: z.string().optional(), ...Reported }),
+  z.strictObject({ state: z.literal('failed'), reason: z.string(), ...Reported }),
+]);
+export type FinishedShard = z.infer<typeof FinishedShard>;
+
+export const ShardsWait = z.strictObject({
+  ...JobWait.shape,
+  reason: z.union([JobWait.shape.reason, z.literal('environment')]),
+  /** The job that builds the environment, the share of it that is done, and the last line of its log. */
+  build: z.strictObject({ job: JobId, progress: z.number().nullable(), line: z.string().nullable() }).optional(),
+});
+export type ShardsWait = z.infer<typeof ShardsWait>;
+
+export const ResultsPage = z.strictObject({
+  results: z.array(FinishedShard),
+  cursor: z.string(),
+  ...Appended.shape,
+  state: JobState,
+  reason: z.string().optional(),
+  /** The job takes no more shards. */
+  closed: z.boolean(),
+  /** The job has ended, and the cursor covers all its results. */
+  ended: z.boolean(),
+  waiting: ShardsWait.optional(),
+});
+export type ResultsPage = z.infer<typeof ResultsPage>;

@@ -1,0 +1,49 @@
+import type { FastifyInstance } from 'fastify';
+
+import { Append, Close, type ResultsPage, ResultsQuery } from '#contract/api/open-jobs.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import { authenticate, bearerOf, parse, tenantScope, whenClosed } from '../http/requests.ts';
+import { ById } from './job-routes.ts';
+import { shardsWait } from './shards-wait.ts';
+
+/** A request without results checks this often why the shards wait, and whether its client is still there. */
+const CHECK_MS = 1_000;
+/** Ends the cursor of a response with `waiting`, so that the client also learns when the wait is over. */
+const WAS_WAITING = '.';
+
+/** Appending shards to an open job, receiving their results, and closing it (docs/open-jobs.md). */
+export function openJobRoutes(app: FastifyInstance, args: GatewayArgs): void {
+  const { tenants, jobs, host } = args;
+
+  app.post('/api/jobs/:id/shards', async (request) => {
+    const by = await authenticate(tenants, bearerOf(request));
+    return jobs.append(parse(ById, request.params).id, parse(Append, request.body), by);
+  });
+
+  app.post('/api/jobs/:id/close', async (request) => {
+    const tenant = tenantScope(await authenticate(tenants, bearerOf(request)));
+    const { id } = parse(ById, request.params);
+    await jobs.close(id, parse(Close, request.body).shards, tenant);
+    return jobs.summary(id, tenant);
+  });
+
+  app.post('/api/jobs/:id/results', async (request, reply): Promise<ResultsPage> => {
+    const tenant = tenantScope(await authenticate(tenants, bearerOf(request)));
+    const { id } = parse(ById, request.params);
+    const query = parse(ResultsQuery, request.body ?? {});
+    const wasWaiting = query.cursor.endsWith(WAS_WAITING);
+    const cursor = wasWaiting ? query.cursor.slice(0, -WAS_WAITING.length) : query.cursor;
+    const deadline = host.clock.now() + query.waitMs;
+    let hasLeft = false;
+    whenClosed(reply.raw, () => void (hasLeft = true));
+    for (;;) {
+      const waitMs = Math.max(0, Math.min(CHECK_MS, Math.ceil(deadline - host.clock.now())));
+      const page = await jobs.results(id, { cursor, waitMs }, tenant);
+      if (page.results.length > 0 || page.ended || hasLeft) return page;
+      const waiting = page.state === 'running' && page.unfinished === 0 ? undefined : await shardsWait(args, id);
+      if (waiting !== undefined) return { ...page, cursor: `${page.cursor}${WAS_WAITING}`, waiting };
+      if (wasWaiting || waitMs < CHECK_MS) return page;
+    }
+  });
+}

@@ -1,0 +1,37 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import type { ShardsWait } from '#contract/api/open-jobs.ts';
+import type { Store } from '#store/store.ts';
+
+import type { GatewayArgs } from '../context.ts';
+
+const MAX_LINE_LENGTH = 300;
+
+/** Why no shard of a job runs; undefined if one does, or is about to. The caller has checked the job's tenant. */
+export async function shardsWait({ jobs, services }: Pick<GatewayArgs, 'jobs' | 'services'>, id: string): Promise<ShardsWait | undefined> {
+  const job = await jobs.summary(id, null);
+  if (job.state !== 'queued' && job.state !== 'paused') {
+    return job.waiting;
+  }
+  const { hold, text } = await jobs.why(id, null, null);
+  const { build: buildId, hash } = job.environment ?? {};
+  if (job.state === 'paused' || buildId === undefined || hash !== undefined) return { status: 'waiting', reason: hold, text };
+  const build = await jobs.summary(buildId, null);
+  const line = await lastLine(services.store, build);
+  // A build that reports no progress stays at 0.
+  const progress = build.progress === undefined || build.progress.fraction === 0 ? null : build.progress.fraction;
+  return { status: build.waiting?.status ?? 'waiting', reason: 'environment', text, build: { job: buildId, progress, line } };
+}
+
+/** The log of a build has at most a megabyte for each stream, which fits into one page. */
+async function lastLine(store: Store, { id }: JobSummary): Promise<string | null> {
+  const chunks = await store.readLogs(id, { index: 0, streams: ['stdout', 'stderr'], after: 0 });
+  const text = Buffer.concat(chunks.slice(-2).map(({ bytes }) => bytes)).toString('utf8');
+  const line = text.split(/[\r\n]/).findLast((each) => each.trim() !== '');
+  return line === undefined
+    ? null
+    : line
+        .replaceAll(/\p{Cc}/gu, ' ')
+        .trim()
+        .slice(0, MAX_LINE_LENGTH)
+        .toWellFormed();
+}

@@ -1,0 +1,56 @@
+import type { Bundle } from '#contract/jobs/process-fields.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+
+/** The shards of open jobs: what each works on, and how it ended. Their states and attempts are stored like those of any shard. */
+
+export interface AppendedShard {
+  readonly index: number;
+  /** The standard input. */
+  readonly input: ObjectRef;
+  /** Null if the input is a stored object. */
+  readonly bytes: Uint8Array | null;
+  readonly bundles: readonly Bundle[];
+  /** The input digest that its votes sign. */
+  readonly digest: string;
+}
+
+/** A finished shard, with the attempt that decided it: that of an accepted vote, or the last failed one. */
+export interface ShardOutcome {
+  readonly index: number;
+  /** Null if the shard has failed. */
+  readonly output: ObjectRef | null;
+  /** The output itself, if it was inline in the vote. */
+  readonly bytes: Uint8Array | null;
+  readonly reason: string | null;
+  readonly device: string;
+  readonly deviceName: string | null;
+  readonly exitCode: number | null;
+  readonly seconds: number | null;
+  /** What is stored of the last `MAX_INLINE_STDERR_BYTES` of the stream, and the size of the whole stream. */
+  readonly stderr: Uint8Array;
+  readonly stderrSize: number;
+}
+
+/** A page of outcomes ends with the one whose stderr reaches this total. */
+export const OUTCOME_PAGE_BYTES = 2 * 1024 * 1024;
+
+export interface AppendMethods {
+  /**
+   * Adds consecutive pending shards to an open job, if the first one's index is the number of its shards. Returns that number afterwards,
+   * or null if the job is closed, has ended or is no open job.
+   */
+  appendShards(job: string, epoch: number, shards: readonly AppendedShard[]): Promise<number | null>;
+  /** Writes the number of its shards into the job's spec. Returns false if it has another number or has ended. Idempotent. */
+  closeJob(job: string, epoch: number, shards: number): Promise<boolean>;
+  /** Those of these shards that exist, in index order. */
+  appendedShards(job: string, indexes: readonly number[]): Promise<readonly AppendedShard[]>;
+  /** The same without reading their inputs. */
+  appendedDigests(job: string, indexes: readonly number[]): Promise<ReadonlyMap<number, string>>;
+  /** One page of those of these shards that have finished, in index order. */
+  shardOutcomes(job: string, indexes: readonly number[]): Promise<readonly ShardOutcome[]>;
+}
+
+/** The objects that the object store must keep for a shard. */
+export function storedInputsOf({ input, bytes, bundles }: AppendedShard): string[] {
+  return [...(bytes === null ? [input.sha256] : []), ...bundles.map(({ object }) => object.sha256)];
+}
