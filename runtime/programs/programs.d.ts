@@ -4,7 +4,7 @@
 export const NPM_CI: readonly string[];
 /** Arguments that override the flags of an outer npm. */
 export const NPM_DEFAULTS: readonly string[];
-export type ProgramName = 'node' | 'postgresql' | 'bubblewrap' | 'micromamba' | 'uv' | 'crane' | 'converter';
+export type ProgramName = 'node' | 'postgresql' | 'bubblewrap' | 'micromamba' | 'uv' | 'python' | 'crane' | 'converter';
 /** The command with which an ordinary user installs micromamba where `findConda` finds it. */
 export const INSTALL_MICROMAMBA: string;
 /** The first of micromamba, mamba and conda that runs. */

@@ -16,6 +16,7 @@ const PROGRAMS = {
   bubblewrap: { title: 'bubblewrap', major: 0, conda: 'bubblewrap' },
   micromamba: { title: 'micromamba', major: 2, conda: 'micromamba' },
   uv: { title: 'uv', major: 0, conda: 'uv' },
+  python: { title: 'Python', major: 3.12, conda: 'python' },
   crane: { title: 'crane', major: 0, conda: 'crane' },
   // What llama.cpp's converter imports, with the Transformers that its release requires, and git to unpack it. The generic build of PyTorch
   // needs no MKL, which would double the size.

@@ -1,0 +1,77 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { text } from 'node:stream/consumers';
+
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { takeLock } from '#runtime/programs/install-lock.js';
+import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
+import { installProgram } from '#runtime/programs/programs.js';
+
+/** The virtual environments in which the Python client is checked, tested and measured. */
+
+export const PYTHON_CLIENT = path.join(ROOT, 'sdk', 'python');
+
+/** The oldest Python that the files in sdk/python/requirements support. */
+const IS_RECENT = 'import sys; sys.exit(sys.version_info < (3, 11))';
+
+function run(command: string, ...args: string[]): void {
+  // A company's proxy has a certificate that only the system's authorities vouch for.
+  const { status, error, stderr } = spawnSync(command, args, { encoding: 'utf8', env: { UV_NATIVE_TLS: '1', ...process.env } });
+  if (status !== 0) throw new Error(`${path.basename(command)} ${args.join(' ')} failed: ${error?.message ?? stderr}`);
+}
+
+/** The system's Python if it is recent enough, and otherwise conda-forge's. */
+function basePython(): string {
+  if (spawnSync('python3', ['-c', IS_RECENT]).status === 0) return 'python3';
+  const folder = installProgram('python');
+  if (folder === undefined) throw new Error('the Python client’s checks and tests need Python 3.11 or newer, or micromamba to install it');
+  return path.join(folder, 'bin', 'python');
+}
+
+/** Installs the exact versions of sdk/python/requirements/GROUP.txt once, and returns the Python that has them. The client is not installed. */
+export function pythonWith(group: 'dev' | 'bench'): string {
+  const requirements = path.join(PYTHON_CLIENT, 'requirements', `${group}.txt`);
+  const folder = path.join(CACHE_FOLDER, `python-${group}-${sha256Hex(readFileSync(requirements)).slice(0, 8)}`);
+  const [python, complete] = [path.join(folder, 'bin', 'python'), path.join(folder, '.complete')];
+  const isInstalled = (): boolean => existsSync(complete) && existsSync(python);
+  if (isInstalled()) return python;
+  const [base, uvFolder] = [basePython(), installProgram('uv')];
+  const release = takeLock();
+  try {
+    if (isInstalled()) return python;
+    process.stderr.write(`Installing the Python packages of ${path.relative(ROOT, requirements)} (once) ...\n`);
+    rmSync(folder, { recursive: true, force: true });
+    // uv takes seconds where pip takes a minute.
+    run(base, '-m', 'venv', ...(uvFolder === undefined ? [] : ['--without-pip']), folder);
+    if (uvFolder === undefined) run(python, '-m', 'pip', 'install', '--no-deps', '-r', requirements);
+    else run(path.join(uvFolder, 'bin', 'uv'), 'pip', 'install', '--python', python, '--no-deps', '-r', requirements);
+    writeFileSync(complete, '');
+    return python;
+  } finally {
+    release();
+  }
+}
+
+export interface PytestResult {
+  readonly passed: number;
+  /** At least 1 if pytest failed in any way. */
+  readonly failed: number;
+  readonly skipped: number;
+  readonly output: string;
+}
+
+/** Runs pytest in sdk/python. Without a path in `args`, it leaves out tests/slow, which need a grid. */
+export async function runPytest(args: readonly string[] = [], env: Readonly<Record<string, string>> = {}): Promise<PytestResult> {
+  const child = spawn(pythonWith('dev'), ['-m', 'pytest', '-q', '--color=no', ...args], {
+    cwd: PYTHON_CLIENT,
+    env: { ...process.env, CORPGRID_CREDENTIALS: 'none', ...env },
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
+  const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
+  const summary = stdout.trimEnd().split('\n').at(-1) ?? '';
+  const count = (outcome: string): number => Number(new RegExp(String.raw`(\d+) ${outcome}`).exec(summary)?.[1] ?? 0);
+  const failed = Math.max(count('failed') + count('error'), child.exitCode === 0 ? 0 : 1);
+  return { passed: count('passed'), failed, skipped: count('skipped'), output: stdout + stderr };
+}

@@ -1,0 +1,148 @@
+"""Connection against a scripted server. tests/slow/test_real_connection.py uses a real grid."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import pickle
+import socket
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from corpgrid import BusyError, GridError, UnreachableError
+from corpgrid._connection import Connection
+
+
+class Server(ThreadingHTTPServer):
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.requests: list[tuple[str, int]] = []
+        self.waiting, self.hung_up = threading.Event(), threading.Event()
+
+    def shutdown_request(self, request: socket.socket) -> None:  # type: ignore[override]
+        super().shutdown_request(request)
+        self.hung_up.set()
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    server: Server
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        self.server.requests.append((self.path, self.client_address[1]))
+        is_first = [path for path, _ in self.server.requests].count(self.path) == 1
+        self.close_connection = self.path in ("/last", "/broken", "/silent")
+        if self.path == "/silent":
+            self.server.waiting.set()
+            self.rfile.read(1)
+        elif self.path == "/busy":
+            self.answer(429, json.dumps({"code": "BUSY", "message": "too many", "path": "shards", "fix": "wait"}).encode())
+        elif self.path == "/page" or (self.path == "/restarting" and is_first):
+            self.answer(502, b"<html>")
+        elif self.path != "/broken":
+            self.answer(200, body or b"{}")
+
+    def do_GET(self) -> None:
+        self.do_POST()
+
+    def answer(self, status: int, body: bytes) -> None:
+        self.send_response(status)
+        self.send_header("content-length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@pytest.fixture
+def server() -> Iterator[Server]:
+    with Server() as running:
+        threading.Thread(target=running.serve_forever, args=(0.01,), daemon=True).start()
+        yield running
+        running.shutdown()
+
+
+@pytest.fixture
+def grid(server: Server) -> Iterator[Connection]:
+    with Connection(server.url, "cg_test", "none") as connection:
+        yield connection
+
+
+@pytest.fixture
+def dead_url() -> Iterator[str]:
+    """A port that is ours, and refuses connections."""
+    with contextlib.closing(socket.socket()) as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{bound.getsockname()[1]}"
+
+
+def test_requests_share_a_socket_without_delay(server: Server, grid: Connection) -> None:
+    assert [grid.request("POST", "/echo", n) for n in range(3)] == [0, 1, 2]
+    assert len({port for _, port in server.requests}) == 1
+    assert grid._idle[server.url][0].http.sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+
+
+def test_threads_get_their_own_responses(grid: Connection) -> None:
+    with ThreadPoolExecutor(4) as pool:
+        assert list(pool.map(lambda n: grid.request("POST", "/echo", n), range(100))) == list(range(100))
+
+
+def test_a_socket_that_the_server_closed_is_replaced(server: Server, grid: Connection) -> None:
+    grid.request("POST", "/last")
+    assert server.hung_up.wait(60)
+    assert grid.request("POST", "/echo", 1) == 1
+
+
+def test_a_problem_is_a_typed_error_that_survives_pickling(grid: Connection) -> None:
+    with pytest.raises(BusyError) as raised:
+        grid.request("POST", "/busy")
+    copy = pickle.loads(pickle.dumps(raised.value))
+    assert (type(copy), copy.code, copy.path, str(copy)) == (BusyError, "BUSY", "shards", "too many\nFix: wait")
+
+
+def test_another_server_is_not_a_grid(grid: Connection) -> None:
+    with pytest.raises(UnreachableError, match=r"is not a grid \(HTTP 502\)"):
+        grid.request("GET", "/page")
+
+
+def test_a_wrong_address_fails_at_once(dead_url: str) -> None:
+    with pytest.raises(UnreachableError, match=f"no grid answers at {dead_url}"):
+        Connection(dead_url, "cg_test", "none").upload(b"data")
+
+
+def test_an_outage_after_the_first_answer_is_waited_for(grid: Connection) -> None:
+    grid.request("GET", "/echo")
+    outages: list[int] = []
+    assert grid.retrying(lambda: grid.request("POST", "/restarting", 7), lambda: outages.append(1)) == 7
+    assert outages == [1]
+
+
+def test_only_a_post_that_was_not_sent_fails_over(server: Server, dead_url: str) -> None:
+    with Connection(f"{dead_url},{server.url}", "cg_test", "none") as grid:
+        assert grid.request("POST", "/echo", 1) == 1
+        assert grid.url == server.url
+        with pytest.raises(UnreachableError, match="broke before the response"):
+            grid.request("POST", "/broken")
+
+
+def test_closing_ends_a_request_in_progress(server: Server, grid: Connection) -> None:
+    with ThreadPoolExecutor(1) as pool:
+        poll = pool.submit(grid.request, "POST", "/silent")
+        assert server.waiting.wait(60)
+        grid.close()
+        assert "broke" in str(poll.exception())
+
+
+def test_a_download_is_verified(grid: Connection) -> None:
+    assert grid.download(hashlib.sha256(b"{}").hexdigest(), "/echo") == b"{}"
+    with pytest.raises(GridError, match="does not have the SHA-256"):
+        grid.download("0" * 64, "/echo")

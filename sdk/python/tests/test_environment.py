@@ -1,0 +1,257 @@
+"""What the workers get of an installation. Each test writes one, and plans in a Python that sees nothing else."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import cloudpickle
+import packaging
+import pytest
+
+from corpgrid import GridError, NotReproducibleError
+from corpgrid._environment import _listed, make_plan
+
+PYTHON = f"python=3.{sys.version_info.minor}"
+MANYLINUX = "manylinux_2_17_x86_64"
+PLAN = """
+import json, sys
+from corpgrid._environment import make_plan
+{before}
+try:
+    plan = make_plan({pip!r}, {conda!r})
+    print(json.dumps({{**vars(plan), "package_files": list(plan.package_files), "own_files": sorted(plan.own_files)}}))
+except Exception as error:
+    print(json.dumps({{"error": repr(error)}}))
+"""
+
+
+class Client:
+    def __init__(self, root: Path, tools: Path) -> None:
+        self.root, self.site, self.project = root, root / "env/lib/site-packages", root / "project"
+        self.project.mkdir()
+        shutil.copytree(tools, self.site)
+        self.env = {"PYTHONPATH": f"{self.site}:{Path(__file__).parents[1] / 'src'}", "HOME": str(root), "PATH": "/usr/bin:/bin"}
+        for name in ("cloudpickle", "packaging"):
+            self.install(name, files=[f"{name}/__init__.py"])
+
+    def write(self, files: dict[str, str], folder: Path | None = None) -> None:
+        for name, text in files.items():
+            file = (folder or self.project) / name
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+
+    def install(self, name: str, *headers: str, tag: str = "any", size: int = 1, files: list[str] | None = None, **more: Any) -> None:
+        version = more.get("version", "1.0")
+        files = [f"{name}/__init__.py", *([] if tag == "any" else [f"{name}/fast.so"])] if files is None else files
+        home = [] if more.get("homeless") else ["Home-page: https://example.org"]
+        info = {
+            "METADATA": "\n".join([f"Name: {name}", f"Version: {version}", *home, *headers]),
+            "WHEEL": f"Tag: py3-none-{tag}",
+            "RECORD": "".join(f"{file},,{size}\n" for file in files),
+            **({"direct_url.json": json.dumps(more["direct"])} if "direct" in more else {}),
+        }
+        self.write(info, self.site / f"{name}-{version}.dist-info")
+        self.write({file: "" for file in files if not (self.site / file).exists()}, self.site)
+
+    def plan(self, source: str = "", pip: tuple[str, ...] = (), conda: tuple[str, ...] = (), before: str = "", script: bool = True) -> Any:
+        code = source + PLAN.format(pip=list(pip), conda=list(conda), before=before)
+        self.write({"main.py": code} if script else {})
+        command = [sys.executable, "-S", *(["main.py"] if script else ["-c", code])]
+        plan = json.loads(subprocess.run(command, cwd=self.project, env=self.env, stdout=subprocess.PIPE, check=True).stdout)
+        plan["copied"] = {path.split("/")[0] for path in plan.get("package_files", []) if "-info/" not in path} - {
+            "cloudpickle",
+            "packaging",
+        }
+        return plan
+
+
+@pytest.fixture(scope="module")
+def tools(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("tools")
+    for module in (cloudpickle, packaging):
+        shutil.copytree(Path(str(module.__file__)).parent, folder / module.__name__)
+    return folder
+
+
+@pytest.fixture
+def client(tmp_path: Path, tools: Path) -> Client:
+    return Client(tmp_path, tools)
+
+
+def test_pure_packages_travel_as_files_and_native_ones_are_built_with_their_dependencies(client: Client) -> None:
+    client.install("pure")
+    client.install("native", "Requires-Dist: helper>=1", 'Requires-Dist: unused; extra == "all"', tag=MANYLINUX, version="2.5")
+    client.install("helper")
+    plan = client.plan("import pure, native")
+    assert plan["request"] == {"conda": [PYTHON], "pip": ["helper==1.0", "native==2.5"]}
+    assert (plan["copied"], plan["problems"], plan["own_files"]) == ({"pure", "corpgrid"}, {}, [])
+    assert client.plan()["request"] == plan["request"], "the programs of a small installation share one build"
+
+
+def test_a_large_installation_sends_what_the_program_uses(client: Client) -> None:
+    for name in ("lazy", "unused", "mentioned", "by_library"):
+        client.install(name, tag=MANYLINUX, size=100 * 2**20)
+    client.install("big_pure", size=100 * 2**20)
+    client.install("small")
+    plan = client.plan("def f():\n    import lazy\nname = 'mentioned'\n__import__('by_' + 'library'.lower())")
+    assert plan["request"]["pip"] == ["by-library==1.0", "lazy==1.0", "mentioned==1.0"]
+    assert (plan["copied"], plan["problems"]) == ({"small", "corpgrid"}, {})
+    assert 'pip=["unused==1.0"]' in plan["absent"]["unused"]
+
+
+@pytest.mark.parametrize(
+    "origin",
+    [
+        {"direct": {"url": "file:///src", "dir_info": {}}},
+        {"direct": {"url": "https://ann:hunter2@git.example/x", "vcs_info": {}}},
+        {"direct": {"url": "https://files.example/x.whl", "archive_info": {}}},
+        {"version": "1.0+corp"},
+    ],
+)
+def test_a_private_package_is_never_looked_up_even_as_a_dependency(client: Client, origin: dict[str, Any]) -> None:
+    client.install("numpy", tag=MANYLINUX, **origin)
+    client.install("forked", **origin)
+    client.install("public", "Requires-Dist: forked", "Requires-Dist: numpy", tag=MANYLINUX)
+    plan = client.plan("import public")
+    assert plan["request"]["pip"] == ["public==1.0"]
+    assert plan["request"]["pipOverrides"] == ['forked; sys_platform == "never"', 'numpy; sys_platform == "never"']
+    assert plan["copied"] == {"forked", "corpgrid"}
+    assert [name.split()[0] for name in plan["problems"]] == ["numpy"]
+    assert "hunter2" not in json.dumps(plan, default=list)
+    assert not any("direct_url" in path for path in plan["package_files"])
+
+
+@pytest.mark.parametrize(
+    ("settings", "package", "reason"),
+    [
+        ({}, {"tag": "linux_x86_64"}, "compiled for this machine"),
+        ({}, {"homeless": True}, "no home page"),
+        ({".config/pip/pip.conf": "[global]\nextra-index-url =\n  https://ann:hunter2@corp.example/simple\n"}, {}, "pip.conf"),
+        ({"project/pyproject.toml": '[[tool.uv.index]]\nname = "corp"\nurl = "https://corp.example"\n'}, {}, "pyproject.toml"),
+        ({"project/requirements.txt": "-f wheels\ninhouse\n", "project/wheels/inhouse-1.0-py3.whl": ""}, {}, "the folder"),
+    ],
+)
+def test_a_native_package_of_unknown_origin_is_named(
+    client: Client, settings: dict[str, str], package: dict[str, Any], reason: str
+) -> None:
+    client.write(settings, client.root)
+    client.install("inhouse", **{"tag": MANYLINUX, **package})
+    client.install("numpy", tag=MANYLINUX)
+    plan = client.plan("import inhouse, numpy")
+    assert plan["request"]["pip"] == ["numpy==1.0"]
+    assert reason in plan["problems"]["inhouse 1.0"]
+    assert "hunter2" not in plan["problems"]["inhouse 1.0"]
+
+
+def test_settings_that_name_only_pypi_raise_no_doubt(client: Client) -> None:
+    client.write({"uv.lock": 'source = { registry = "https://pypi.org/simple" }\n', "requirements.txt": "# -i https://old.example\n"})
+    client.install("native", tag=MANYLINUX)
+    assert client.plan("import native")["request"]["pip"] == ["native==1.0"]
+
+
+def test_conflicting_versions_are_reproduced_as_they_are(client: Client) -> None:
+    client.install("old", "Requires-Dist: numpy<2", tag=MANYLINUX)
+    client.install("numpy", tag=MANYLINUX, version="2.1")
+    assert client.plan("import old")["request"]["pipOverrides"] == ["numpy==2.1"]
+
+
+def test_packages_of_another_system_stay_behind(client: Client) -> None:
+    client.install("tool", 'Requires-Dist: pywin32; sys_platform == "win32"', 'Requires-Dist: jeepney>=1; sys_platform == "linux"')
+    for name in ("pywin32", "pywinpty", "numpy", "rare"):
+        client.install(name, tag="win_amd64")
+    windows = """
+import packaging.markers as markers
+sys.platform, real = "win32", markers.default_environment()
+markers.default_environment = lambda: {**real, "sys_platform": "win32"}"""
+    plan = client.plan("import tool\ndef f():\n    import pywinpty", before=windows)
+    assert plan["request"]["pip"] == ["jeepney>=1", "numpy==1.0"]
+    assert plan["problems"] == {"pywinpty 1.0": "it does not exist for Linux"}
+
+
+def test_conda_packages_come_from_conda(client: Client) -> None:
+    channels = {
+        "torch": "https://repo.anaconda.com/pkgs/main",
+        "pysam": "https://conda.anaconda.org/bioconda",
+        "own": "https://corp.example/c",
+    }
+    for name, channel in channels.items():
+        client.install(name, tag="macosx_11_0_arm64", direct={"url": "file:///build/work", "dir_info": {}})
+        record = {"name": name.replace("torch", "pytorch"), "version": "1.0", "url": f"{channel}/osx-arm64/x.conda", "depends": ["python"]}
+        client.write(
+            {f"env/conda-meta/{name}.json": json.dumps({**record, "files": [f"lib/site-packages/{name}-1.0.dist-info/RECORD"]})},
+            client.root,
+        )
+    plan = client.plan("import torch, pysam, own", before=f"sys.prefix = {str(client.root / 'env')!r}")
+    assert plan["request"] == {"conda": [PYTHON, "bioconda::pysam==1.0", "pytorch==1.0"]}
+    assert plan["problems"] == {"own 1.0": "it has compiled code, and it is from a private conda channel"}
+
+
+def test_given_packages_replace_installed_ones(client: Client) -> None:
+    for name in ("replaced", "used", "spare", "asked"):
+        client.install(name)
+    client.install("rare", tag="linux_x86_64")
+    plan = client.plan("import replaced, used", pip=("Replaced==2", "rare", "asked", "corpgrid"), conda=("ffmpeg",))
+    assert (plan["request"]["conda"], plan["request"]["pip"]) == ([PYTHON, "ffmpeg"], ["Replaced==2", "rare==1.0"])
+    assert "used==1.0" in plan["request"]["pipConstraints"]
+    assert plan["request"]["pipOverrides"] == ['corpgrid; sys_platform == "never"']
+    assert plan["copied"] == {"used", "asked", "corpgrid"}
+
+
+def test_own_modules_travel_without_data_environments_or_secrets(client: Client) -> None:
+    modules = {"app/__init__.py": "from . import _version", "app/_version.py": "", "app/plugin.py": "", "lazy.py": "import space.part"}
+    modules |= {"space/part.py": "", "named.py": ""}
+    others = ["space/other.py", "app/data.csv", "app/credentials.py", "app/private.py", "api_keys.py", "unrelated.py", ".env", "venv/x.py"]
+    client.write({**modules, **dict.fromkeys(others, ""), ".gitignore": "private.py\n_version.py\n"})
+    subprocess.run(["git", "init", "-q"], cwd=client.project, check=True)
+    plan = client.plan("import app, api_keys\ndef f():\n    import lazy\n    __import__('named')")
+    assert plan["own_files"] == sorted(modules)
+    assert list(plan["problems"]) == ["api_keys"]
+
+
+def test_a_session_without_a_script_also_sends_modules_that_it_may_import_later(client: Client) -> None:
+    client.write({"later.py": "", "tools/__init__.py": "", "secrets_prod.py": "", "venv/lib/x.py": "", "data/make.py": ""})
+    client.install("in_cell", tag=MANYLINUX, size=2**30)
+    plan = client.plan("get_ipython, _ih = None, ['', 'def f():\\n  import in_cell', '%magic']", script=False)
+    assert plan["own_files"] == ["later.py", "tools/__init__.py"]
+    assert plan["request"]["pip"] == ["in-cell==1.0"]
+
+
+def test_an_editable_package_travels_with_its_metadata_and_dependencies(client: Client) -> None:
+    client.install("lab", "Requires-Dist: native", files=[], direct={"url": "file:///lab", "dir_info": {"editable": True}})
+    client.install("native", tag=MANYLINUX, size=2**30)
+    client.write(
+        {"lab/__init__.py": "from . import fast", "lab/model.py": "", "lab/fast.abi3.so": "", "lab/big.npy": ""}, client.root / "src"
+    )
+    client.env["PYTHONPATH"] += f":{client.root / 'src'}"
+    plan = client.plan("def f():\n    import lab")
+    assert plan["own_files"] == ["lab/__init__.py", "lab/model.py"]
+    assert "lab-1.0.dist-info/METADATA" in plan["package_files"]
+    assert (plan["request"]["pip"], list(plan["problems"])) == (["native==1.0"], ["lab.fast"])
+
+
+def test_a_package_of_the_system_has_no_record(client: Client) -> None:
+    info = {"PKG-INFO": "Name: deb-tool\nVersion: 3", "top_level.txt": "debtool\n", "requires.txt": "native\n[test]\nother\n"}
+    client.write(info, client.site / "deb_tool-3.egg-info")
+    client.write({"debtool/__init__.py": "", "debtool/page.html": ""}, client.site)
+    for name in ("native", "other"):
+        client.install(name, tag=MANYLINUX, size=2**30)
+    plan = client.plan("import debtool")
+    assert "debtool/page.html" in plan["package_files"]
+    assert plan["request"]["pip"] == ["native==1.0"]
+
+
+def test_another_python_is_refused() -> None:
+    with pytest.raises(NotReproducibleError, match="need this program's Python"):
+        make_plan([], ["python=3.1"])
+
+
+def test_lists_of_packages(tmp_path: Path) -> None:
+    (tmp_path / "requirements.txt").write_text("# pins\nsix==1.16  # why\n\n")
+    assert _listed("pip", [str(tmp_path / "requirements.txt"), "numpy>=1,<2"]) == ["six==1.16", "numpy>=1,<2"]
+    with pytest.raises(GridError, match="is not a package"):
+        _listed("pip", "-e .")
