@@ -7,7 +7,8 @@ const common = {
   expect: { poll: { timeout: 30_000 } },
   // An S3 client without keys must never ask the machine's metadata service.
   // No test reads or writes the credentials in the real home directory.
-  env: { AWS_EC2_METADATA_DISABLED: 'true', CORPGRID_CREDENTIALS: 'none' },
+  // Hints name the command in one way, however a test starts it.
+  env: { AWS_EC2_METADATA_DISABLED: 'true', CORPGRID_CREDENTIALS: 'none', CORPGRID_COMMAND: 'corpgrid' },
 };
 // Vitest's default leaves one core unused, which is half of a two-core machine.
 const parallel = { ...common, maxWorkers: availableParallelism() };

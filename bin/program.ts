@@ -3,14 +3,16 @@ import { Command } from 'commander';
 import { version } from '#runtime/programs/locations.js';
 
 /** The top-level commands that one module adds, and the import of the function that adds them. */
-type CommandModule = readonly [names: string, load: () => Promise<(program: Command) => void>];
+export type CommandModule = readonly [names: string, load: (table: CommandTable) => Promise<(program: Command) => void>];
+/** By their headings in the help. */
+export type CommandTable = Readonly<Record<string, readonly CommandModule[]>>;
 
 /**
  * The help shows the commands in this order. A call of the CLI loads only the module of its command, and that module imports
  * what is slow to load (a database driver, an engine) inside its action.
  */
 // prettier-ignore
-export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
+export const COMMANDS: CommandTable = {
   'Run a grid:': [
     ['up', async () => (await import('./commands/up-command.ts')).upCommand],
     ['agent', async () => (await import('./commands/agent-command.ts')).agentCommand],
@@ -43,7 +45,7 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
   ],
   'Access control:': [
     ['keys tokens', async () => (await import('./commands/admin-commands.ts')).adminCommands],
-    ['login logout', async () => (await import('./commands/login-commands.ts')).loginCommands],
+    ['login logout whoami', async () => (await import('./commands/login-commands.ts')).loginCommands],
     ['events', async () => (await import('./commands/events-command.ts')).eventsCommand],
     ['secrets', async () => (await import('./commands/secret-commands.ts')).secretCommands],
     ['tenants', async () => (await import('./commands/tenant-commands.ts')).tenantCommands],
@@ -57,9 +59,9 @@ export const COMMANDS: Readonly<Record<string, readonly CommandModule[]>> = {
   ],
 };
 
-async function loadCompletion(): Promise<(program: Command) => void> {
+async function loadCompletion(table: CommandTable): Promise<(program: Command) => void> {
   const { completionCommand } = await import('./commands/completion-command.ts');
-  return (program) => completionCommand(program, createProgram);
+  return (program) => completionCommand(program, () => createProgram(undefined, table));
 }
 
 /** npm runs scripts in the root of the clone, but the user's paths are relative to the user's directory. */
@@ -76,7 +78,7 @@ function goToCaller(): void {
  *
  * @param first the first argument of a call. If it names a command, the tree has only the commands of that command's module.
  */
-export async function createProgram(first?: string): Promise<Command> {
+export async function createProgram(first?: string, table = COMMANDS): Promise<Command> {
   const program = new Command('corpgrid')
     .description('turn a company’s own machines into one trusted cluster')
     .version(version())
@@ -86,9 +88,11 @@ export async function createProgram(first?: string): Promise<Command> {
     .hook('preAction', goToCaller)
     .exitOverride();
   if (first === '--version') return program;
-  const all = Object.entries(COMMANDS).flatMap(([heading, modules]) => modules.map(([names, load]) => ({ heading, names, load })));
+  const all = Object.entries(table).flatMap(([heading, modules]) => modules.map(([names, load]) => ({ heading, names, load })));
   const named = all.filter(({ names }) => names.split(' ').some((name) => name === first));
-  const loaded = await Promise.all((named.length > 0 ? named : all).map(async ({ heading, load }) => ({ heading, add: await load() })));
+  const loaded = await Promise.all(
+    (named.length > 0 ? named : all).map(async ({ heading, load }) => ({ heading, add: await load(table) })),
+  );
   for (const { heading, add } of loaded) add(program.commandsGroup(heading));
   // Subcommands inherit only the settings that exist when they are created.
   for (const command of program.commands) for (const inner of [command, ...command.commands]) inner.exitOverride();

@@ -1,26 +1,18 @@
 import type { Command } from 'commander';
 
 import { isEnrolmentToken, secretHash, tokenIdOf } from '#actors/tenant/key.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { keyState } from '#contract/api/key-state.ts';
-import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { findKey } from '#sdk/client/find-one.ts';
-import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
+import type { CreateKeyOptions } from './create-key.ts';
 import type { TokenOptions } from './create-token.ts';
 import { withGrid } from './job-commands.ts';
 import type { RecoverOptions } from './run-recover.ts';
 import { clientOf, DATA_FOLDER, type GridOptions } from './settings.ts';
 import { limitCommand } from './usage-commands.ts';
-
-interface CreateKeyOptions extends GridOptions {
-  readonly name?: string;
-  readonly tenant: string;
-  readonly role: string;
-  readonly expires?: string;
-  readonly models?: string;
-}
 
 export function adminCommands(program: Command): void {
   const keys = program.command('keys').description('manage API keys');
@@ -28,7 +20,7 @@ export function adminCommands(program: Command): void {
     keys
       .command('create')
       .argument('[name]', 'the user or program that the key is for')
-      .description('create an API key; it is shown only once'),
+      .description('create an API key, and print the line that installs the CLI and logs its owner in; it is shown only once'),
   )
     .option('--name <name>', 'the name, given as an option')
     .option('--tenant <name>', 'the tenant that the key belongs to', 'default')
@@ -39,19 +31,7 @@ export function adminCommands(program: Command): void {
     )
     .option('--expires <duration>', 'how long the key is valid, such as 12h or 90d (default: until it is revoked)')
     .option('--models <names>', 'comma-separated models that the key may use; a name may end in * (default: all)')
-    .action(async (given: string | undefined, options: CreateKeyOptions) => {
-      const { name = given, tenant, role } = options;
-      if (name === undefined || (given !== undefined && given !== name))
-        throw new GridError('BAD_REQUEST', name === undefined ? 'a key needs a name' : 'a key has one name', {
-          path: 'name',
-          fix: 'name its user or program: `keys create my-app`',
-        });
-      const ttlSeconds = options.expires === undefined ? undefined : parseSeconds(options.expires, '--expires', 3_650);
-      const models = options.models?.split(',').map((model) => model.trim());
-      const made = await clientOf(options).createKey({ name, tenant, role, ttlSeconds, models });
-      if (options.json) return printJson(made);
-      print(made.key);
-    });
+    .action(async (given: string | undefined, options: CreateKeyOptions) => (await import('./create-key.ts')).createKey(given, options));
   withGrid(keys.command('list', { isDefault: true }).description('list all keys, without their secrets')).action(
     async (options: GridOptions) => {
       const list = await clientOf(options).keys();
@@ -139,7 +119,6 @@ export function adminCommands(program: Command): void {
     const id = isEnrolmentToken(given) ? tokenIdOf(secretHash(given, sha256)) : given;
     const answer = await clientOf(options).revokeToken(id);
     if (options.json) printJson(answer);
-    else
-      print(`revoked ${id}; machines that joined with it stay enrolled: \`corpgrid devices\` lists them, \`corpgrid revoke\` revokes one`);
+    else print(`revoked ${id}; machines that joined with it stay enrolled: \`${CLI} devices\` lists them, \`${CLI} revoke\` revokes one`);
   });
 }

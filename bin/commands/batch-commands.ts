@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { showFollowing } from '#bin/terminal/progress.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -40,7 +41,7 @@ export function batchCommands(program: Command): void {
       const limit = parseWhole(options.limit, '--limit', 1, 100);
       const { data } = await clientOf(options).batches(limit);
       if (options.json) return printJson(data);
-      if (data.length === 0) return print('no batches yet; try: corpgrid batches run REQUESTS.jsonl --out ./answers');
+      if (data.length === 0) return print(`no batches yet; try: ${CLI} batches run REQUESTS.jsonl --out ./answers`);
       printBatches(data);
     });
 

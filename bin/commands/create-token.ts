@@ -1,3 +1,4 @@
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { joinLines } from '#contract/agent/join-line.ts';
@@ -5,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { parseNames } from './name-lists.ts';
 import { checkReleaseKey } from './release-key.ts';
-import { CLI, clientOf, type GridOptions, parseWhole } from './settings.ts';
+import { clientOf, type GridOptions, parseWhole } from './settings.ts';
 
 export interface TokenOptions extends GridOptions {
   readonly name: string;

@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 
 import { GRACE_SECONDS } from '#actors/device/draining.ts';
 import { limitLines } from '#bin/terminal/agent-status-lines.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { pauseWords, untilWords } from '#bin/terminal/pause-words.ts';
 import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
@@ -95,7 +96,7 @@ function printTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust):
     );
   }
   if (pauses.length === 0) return;
-  print('after repeated failures, the device is temporarily excluded from these apps (undo with `corpgrid pardon ID APP`):');
+  print(`after repeated failures, the device is temporarily excluded from these apps (undo with \`${CLI} pardon ID APP\`):`);
   printTable(
     ['APP', 'JOB', 'UNTIL'],
     pauses.map(({ app, job, until }) => [app, job ?? 'all', new Date(until).toISOString()]),
@@ -151,7 +152,7 @@ export function deviceCommands(program: Command): void {
       }
       const all = await client.devices();
       if (options.json) return printJson(all);
-      if (all.length === 0) return print('no devices yet; `corpgrid tokens create` prints the line that joins a machine');
+      if (all.length === 0) return print(`no devices yet; \`${CLI} tokens create\` prints the line that joins a machine`);
       printDevices(all);
     },
   );

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
 import { findDevice, findEnvironment, findLock } from '#sdk/client/find-one.ts';
@@ -19,13 +20,13 @@ function printEnvironment({ id, name, tenant, platform, state, build, built, bui
   print(`  ${state}, for ${platform}, of the tenant ${tenant}; requested ${timeText(createdAt)}, last used ${timeText(usedAt)}`);
   if (built !== null)
     print(`  hash ${built.id}, ${sizeText(built.archive.size)} compressed${builder === null ? '' : `, built by ${builder}`}`);
-  print(`  logs: corpgrid logs ${build} --stdout --stderr${built === null ? ' --follow' : ''}`);
-  if (built !== null) print(`  lock: corpgrid environments lock ${short} > environment.lock`);
+  print(`  logs: ${CLI} logs ${build} --stdout --stderr${built === null ? ' --follow' : ''}`);
+  if (built !== null) print(`  lock: ${CLI} environments lock ${short} > environment.lock`);
 }
 
 function printBuilders(builders: readonly Builder[], { json }: GridOptions): void {
   if (json) return printJson(builders);
-  if (builders.length === 0) return print('no builders; an admin adds one with `corpgrid builders add DEVICE`');
+  if (builders.length === 0) return print(`no builders; an admin adds one with \`${CLI} builders add DEVICE\``);
   printTable(
     ['ID', 'NAME', 'STATE', 'ARCH'],
     builders.map(({ id, name, state, arch }) => [id, name, state, arch]),
@@ -38,7 +39,7 @@ export function environmentCommands(program: Command): void {
     async (options: GridOptions) => {
       const all = await clientOf(options).environments();
       if (options.json) return printJson(all);
-      if (all.length === 0) return print('no environments yet; `corpgrid run --conda PACKAGE -- COMMAND` builds one');
+      if (all.length === 0) return print(`no environments yet; \`${CLI} run --conda PACKAGE -- COMMAND\` builds one`);
       printTable(
         ['ID', 'STATE', 'PLATFORM', 'SIZE', 'TENANT', 'LAST USED', 'NAME'],
         all.map((e) => [

@@ -4,6 +4,7 @@ import path from 'node:path';
 import { readMembership } from '#agent/session/enrol.ts';
 import { readPause } from '#agent/session/pause.ts';
 import { agentIn } from '#agent/session/state-folder.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -78,5 +79,5 @@ async function ownerOf(folder: string): Promise<'we' | 'another' | null> {
 
 /** The hint repeats `--state`, because the plain command is ambiguous if several agents run. */
 export function resumeCommand({ state }: LocalOptions): string {
-  return `\`corpgrid agent resume${state === undefined ? '' : ` --state ${state}`}\``;
+  return `\`${CLI} agent resume${state === undefined ? '' : ` --state ${state}`}\``;
 }

@@ -1,5 +1,6 @@
 import path from 'node:path';
 
+import { CLI, shellWord } from '#bin/terminal/cli-name.ts';
 import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
@@ -14,7 +15,7 @@ import { type FetchedResults } from '#sdk/client/results/fetch-results.ts';
 import { download } from './finish-run.ts';
 import { outlivesTerminal } from './hangup.ts';
 import { interruptible } from './interruptible.ts';
-import { returnCommand, shellWord } from './way-back.ts';
+import { returnCommand } from './way-back.ts';
 
 export interface PipelineDelivery {
   /** The job file, as it was typed. */
@@ -69,7 +70,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       if (options.json === true) asJson(steps.map((step) => ({ ...step, results: results.get(step.id) })));
       for (const step of steps) exitFor(step);
     } catch (cause) {
-      if (signal.aborted) note(`the jobs stay on the grid; ${wayBack}\n\`corpgrid cancel ID\` ends a step and those after it`);
+      if (signal.aborted) note(`the jobs stay on the grid; ${wayBack}\n\`${CLI} cancel ID\` ends a step and those after it`);
       if (!(cause instanceof GridError) || cause.status < 500) throw cause;
       throw new GridError(cause.code, cause.message, { fix: `the jobs stay on the grid; ${wayBack}`, cause });
     }
@@ -85,6 +86,6 @@ async function outcomeLines(client: GridClient, steps: readonly JobSummary[], { 
     lines.push(...jobLines(step), ...(await failureSummary(client, step, { isStep: steps.length > 1 })).lines);
   }
   if (steps.length === 1 || steps.every(({ state }) => state === 'done')) return lines;
-  const again = `corpgrid submit ${shellWord(file)}${out === undefined ? '' : ` --out ${shellWord(out)}`} --cache`;
+  const again = `${CLI} submit ${shellWord(file)}${out === undefined ? '' : ` --out ${shellWord(out)}`} --cache`;
   return [...lines, `after a fix, this runs only what is missing or has changed: ${again}`];
 }

@@ -1,5 +1,6 @@
 import path from 'node:path';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
@@ -38,7 +39,7 @@ export async function finishRun(
     printJob(submitted);
     return print(`  results: ${returnCommand(submitted.id, options)}`);
   }
-  note(`job ${submitted.id}${isSingle(submitted) ? '' : `; live output: corpgrid logs ${submitted.id} --follow`}`);
+  note(`job ${submitted.id}${isSingle(submitted) ? '' : `; live output: ${CLI} logs ${submitted.id} --follow`}`);
   await deliver(client, submitted, { ...options, cancels: true });
 }
 

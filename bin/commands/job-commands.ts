@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { printJob } from '#bin/terminal/job-summary.ts';
 import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
@@ -56,7 +57,7 @@ export function jobCommands(program: Command): void {
       }
       const jobs = await client.jobs(parseWhole(options.limit, '--limit', 1, 1_000));
       if (options.json) return printJson(jobs);
-      if (jobs.length === 0) return print('no jobs yet; try: corpgrid run --no-workdir -- echo hello');
+      if (jobs.length === 0) return print(`no jobs yet; try: ${CLI} run --no-workdir -- echo hello`);
       printTable(
         ['ID', 'NAME', 'STATE', 'ACCEPTED', 'SHARDS', 'QUORUM', 'SUBMITTED BY', 'WHY'],
         jobs.map((j) => [
@@ -125,6 +126,6 @@ export function jobCommands(program: Command): void {
       if (!options.json) print(`deleted ${id}`);
     }
     if (options.json) printJson(deleted);
-    else if (process.stderr.isTTY) note('`corpgrid erasures` shows which machines have erased their copies');
+    else if (process.stderr.isTTY) note(`\`${CLI} erasures\` shows which machines have erased their copies`);
   });
 }

@@ -1,12 +1,13 @@
 import type { Command } from 'commander';
 
-import { print, printJson } from '#bin/terminal/print.ts';
+import { onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { GridError } from '#runtime/errors.ts';
 import { credentialsFile, readCredentials, type StoredGrid, writeCredentials } from '#sdk/client/credentials.ts';
 import { checkGridUrls, createGridClient } from '#sdk/client/grid-client.ts';
 
-import { type GridOptions, pinOption } from './settings.ts';
+import { withGrid } from './job-commands.ts';
+import { clientOf, type GridOptions, pinOption } from './settings.ts';
 
 export function loginCommands(program: Command): void {
   program
@@ -23,6 +24,9 @@ export function loginCommands(program: Command): void {
     .description('remove a stored API key; the key itself stays valid')
     .option('--json', 'print one JSON document')
     .action(logout);
+  withGrid(
+    program.command('whoami').description('show the grid that commands use, and the name, role, tenant and expiry of the key'),
+  ).action(whoami);
 }
 
 async function login(given: string, options: Omit<GridOptions, 'url'>): Promise<void> {
@@ -52,6 +56,19 @@ function logout(given: string | undefined, options: Pick<GridOptions, 'json'>): 
   print(`logged out of ${gone.join(', ')}; the key stays valid until it is revoked`);
   if (kept[0] !== undefined) print(`commands use ${kept[0].urls.join(', ')}`);
 }
+
+async function whoami(options: GridOptions): Promise<void> {
+  const client = clientOf(options);
+  const { actions: _actions, ...identity } = await client.whoami();
+  if (options.json) return printJson({ url: client.url, ...identity });
+  const { name, role, tenant, keyId, models, expiresAt } = identity;
+  print(`${onOneLine(name)} (${role}, tenant ${tenant}) at ${client.url}`);
+  print(`  key:     ${keyId}`);
+  print(`  expires: ${expiresAt === undefined ? 'never' : minuteOf(expiresAt)}`);
+  if (models !== undefined) print(`  models:  ${models.join(', ')}`);
+}
+
+const minuteOf = (time: number): string => `${new Date(time).toISOString().slice(0, 16)}Z`;
 
 function requireFile(): string {
   const file = credentialsFile();

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
@@ -55,7 +56,7 @@ async function list(options: GridOptions): Promise<void> {
   const models = await clientOf(options).models();
   if (options.json) return printJson(models);
   if (models.length === 0)
-    return print('no models yet; add one with `corpgrid models pull SOURCE`, or start an agent with --models FILE.gguf');
+    return print(`no models yet; add one with \`${CLI} models pull SOURCE\`, or start an agent with --models FILE.gguf`);
   printModels(models);
 }
 

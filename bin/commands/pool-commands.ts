@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 
 import { limitLines } from '#bin/terminal/agent-status-lines.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { DeletedPool, PoolSummary } from '#contract/api/pools.ts';
 import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
@@ -33,20 +34,20 @@ function printPools(pools: readonly PoolSummary[]): void {
 async function printAdmission(client: GridClient, pool: PoolSummary): Promise<void> {
   const { name, tenants } = pool;
   printPools([pool]);
-  if (tenants.length === 0) note(`it gets no work until it admits a tenant: corpgrid pools set ${name} --tenants A,B`);
+  if (tenants.length === 0) note(`it gets no work until it admits a tenant: ${CLI} pools set ${name} --tenants A,B`);
   const known = new Map((await client.tenants()).map((tenant) => [tenant.name, tenant]));
   for (const tenant of tenants.filter((one) => one !== ALL_TENANTS)) {
     if (!known.has(tenant)) note(`there is no tenant ${tenant} yet`);
     else if (known.get(tenant)?.pools === undefined)
-      note(`the work of ${tenant} also runs on devices in no pool; to keep it here: corpgrid tenants set ${tenant} --pools ${name}`);
+      note(`the work of ${tenant} also runs on devices in no pool; to keep it here: ${CLI} tenants set ${tenant} --pools ${name}`);
   }
 }
 
 function printDeleted({ name, devices, boundTenants }: DeletedPool): void {
   print(`deleted the pool ${name}; what was limited to it stays limited`);
-  if (devices.length > 0) note(`its devices get no work through it; to release them: corpgrid pools remove ${name} ${devices.join(' ')}`);
+  if (devices.length > 0) note(`its devices get no work through it; to release them: ${CLI} pools remove ${name} ${devices.join(' ')}`);
   for (const tenant of boundTenants)
-    note(`the tenant ${tenant} is still bound to it; to change that: corpgrid tenants set ${tenant} --pools …`);
+    note(`the tenant ${tenant} is still bound to it; to change that: ${CLI} tenants set ${tenant} --pools …`);
 }
 
 async function changeDevices(action: 'add' | 'remove', name: string, given: readonly string[], options: GridOptions): Promise<void> {
@@ -67,7 +68,7 @@ export function poolCommands(program: Command): void {
   withGrid(pools.command('list', { isDefault: true }).description('list the device pools')).action(async (options: GridOptions) => {
     const list = await clientOf(options).pools();
     if (options.json) printJson(list);
-    else if (list.length === 0) print('no pools; an admin creates one with `corpgrid pools create NAME --tenants A,B`');
+    else if (list.length === 0) print(`no pools; an admin creates one with \`${CLI} pools create NAME --tenants A,B\``);
     else printPools(list);
   });
 

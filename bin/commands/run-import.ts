@@ -2,6 +2,7 @@ import { createPrivateKey } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { createProgress } from '#bin/terminal/progress.ts';
 import { print, printJson } from '#bin/terminal/print.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
@@ -46,7 +47,7 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     print(`${dataFolder}: ${report.rows} rows, ${report.objects} objects of the grid ${header.gridKey}`);
     printFaults(faults);
     if (hasFaults(faults)) print('These objects were damaged before the export. Everything else was imported.');
-    print(`Stop the old coordinator permanently, then start this one: corpgrid up --data ${options.data}`);
+    print(`Stop the old coordinator permanently, then start this one: ${CLI} up --data ${options.data}`);
   } catch (error) {
     await folder.discard();
     throw error;

@@ -3,6 +3,7 @@ import { hostname, userInfo } from 'node:os';
 import path from 'node:path';
 
 import { makeApiKey, RECOVERED } from '#actors/tenant/key.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { print, printJson } from '#bin/terminal/print.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import { localKeyEvent } from '#coordinator/operator.ts';
@@ -45,7 +46,7 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
       print(key);
       const lines = [
         `created the admin key ${id}, "${name}"; it is shown only once, and the coordinator logs its first use`,
-        ...others.map((other) => `still valid: ${other.id}, "${other.name}"; if it is lost: corpgrid keys revoke ${other.id}`),
+        ...others.map((other) => `still valid: ${other.id}, "${other.name}"; if it is lost: ${CLI} keys revoke ${other.id}`),
       ];
       process.stderr.write(`${lines.join('\n')}\n`);
     } finally {

@@ -1,6 +1,7 @@
 import path from 'node:path';
 
 import { modelConverter } from '#bin/conversion/converter.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
@@ -17,7 +18,7 @@ import { ensureUiBuilt } from '../launcher/build-ui.ts';
 import type { AccessOptions } from './access-options.ts';
 import { accessArguments, startLocalAgent } from './local-agent.ts';
 import { operatorName, storeOperatorKey } from './operator-credentials.ts';
-import { CLI, DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
+import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from './settings.ts';
 import { beginIn } from './start-folder.ts';
 import { tlsOptionOf, type TlsFlags } from './tls-options.ts';
 import { untilStopped } from './until-stopped.ts';

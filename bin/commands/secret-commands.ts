@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { readPipedSecret } from '#bin/terminal/read-piped-secret.ts';
@@ -20,7 +21,7 @@ export function secretCommands(program: Command): void {
     async (options: Options) => {
       const list = await clientOf(options).secrets(options.tenant);
       if (options.json) return printJson(list);
-      if (list.length === 0) return print('no secrets: add one with `corpgrid secrets set NAME`');
+      if (list.length === 0) return print(`no secrets: add one with \`${CLI} secrets set NAME\``);
       printTable(
         ['NAME', 'TENANT', 'UPDATED', 'BY', 'STATE'],
         list.map((s) => [

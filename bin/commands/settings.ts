@@ -1,6 +1,5 @@
 import { GridError } from '#runtime/errors.ts';
 import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log-levels.ts';
-import { IS_CLONE } from '#runtime/programs/locations.js';
 import { connectionOf } from '#sdk/client/credentials.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 import { nodeRequest } from '#sdk/client/node-request.ts';
@@ -8,9 +7,6 @@ import { nodeRequest } from '#sdk/client/node-request.ts';
 export { DATA_FOLDER, ROOT, STATE_FOLDER, version } from '#runtime/programs/locations.js';
 export { DEFAULT_PORT, DEFAULT_URL } from '#sdk/client/grid-client.ts';
 export { parseWhole } from '#sdk/client/run-flags/units.ts';
-
-/** How the user calls the CLI, for hints. */
-export const CLI = IS_CLONE ? 'npm run corpgrid --' : 'corpgrid';
 
 /** Options that every client command takes. */
 export interface GridOptions {

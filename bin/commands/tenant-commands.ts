@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, printJson, printTable } from '#bin/terminal/print.ts';
 import { cacheWords } from '#contract/api/cache-words.ts';
 import { MAX_CACHE_SECONDS, MIN_CACHE_SECONDS, type TenantSummary } from '#contract/api/tenant-policy.ts';
@@ -83,7 +84,7 @@ export function tenantCommands(program: Command): void {
 async function noteClosedPools(client: GridClient, { name, pools = [] }: TenantSummary): Promise<void> {
   for (const pool of await client.pools()) {
     if (!pools.includes(pool.name) || pool.tenants.includes(name) || pool.tenants.includes(ALL_TENANTS)) continue;
-    note(`the pool ${pool.name} does not admit ${name} yet: corpgrid pools set ${pool.name} --tenants ${[...pool.tenants, name].join()}`);
+    note(`the pool ${pool.name} does not admit ${name} yet: ${CLI} pools set ${pool.name} --tenants ${[...pool.tenants, name].join()}`);
   }
 }
 

@@ -1,3 +1,4 @@
+import { CLI, shellWord } from '#bin/terminal/cli-name.ts';
 import { note } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
@@ -17,14 +18,10 @@ export interface Destinations {
   readonly table?: string | undefined;
 }
 
-export function shellWord(text: string): string {
-  return /^[\p{L}\p{N}_./:=+,@-]+$/u.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
-}
-
 /** The command that follows a job again and delivers to the same places. */
 export function returnCommand(id: string, { out, table }: Destinations): string {
   const flags = Object.entries({ out, table }).map(([name, value]) => (value === undefined ? '' : ` --${name} ${shellWord(value)}`));
-  return `corpgrid results ${id} --wait${flags.join('')}`;
+  return `${CLI} results ${id} --wait${flags.join('')}`;
 }
 
 export interface Following extends Destinations {
@@ -62,8 +59,8 @@ export async function whileFollowing(
 /** Returns the line that says what became of the job. */
 async function cancel(client: GridClient, { id }: JobSummary, command: string): Promise<string> {
   const job = await client.control(id, 'cancel').catch(() => client.job(id).catch(() => null));
-  if (job === null) return `the grid does not answer, so job ${id} was not cancelled; run \`corpgrid cancel ${id}\` when it is back`;
+  if (job === null) return `the grid does not answer, so job ${id} was not cancelled; run \`${CLI} cancel ${id}\` when it is back`;
   if (!isOver(job)) return `job ${id} continues; return with: ${command}`;
   if (job.state === 'done') return `job ${id} is done; get its results with: ${command}`;
-  return `job ${id} is ${job.state}; \`corpgrid retry ${id} --failed\` runs the remaining shards`;
+  return `job ${id} is ${job.state}; \`${CLI} retry ${id} --failed\` runs the remaining shards`;
 }

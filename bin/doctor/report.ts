@@ -1,3 +1,4 @@
+import { withCliName } from '#bin/terminal/cli-name.ts';
 import { EXIT, print, printJson } from '#bin/terminal/print.ts';
 
 import type { Finding } from './finding.ts';
@@ -11,7 +12,7 @@ export function reportFindings(findings: readonly Finding[], { json }: { readonl
   const width = Math.max(...findings.map(({ check }) => check.length));
   for (const { check, state, detail, fix } of findings) {
     print(`${state.padEnd(4)}  ${check.padEnd(width)}  ${detail}`);
-    if (fix !== undefined) print(`${' '.repeat(width + 8)}fix: ${fix}`);
+    if (fix !== undefined) print(`${' '.repeat(width + 8)}fix: ${withCliName(fix)}`);
   }
   print(`${counts.ok} ok, ${counts.warn} warnings, ${counts.fail} failed`);
 }

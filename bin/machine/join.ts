@@ -1,11 +1,10 @@
-import { constants, existsSync } from 'node:fs';
-import { cp, mkdir, mkdtemp, readFile, realpath, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import path from 'node:path';
 
 import { readLimits } from '#agent/control/limits-file.ts';
-import { type Machine, readMachine, releaseFolder, writeMachine } from '#agent/machine/machine-file.ts';
-import { type StagedRelease, unpackRelease } from '#agent/machine/stage-release.ts';
+import { type Machine, readMachine, writeMachine } from '#agent/machine/machine-file.ts';
 import { readMembership } from '#agent/session/enrol.ts';
 import { agentCommand } from '#bin/commands/agent-command.ts';
 import { checkReleaseKey } from '#bin/commands/release-key.ts';
@@ -25,15 +24,12 @@ import { print } from '#bin/terminal/print.ts';
 import { GridError } from '#runtime/errors.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
-import { verifyPackage } from '#runtime/release/open-package.ts';
 
+import { type Downloads, installNode, installRelease } from './install-downloads.ts';
 import { commandFile, writeCommand, writeStartFile } from './launchers.ts';
 import { machineService, serviceFolder } from './machine-service.ts';
 
-export interface JoinOptions {
-  /** The folder with the join script's downloads. */
-  readonly staging: string;
-  readonly gridKey: string;
+export interface JoinOptions extends Downloads {
   readonly updates?: string;
   readonly service: boolean;
 }
@@ -115,25 +111,6 @@ async function requireServiceManager(manager: ServiceManager, folder: string): P
     throw new GridError(cause.code, cause.message, { fix, cause });
   });
   await refuseForeignService(manager, 'agent', serviceFolder(folder));
-}
-
-/** Copies the downloaded Node, if this process runs under it. Windows cannot move the folder of a running program. */
-async function installNode(folder: string, staging: string, created: string[]): Promise<string> {
-  const downloaded = path.join(await realpath(staging), 'node');
-  if (!process.execPath.startsWith(downloaded + path.sep)) return process.execPath;
-  await mkdir(path.join(folder, 'node'), { recursive: true });
-  const target = await mkdtemp(path.join(folder, 'node', `${process.version}-`));
-  created.push(target);
-  await cp(downloaded, target, { recursive: true, mode: constants.COPYFILE_FICLONE });
-  return path.join(target, path.relative(downloaded, process.execPath));
-}
-
-async function installRelease(folder: string, options: JoinOptions, known: Machine | null, created: string[]): Promise<StagedRelease> {
-  const verified = verifyPackage(await readFile(path.join(options.staging, 'agent.package')), options.gridKey);
-  if (known?.release === verified.release) return { release: known.release, entry: known.entry, signedAt: known.signedAt };
-  created.push(path.join(folder, releaseFolder(verified.release)));
-  // Unlike in an update, a user is present to run the join line again after a power cut.
-  return unpackRelease(folder, verified, { sync: false });
 }
 
 /** The agent has checked that the coordinator holds the key that it enrolled with. */

@@ -1,11 +1,13 @@
+import { existsSync } from 'node:fs';
 import { chmod, mkdir, readlink, rm, symlink } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import path from 'node:path';
 
 import { writeDurably } from '#agent/session/durable-file.ts';
+import { userFolder } from '#bin/service/install-service.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 
-/** The files through which a joined machine starts its current release. Updates do not replace them. */
+/** The files through which a joined machine, or the CLI from a login line, starts its current release. Updates do not replace them. */
 
 const START = `// Runs the release that machine.json names.
 import { readFileSync } from 'node:fs';
@@ -16,6 +18,8 @@ await import(new URL(entry, import.meta.url).href);
 
 const isWindows = process.platform === 'win32';
 
+/** The folder that the login line installs. runtime/programs/locations.js knows it by its name. */
+export const cliFolder = (): string => path.join(userFolder(), 'cli');
 export const startFile = (folder: string): string => path.join(folder, 'start.mjs');
 export const commandFile = (folder: string): string => path.join(folder, 'bin', isWindows ? 'corpgrid.cmd' : 'corpgrid');
 const linkFile = (): string => path.join(homedir(), '.local', 'bin', 'corpgrid');
@@ -27,7 +31,10 @@ export function writeStartFile(folder: string): Promise<void> {
   return writeDurably(startFile(folder), START);
 }
 
-/** Writes the `corpgrid` command, and links it into ~/.local/bin unless that name is taken. Returns the path to tell the user. */
+/**
+ * Writes the `corpgrid` command, and links it into ~/.local/bin unless that name is taken. A machine's command takes the link from the
+ * login line's, because it has more commands. Returns the path to tell the user.
+ */
 export async function writeCommand(folder: string, node: string): Promise<string> {
   const file = commandFile(folder);
   await mkdir(path.dirname(file), { recursive: true });
@@ -41,10 +48,15 @@ export async function writeCommand(folder: string, node: string): Promise<string
   }
   await writeDurably(file, `#!/bin/sh\nexec ${quoteForSh(node)} ${quoteForSh(startFile(folder))} "$@"\n`);
   await chmod(file, 0o700);
+  if (await isLinked(cliFolder())) await rm(linkFile());
+  await link(file);
+  return (await isLinked(folder)) ? linkFile() : file;
+}
+
+async function link(file: string): Promise<void> {
   await mkdir(path.dirname(linkFile()), { recursive: true })
     .then(() => symlink(file, linkFile()))
     .catch(() => undefined);
-  return (await isLinked(folder)) ? linkFile() : file;
 }
 
 async function isLinked(folder: string): Promise<boolean> {
@@ -54,5 +66,6 @@ async function isLinked(folder: string): Promise<boolean> {
 export async function removeLink(folder: string): Promise<void> {
   if (!(await isLinked(folder))) return;
   await rm(linkFile());
+  if (folder !== cliFolder() && existsSync(commandFile(cliFolder()))) return link(commandFile(cliFolder()));
   await removeEmptyFolders(path.dirname(linkFile()), homedir());
 }

@@ -1,19 +1,15 @@
 import path from 'node:path';
 
-import { Command } from 'commander';
+import type { Command } from 'commander';
 
-import { readMachine } from '#agent/machine/machine-file.ts';
-import { readMembership } from '#agent/session/enrol.ts';
-import { agentCommand } from '#bin/commands/agent-command.ts';
-import { engineCommands } from '#bin/commands/engine-commands.ts';
 import { SELF_TEST } from '#bin/doctor/options.ts';
-import { addServiceCommands } from '#bin/service/service-commands.ts';
+import { type CommandModule, COMMANDS, type CommandTable, createProgram } from '#bin/program.ts';
 import { runCli } from '#bin/terminal/run-cli.ts';
 import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
-import { version } from '#runtime/programs/locations.js';
+import { INSTALL_FOLDER, MACHINE_FOLDER } from '#runtime/programs/locations.js';
 
+import type { InstallOptions } from './install-cli.ts';
 import type { JoinOptions } from './join.ts';
-import { machineServiceSetup } from './machine-service.ts';
 
 function addJoinCommand(program: Command): void {
   program
@@ -28,49 +24,81 @@ function addJoinCommand(program: Command): void {
     .action(async (args: string[], options: JoinOptions) => (await import('./join.ts')).join(args, options));
 }
 
-function addMachineCommands(program: Command, folder: string): void {
-  agentCommand(program);
-  engineCommands(program);
+function addLoginCommand(program: Command): void {
+  program
+    .command('login')
+    .description('install this package as the CLI, and log in; the join script calls this')
+    .requiredOption('--staging <dir>', 'the folder with the downloads')
+    .requiredOption('--grid-key <key>', 'the public key of the grid')
+    .requiredOption('--url <url>', 'URL of the grid')
+    .requiredOption('--key <key>', 'API key')
+    .option('--pin <pin>', 'pin of the grid’s TLS certificate')
+    .option('--sso', 'sign in through the identity provider instead of storing the key')
+    .action(async (options: InstallOptions) => (await import('./install-cli.ts')).installCli(options));
+}
+
+function addOwnCommands(program: Command, folder: string): void {
   program
     .command('doctor')
     .description('check the sandbox, the GPUs and the sensors of this machine; changes nothing')
     .option('--self-test', SELF_TEST)
     .option('--json', 'print one JSON document')
     .action(async (options: { selfTest?: boolean; json?: boolean }) => (await import('./doctor.ts')).doctor(options));
-  addServiceCommands(program, { agent: machineServiceSetup(folder) });
-  program
-    .command('uninstall')
-    .description('remove the service, the agent, its key and all its files from this machine')
-    .action(async () => (await import('./uninstall.ts')).uninstall(folder));
+  const uninstall = program.command('uninstall');
+  if (folder === MACHINE_FOLDER) {
+    uninstall
+      .description('remove the service, the agent, its key and all its files from this machine')
+      .action(async () => (await import('./uninstall.ts')).uninstall(folder));
+  } else uninstall.description('remove this CLI').action(async () => (await import('./uninstall.ts')).uninstallCli(folder));
 }
+
+async function loadService(folder: string): Promise<(program: Command) => void> {
+  const { addServiceCommands } = await import('#bin/service/service-commands.ts');
+  const { machineServiceSetup } = await import('./machine-service.ts');
+  return (program) => addServiceCommands(program, { agent: machineServiceSetup(folder) });
+}
+
+/** All commands of the CLI, except those that run a coordinator. Only a joined machine has a service. */
+function commandsOf(folder: string): CommandTable {
+  const { 'Run a grid:': local = [], ...others } = COMMANDS;
+  const own: CommandModule[] = [
+    ...local.filter(([names]) => names === 'agent' || names === 'engines'),
+    ['doctor uninstall', () => Promise.resolve((program) => addOwnCommands(program, folder))],
+  ];
+  if (folder === MACHINE_FOLDER) own.push(['service', () => loadService(folder)]);
+  return { 'This machine:': own, ...others };
+}
+
+/** The commands of a package that runs from the join script's downloads. */
+const INSTALLERS: CommandTable = {
+  'Install:': [
+    ['join', () => Promise.resolve(addJoinCommand)],
+    ['login', () => Promise.resolve(addLoginCommand)],
+  ],
+};
 
 /** `corpgrid agent` runs with the options of the join line. A check gets all its options from its caller. */
 async function withSavedOptions(folder: string, args: readonly string[]): Promise<readonly string[]> {
   const [command, ...rest] = args;
   if (command !== 'agent' || rest[0]?.startsWith('-') === false || rest.includes('--check')) return args;
+  const { readMachine } = await import('#agent/machine/machine-file.ts');
   return [command, ...((await readMachine(folder))?.args ?? []), ...rest];
 }
 
 /** Reading the authorities takes time and memory, so a machine that pins its grid skips it. The join line's check brings its own pin. */
 async function needsAuthorities(folder: string, args: readonly string[]): Promise<boolean> {
+  if (!['agent', 'engines', 'doctor', 'service'].includes(args[0] ?? '')) return false;
   if (args.some((arg) => arg.startsWith('--pin='))) return args.includes('--pin=none');
+  const { readMembership } = await import('#agent/session/enrol.ts');
   const membership = await readMembership(path.join(folder, 'state')).catch(() => null);
   return membership?.url.startsWith('https:') === true && membership.pin === undefined;
 }
 
-/** @param folder the machine's folder; null while the package runs from the join script's downloads */
-export function runMachineCli(folder: string | null): Promise<void> {
-  const program = new Command('corpgrid')
-    .description('the CorpGrid agent of this machine')
-    .version(version())
-    .showHelpAfterError('(use --help for usage)')
-    .enablePositionalOptions()
-    .exitOverride();
-  if (folder === null) addJoinCommand(program);
-  else addMachineCommands(program, folder);
+export function runMachineCli(): Promise<void> {
   const args = process.argv.slice(2);
   return runCli(async () => {
-    if (folder !== null && (await needsAuthorities(folder, args))) trustSystemAuthorities();
-    await program.parseAsync(folder === null ? args : await withSavedOptions(folder, args), { from: 'user' });
+    const program = await createProgram(args[0], INSTALL_FOLDER === null ? INSTALLERS : commandsOf(INSTALL_FOLDER));
+    if (MACHINE_FOLDER !== null && (await needsAuthorities(MACHINE_FOLDER, args))) trustSystemAuthorities();
+    await program.parseAsync(MACHINE_FOLDER === null ? args : await withSavedOptions(MACHINE_FOLDER, args), { from: 'user' });
   });
 }

@@ -10,6 +10,7 @@ import { print } from '#bin/terminal/print.ts';
 import { GridError } from '#runtime/errors.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
+import { credentialsFile } from '#sdk/client/credentials.ts';
 
 import { removeLink } from './launchers.ts';
 import { serviceFolder } from './machine-service.ts';
@@ -21,16 +22,28 @@ export async function uninstall(folder: string): Promise<void> {
   const pid = await agentIn(state);
   if (pid !== null) throw new GridError('CONFLICT', `the agent is still running as process ${pid}`, { fix: 'stop it, and run this again' });
   const membership = await readMembership(state).catch(() => null);
+  await removeInstallation(folder);
+  print(`removed the agent, its key and its files from ${folder}`);
+  if (membership !== null) print(`the grid still lists this machine; an administrator can run \`corpgrid revoke ${membership.device}\``);
+}
+
+/** Removes what the login line installed. The SDK and other installations also read the stored keys, so those stay. */
+export async function uninstallCli(folder: string): Promise<void> {
+  await removeInstallation(folder);
+  print(`removed the CLI from ${folder}`);
+  const file = credentialsFile();
+  if (file !== undefined && existsSync(file)) print(`your logins stay in ${file}`);
+}
+
+async function removeInstallation(folder: string): Promise<void> {
   await removeLink(folder);
   if (process.platform === 'win32') {
-    await removeTree(state);
+    await removeTree(path.join(folder, 'state'));
     removeAfterExit(folder);
   } else {
     await removeTree(folder);
     await removeEmptyFolders(path.dirname(folder), homedir());
   }
-  print(`removed the agent, its key and its files from ${folder}`);
-  if (membership !== null) print(`the grid still lists this machine; an administrator can run \`corpgrid revoke ${membership.device}\``);
 }
 
 /** Windows cannot delete the Node that runs this command. */

@@ -1,5 +1,6 @@
 import { Argument, type Command } from 'commander';
 
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { CONNECT_SECONDS } from '#contract/agent/agent-update.ts';
 
@@ -60,7 +61,7 @@ async function install(role: ServiceRole, setup: ServiceSetup, args: readonly st
     return installService(manager, service);
   };
   const notes = await (role === 'agent' ? whileStopped(manager, role, replace) : replace());
-  if (role === 'coordinator') notes.push('it stores an admin key for your commands; `corpgrid keys recover` creates another');
+  if (role === 'coordinator') notes.push(`it stores an admin key for your commands; \`${CLI} keys recover\` creates another`);
   const status = await manager.status(role);
   if (flags.json === true) return printJson({ role, ...status, notes });
   print([`installed and started ${status.definition}`, ...notes].join('\n  '));

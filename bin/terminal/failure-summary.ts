@@ -5,6 +5,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { readLogs } from '#sdk/client/read-logs.ts';
 import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
 
+import { CLI } from './cli-name.ts';
 import { onOneLine } from './print.ts';
 
 /** What a user needs after a job has failed: which shards, what their programs said, and the commands that help. */
@@ -102,11 +103,11 @@ export async function failureSummary(
   const lines = [
     // The reason of the job already names a single one.
     count === 1 ? [] : [`${count} failed shards:`, ...named],
-    count > named.length && count > 1 ? `  and ${count - named.length} more; all: corpgrid results ${job.id} --partial --table -` : [],
+    count > named.length && count > 1 ? `  and ${count - named.length} more; all: ${CLI} results ${job.id} --partial --table -` : [],
     await lastWords(client, job.id, first),
-    `  logs:  corpgrid logs ${job.id} --stdout --stderr --shard ${first.shard}`,
+    `  logs:  ${CLI} logs ${job.id} --stdout --stderr --shard ${first.shard}`,
     local === undefined ? [] : `  here:  ${local}`,
-    isStep ? [] : `  retry: corpgrid retry ${job.id} --failed${raisedLimits(failed.map(({ reason }) => reason ?? ''))}`,
+    isStep ? [] : `  retry: ${CLI} retry ${job.id} --failed${raisedLimits(failed.map(({ reason }) => reason ?? ''))}`,
   ];
   return { lines: lines.flat(), hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined) };
 }

@@ -2,6 +2,7 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
+import { CLI } from './cli-name.ts';
 import { printJob } from './job-summary.ts';
 import { print } from './print.ts';
 
@@ -12,6 +13,6 @@ export async function printOutcome(client: GridClient, job: JobSummary): Promise
   const { lines, hasFiles } = await failureSummary(client, job);
   for (const line of lines) print(line);
   const hasSome = job.state === 'failed' && (job.counts.provisional > 0 || hasFiles);
-  if (!isOver(job)) print(`  results: corpgrid results ${job.id} --wait`);
-  if (job.state === 'done' || hasSome) print(`  results: corpgrid results ${job.id} --out ./results${hasSome ? ' --partial' : ''}`);
+  if (!isOver(job)) print(`  results: ${CLI} results ${job.id} --wait`);
+  if (job.state === 'done' || hasSome) print(`  results: ${CLI} results ${job.id} --out ./results${hasSome ? ' --partial' : ''}`);
 }

@@ -3,6 +3,7 @@ import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
+import { CLI } from './cli-name.ts';
 import { progressNote } from './job-progress.ts';
 import { EXIT, onOneLine, print } from './print.ts';
 
@@ -42,7 +43,7 @@ function environmentLine({ environment }: JobSummary): string[] {
   if (environment === undefined) return [];
   const { name, id, build, hash } = environment;
   if (id !== undefined && hash !== undefined) return [`environment ${id.slice(0, 12)}: ${onOneLine(name)}`];
-  return [`environment: ${onOneLine(name)}`, ...(build === undefined ? [] : [`its build: corpgrid logs ${build} --stdout --stderr`])];
+  return [`environment: ${onOneLine(name)}`, ...(build === undefined ? [] : [`its build: ${CLI} logs ${build} --stdout --stderr`])];
 }
 
 export function printJob(job: JobSummary, waiting: string | null = null): void {
@@ -74,7 +75,7 @@ export function resultsLines(results: FetchedResults): string[] {
       ? []
       : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,
     empty === 0 ? [] : `  warning: in ${counted(empty, 'shard')} no new or changed file matched the declared outputs`,
-    replaced === undefined ? [] : `  they replace the results of job ${replaced}, which \`corpgrid results\` can download again`,
+    replaced === undefined ? [] : `  they replace the results of job ${replaced}, which \`${CLI} results\` can download again`,
     kept === undefined
       ? []
       : `  kept ${counted(kept.files, 'earlier file')} (job ${kept.job}), because this job ${KEPT_BECAUSE[kept.reason]}`,

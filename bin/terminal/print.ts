@@ -3,6 +3,8 @@ import { constants } from 'node:os';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
+import { withCliName } from './cli-name.ts';
+
 /** The output of commands: results go to stdout, and everything else to stderr. */
 
 export const EXIT = { done: 0, failed: 1, usage: 2, unreachable: 3, interrupted: 130 } as const;
@@ -38,7 +40,7 @@ export function printError(error: unknown): void {
   }
   const where = error.path === undefined ? '' : `${error.path}: `;
   process.stderr.write(shown(`corpgrid: ${where}${error.message}\n`));
-  if (error.fix !== undefined) process.stderr.write(shown(`  fix: ${error.fix}\n`));
+  if (error.fix !== undefined) process.stderr.write(shown(`  fix: ${withCliName(error.fix)}\n`));
 }
 
 /** Names and reasons come from untrusted machines and users, so they must not be able to control the reader's terminal. */

@@ -1,4 +1,4 @@
-/** The one-line commands that join a machine (docs/machines.md). */
+/** The one-line commands that join a machine (docs/machines.md), and those that install the CLI and log in (docs/login.md). */
 
 /** The response of `GET /api/join`: the SHA-256 of each join script. */
 export interface JoinScripts {
@@ -18,7 +18,25 @@ export interface JoinSettings {
   readonly updates?: string | undefined;
 }
 
-const MISMATCH = 'corpgrid: the join script does not match its hash; ask for a new join line';
+/** The response of `GET /api/cli`: what a login line contains besides the URL and the key. */
+export interface CliSource {
+  readonly scripts: JoinScripts;
+  readonly gridKey: string;
+  /** Null unless the grid's certificate is self-signed. */
+  readonly pin: string | null;
+}
+
+export interface LoginSettings extends CliSource {
+  readonly url: string;
+  readonly key: string;
+  /** The key only authorises the download, and the user then signs in through the identity provider. */
+  readonly sso?: boolean;
+}
+
+interface Lines {
+  readonly sh: string;
+  readonly powershell: string;
+}
 
 /** No value needs escaping inside single or double quotes, in either shell. */
 function checked(value: string): string {
@@ -28,9 +46,29 @@ function checked(value: string): string {
 
 const quoted = (value: string): string => (/^[\w.:/+=-]+$/.test(checked(value)) ? value : `'${value}'`);
 
+export function joinLines({ scripts, url, gridKey, token, pin, updates }: JoinSettings): Lines {
+  return scriptLines('join', scripts, { url, pin, 'grid-key': gridKey, token, updates });
+}
+
+/** `installed` is for a user who has the CLI. */
+export function loginLines({ scripts, url, gridKey, key, pin, sso = false }: LoginSettings): Lines & { readonly installed: string } {
+  const { sh, powershell } = scriptLines('login', scripts, { url, pin: pin ?? undefined, 'grid-key': gridKey, key });
+  const more = sso ? ' --sso' : '';
+  return { sh: sh + more, powershell: powershell + more, installed: loginCommand(url, pin, sso ? undefined : key) };
+}
+
+/** Without a key, the command signs in through the identity provider. */
+export function loginCommand(url: string, pin: string | null, key: string | undefined): string {
+  return `corpgrid login ${quoted(url)}${pin === null ? '' : ` --pin ${quoted(pin)}`} ${key === undefined ? '--sso' : `--key ${quoted(key)}`}`;
+}
+
+type ScriptOptions = Pick<JoinSettings, 'url' | 'pin'> & Readonly<Record<string, string | undefined>>;
+
 /** Each line downloads its script, checks the script's hash, and ends in the script's arguments, so that more can be appended. */
-export function joinLines({ scripts, url, gridKey, token, pin, updates }: JoinSettings): { sh: string; powershell: string } {
-  const given = Object.entries({ url, pin, 'grid-key': gridKey, token, updates });
+function scriptLines(kind: 'join' | 'login', scripts: JoinScripts, options: ScriptOptions): Lines {
+  const { url, pin } = options;
+  const given = Object.entries(options);
+  const mismatch = `corpgrid: the ${kind} script does not match its hash; ask for a new ${kind} line`;
   const args = (quote: (value: string) => string): string =>
     given.flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, quote(value)])).join(' ');
   const curl = (quote: string, script: string): string =>
@@ -39,19 +77,19 @@ export function joinLines({ scripts, url, gridKey, token, pin, updates }: JoinSe
   const sh = [
     `s=$(curl ${curl('"', 'join.sh')}) || exit`,
     `case $(printf "%s\\n" "$s" | { sha256sum || shasum -a 256; } 2>/dev/null) in ${checked(scripts.sh)}*) exec sh -c "$s" join "$@";; esac`,
-    `echo "${MISMATCH}" >&2`,
+    `echo "${mismatch}" >&2`,
     'exit 1',
   ];
   // Plain `curl` is an alias of Invoke-WebRequest in Windows PowerShell. The script is ASCII, so the console's encoding does not matter.
   const powershell = [
     `$s = (& (Get-Command curl -CommandType Application)[0] ${curl("'", 'join.ps1')}) -join [char]10`,
-    "if ($LASTEXITCODE) { throw 'corpgrid: cannot download the join script' }",
+    `if ($LASTEXITCODE) { throw 'corpgrid: cannot download the ${kind} script' }`,
     '$b = [IO.MemoryStream]::new([Text.Encoding]::UTF8.GetBytes($s + [char]10))',
-    `if ((Get-FileHash -InputStream $b).Hash -ne '${checked(scripts.powershell)}') { throw '${MISMATCH}' }`,
+    `if ((Get-FileHash -InputStream $b).Hash -ne '${checked(scripts.powershell)}') { throw '${mismatch}' }`,
     '& ([scriptblock]::Create($s)) @args',
   ];
   return {
-    sh: `sh -c '${sh.join('; ')}' join ${args(quoted)}`,
+    sh: `sh -c '${sh.join('; ')}' ${kind} ${args(quoted)}`,
     // PowerShell would read an unquoted key such as 12e3… as a number.
     powershell: `& { ${powershell.join('; ')} } ${args((value) => `'${checked(value)}'`)}`,
   };

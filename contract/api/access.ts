@@ -44,7 +44,7 @@ export interface TokenSummary {
 }
 
 /** The response of `GET /api/whoami`. */
-export interface Identity extends Pick<KeySummary, 'name' | 'tenant' | 'role' | 'models'> {
+export interface Identity extends Pick<KeySummary, 'name' | 'tenant' | 'role' | 'models' | 'expiresAt'> {
   readonly keyId: string;
   /** The grid's public key. */
   readonly gridKey: string;

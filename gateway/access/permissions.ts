@@ -32,7 +32,7 @@ const KEYLESS = new Set([
   'POST /api/sign-in/oidc',
 ]);
 
-const ANY_ROLE = ['GET /api/whoami', 'POST /api/sign-out'];
+const ANY_ROLE = ['GET /api/whoami', 'POST /api/sign-out', 'GET /api/cli', 'GET /api/cli/files/:name'];
 
 /** Requests to a model. The usage log records them. */
 const MODEL_CALLS = JOB_MODEL_ROUTES.filter((route) => route.startsWith('POST '));

@@ -1,12 +1,12 @@
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 
-import type { FastifyInstance, FastifyReply } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 
 import { secretHash } from '#actors/tenant/key.ts';
 import { type EngineReply, EngineRequest, engineRequestBytes, Sha512 } from '#contract/agent/engine-request.ts';
-import type { JoinScripts } from '#contract/agent/join-line.ts';
+import type { CliSource, JoinScripts } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
@@ -39,7 +39,7 @@ function lazy<T>(make: () => Promise<T>): () => Promise<T> {
 async function sendBytes(reply: FastifyReply, source: Buffer | string | null): Promise<FastifyReply> {
   if (source === null) {
     throw new GridError('NOT_FOUND', 'this coordinator does not have that file', {
-      fix: 'ask for a new join line: `corpgrid tokens create`',
+      fix: 'ask for a new line: `corpgrid tokens create` or `corpgrid keys create`',
     });
   }
   const size = typeof source === 'string' ? (await stat(source)).size : source.length;
@@ -49,8 +49,8 @@ async function sendBytes(reply: FastifyReply, source: Buffer | string | null): P
     .send(typeof source === 'string' ? createReadStream(source) : source);
 }
 
-/** Serves what a machine needs to join without git or a package registry (docs/machines.md). Nothing is prepared before it is requested. */
-export function joinRoutes(app: FastifyInstance, { tenants, services, host, version, packagesFolder }: GatewayArgs): void {
+/** Serves the agent and the CLI, so that they install without git or a package registry (docs/machines.md). Nothing is prepared before it is requested. */
+export function joinRoutes(app: FastifyInstance, { tenants, services, host, version, packagesFolder, tls }: GatewayArgs): void {
   const { store, key, log } = services;
   const files = lazy(describeJoinFiles);
   const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0, warn: (message) => log.warn({}, message) }));
@@ -65,19 +65,12 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
     });
   }
 
-  app.get('/api/join', async (request): Promise<JoinScripts> => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
+  async function scripts(): Promise<JoinScripts> {
     const { sh, powershell } = await files();
     return { sh: sha256Hex(Buffer.from(sh)), powershell: sha256Hex(Buffer.from(powershell)) };
-  });
+  }
 
-  app.get('/join/join.sh', async (_request, reply) => reply.type('text/plain').send((await files()).sh));
-  app.get('/join/join.ps1', async (_request, reply) => reply.type('text/plain').send((await files()).powershell));
-
-  /** Takes an enrolment token in place of an API key, and spends none of its uses. */
-  app.get('/join/files/:name', async (request, reply) => {
-    const token = await store.findEnrolmentToken(secretHash(bearerOf(request) ?? '', sha256));
-    if (!isTokenValid(token, host.clock.wall())) throw tokenRefusal(token, host.clock.wall());
+  async function sendFile(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
     const { name } = parse(ByName, request.params);
     if (name === 'agent') return sendBytes(reply, await agentPackage());
     // The machine asks for the package next, and gets a failure then.
@@ -87,6 +80,31 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
     if (node === undefined) return sendBytes(reply, local.get(name) ?? null);
     await fetchPackages([node]);
     return sendBytes(reply, cache.find(node.sha512));
+  }
+
+  app.get('/api/join', async (request) => {
+    requireAdmin(await authenticate(tenants, bearerOf(request)));
+    return scripts();
+  });
+
+  app.get('/api/cli', async (request): Promise<CliSource> => {
+    await authenticate(tenants, bearerOf(request));
+    return { scripts: await scripts(), gridKey: key.publicKey, pin: tls?.isSelfSigned === true ? tls.pin : null };
+  });
+
+  app.get('/api/cli/files/:name', async (request, reply) => {
+    await authenticate(tenants, bearerOf(request));
+    return sendFile(request, reply);
+  });
+
+  app.get('/join/join.sh', async (_request, reply) => reply.type('text/plain').send((await files()).sh));
+  app.get('/join/join.ps1', async (_request, reply) => reply.type('text/plain').send((await files()).powershell));
+
+  /** Takes an enrolment token in place of an API key, and spends none of its uses. */
+  app.get('/join/files/:name', async (request, reply) => {
+    const token = await store.findEnrolmentToken(secretHash(bearerOf(request) ?? '', sha256));
+    if (!isTokenValid(token, host.clock.wall())) throw tokenRefusal(token, host.clock.wall());
+    return sendFile(request, reply);
   });
 
   /** Takes a device's signature in place of an API key. Only packages of this coordinator's own lockfiles are downloaded. */

@@ -1,4 +1,5 @@
-# Joins this machine to a CorpGrid grid. `corpgrid tokens create` prints the line that runs this script, with its SHA-256.
+# Joins this machine to a CorpGrid grid or, with --key, installs the CLI and logs in. `corpgrid tokens create` and `corpgrid keys create`
+# print the lines that run this script, with its SHA-256.
 # It needs curl.exe and tar.exe, which Windows 10 and later include. It installs below the user's folder only, and removes what it has
 # downloaded if a step fails. It runs in Windows PowerShell 5.1 and in PowerShell 7.
 $ErrorActionPreference = 'Stop'
@@ -14,14 +15,16 @@ function Find-Program($name) {
 }
 
 $url, $pin, $token, $gridKey = "$(Get-Argument '--url')".Split(',')[0], (Get-Argument '--pin'), (Get-Argument '--token'), (Get-Argument '--grid-key')
-if (-not ($url -and $token -and $gridKey)) { throw 'corpgrid: run this script with the line from "corpgrid tokens create"' }
+$action, $what, $files, $failure = 'join', 'agent', 'join/files', 'this machine has not joined the grid'
+if (Get-Argument '--key') { $token, $action, $what, $files, $failure = (Get-Argument '--key'), 'login', 'CLI', 'api/cli/files', 'you are not logged in' }
+if (-not ($url -and $token -and $gridKey)) { throw 'corpgrid: run this script with the line from "corpgrid tokens create" or "corpgrid keys create"' }
 $staging = Join-Path $HOME ".corpgrid-join.$([IO.Path]::GetRandomFileName())"
 
 # With a pin, curl checks the server's key in place of its certificate authority.
 function Get-File($name, $file) {
   $target = Join-Path $staging $file
   $trust = @(if ($pin) { '--insecure', '--pinnedpubkey', $pin })
-  $status = & (Find-Program curl) --silent --show-error --globoff @trust --header "authorization: Bearer $token" --output $target --write-out '%{http_code}' "$url/join/files/$name"
+  $status = & (Find-Program curl) --silent --show-error --globoff @trust --header "authorization: Bearer $token" --output $target --write-out '%{http_code}' "$url/$files/$name"
   if ($LASTEXITCODE -ne 0) { throw "corpgrid: cannot download $file from $url" }
   if ($status -ne '200') {
     $message = [regex]::Match([IO.File]::ReadAllText($target), '"message":"([^"\p{Cc}]*)"').Groups[1].Value
@@ -54,12 +57,12 @@ try {
     $node = Join-Path $folder 'bin\node.exe'
   }
 
-  Write-Host 'Downloading the agent ...'
+  Write-Host "Downloading the $what ..."
   $package = Get-File 'agent' 'agent.package'
   $release = Join-Path $staging 'release'
   $entry = & $node --no-warnings $opener $package $gridKey $release
-  if ($LASTEXITCODE -eq 0) { & $node (Join-Path $release $entry) join --staging $staging @arguments }
-  if ($LASTEXITCODE -ne 0) { throw 'corpgrid: this machine has not joined the grid' }
+  if ($LASTEXITCODE -eq 0) { & $node (Join-Path $release $entry) $action --staging $staging @arguments }
+  if ($LASTEXITCODE -ne 0) { throw "corpgrid: $failure" }
 
   # With --no-service, the installer leaves the path of the command to run.
   $foreground = Join-Path $staging 'foreground'

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Joins this machine to a CorpGrid grid. `corpgrid tokens create` prints the line that runs this script, with its SHA-256.
+# Joins this machine to a CorpGrid grid or, with --key, installs the CLI and logs in. `corpgrid tokens create` and `corpgrid keys create`
+# print the lines that run this script, with its SHA-256.
 # It needs curl. It installs below the home folder only, and removes what it has downloaded if a step fails.
 set -eu
 
@@ -8,17 +9,18 @@ fail() {
   exit 1
 }
 
-url='' pin='' token='' grid_key='' previous=''
+url='' pin='' token='' grid_key='' previous='' action=join what=agent files=join/files
 for argument in "$@"; do
   case $previous in
     --url) url=${argument%%,*} ;;
     --pin) pin=$argument ;;
     --token) token=$argument ;;
+    --key) token=$argument action=login what=CLI files=api/cli/files ;;
     --grid-key) grid_key=$argument ;;
   esac
   previous=$argument
 done
-if [ -z "$url" ] || [ -z "$token" ] || [ -z "$grid_key" ]; then fail 'run this script with the line from "corpgrid tokens create"'; fi
+if [ -z "$url" ] || [ -z "$token" ] || [ -z "$grid_key" ]; then fail 'run this script with the line from "corpgrid tokens create" or "corpgrid keys create"'; fi
 [ -w "${HOME:-}" ] || fail "the home folder (HOME=${HOME:-}) is not writable"
 
 # Not in /tmp, which may forbid running programs.
@@ -29,7 +31,7 @@ trap 'exit 130' HUP INT TERM
 # download NAME FILE. With a pin, curl checks the server's key in place of its certificate authority.
 download() {
   status=$(curl --silent --show-error --globoff ${pin:+--insecure --pinnedpubkey "$pin"} --header "authorization: Bearer $token" \
-    --create-dirs --output "$staging/$2" --write-out '%{http_code}' "$url/join/files/$1") || fail "cannot download $2 from $url"
+    --create-dirs --output "$staging/$2" --write-out '%{http_code}' "$url/$files/$1") || fail "cannot download $2 from $url"
   [ "$status" = 200 ] || fail "$url refuses the download ($status): $(sed -n 's/.*"message":"\([^"]*\)".*/\1/p' "$staging/$2" | tr -d '[:cntrl:]')"
 }
 
@@ -64,10 +66,10 @@ else
   "$node" -e '' </dev/null || fail "the grid's Node does not run here: install Node {{nodeVersion}} or newer, and run the line again"
 fi
 
-echo 'Downloading the agent ...' >&2
+echo "Downloading the $what ..." >&2
 download agent agent.package
 entry=$("$node" --no-warnings "$staging/open-package.mjs" "$staging/agent.package" "$grid_key" "$staging/release")
-"$node" "$staging/release/$entry" join --staging "$staging" "$@"
+"$node" "$staging/release/$entry" "$action" --staging "$staging" "$@"
 
 # With --no-service, the installer leaves the path of the command to run.
 [ -f "$staging/foreground" ] || exit 0

@@ -164,6 +164,8 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/join': { id: 'getJoinHashes', summary: 'Get the SHA-256 of each join script', admin },
     'GET /join/join.sh': { id: 'getJoinScript', summary: 'Download the join script for sh', response: ['text/plain'] },
     'GET /join/join.ps1': { id: 'getPowerShellJoinScript', summary: 'Download the join script for PowerShell', response: ['text/plain'] },
+    'GET /api/cli': { id: 'getCliSource', summary: 'Get what a login line contains: the SHA-256 of each script, the grid’s public key and its pin' },
+    'GET /api/cli/files/:name': { id: 'getCliFile', summary: 'Download the CLI, which is the agent’s package, or Node', params: join.ByName, response: [BINARY] },
     'GET /join/files/:name': { id: 'getJoinFile', summary: 'Download the agent or Node, with an enrolment token as the bearer token', params: join.ByName, response: [BINARY] },
     'POST /join/packages': { id: 'preparePackages', summary: 'Have the packages of an engine cached; a device signs the request', body: EngineRequest },
     'GET /join/packages/:sha512': { id: 'getPackage', summary: 'Download a cached package', params: join.ByHash, response: [BINARY] },

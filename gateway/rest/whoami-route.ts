@@ -10,6 +10,8 @@ import { actionsOf } from '../openapi/document.ts';
 export function whoamiRoute(app: FastifyInstance, { tenants, services }: GatewayArgs): void {
   app.get('/api/whoami', async (request): Promise<Identity> => {
     const { keyId, name, tenant, role, models } = await authenticate(tenants, bearerOf(request));
-    return { keyId, name, tenant, role, ...(models && { models }), gridKey: services.key.publicKey, actions: actionsOf(role) };
+    const expiresAt = (await services.store.findApiKey(keyId))?.expiresAt;
+    const limits = { ...(models && { models }), ...(expiresAt !== undefined && { expiresAt }) };
+    return { keyId, name, tenant, role, ...limits, gridKey: services.key.publicKey, actions: actionsOf(role) };
   });
 }

@@ -7,6 +7,8 @@
 export const ROOT: string;
 /** False in the installed package, which has no sources, no lockfile and no development dependencies. */
 export const IS_CLONE: boolean;
+/** The folder that the join line or the login line installed, if this code runs from there. It then holds the cache. */
+export const INSTALL_FOLDER: string | null;
 /** The folder that the join line installed, if this code is its agent package. It then holds the state folder and the cache. */
 export const MACHINE_FOLDER: string | null;
 /** The coordinator's default data folder. */

@@ -10,9 +10,11 @@ export const ROOT = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '
 // npm never packs the lockfile.
 export const IS_CLONE = existsSync(path.join(ROOT, 'package-lock.json'));
 
-// An agent package is unpacked in releases/ID of a machine's folder (agent/machine/machine-file.ts).
-const isOnMachine = path.basename(path.dirname(ROOT)) === 'releases' && existsSync(path.join(ROOT, '../../start.mjs'));
-export const MACHINE_FOLDER = isOnMachine ? path.resolve(ROOT, '../..') : null;
+// An agent package is unpacked in releases/ID of a machine's folder (agent/machine/machine-file.ts), or of the login line's folder.
+const isRelease = path.basename(path.dirname(ROOT)) === 'releases' && existsSync(path.join(ROOT, '../../start.mjs'));
+export const INSTALL_FOLDER = isRelease ? path.resolve(ROOT, '../..') : null;
+const isOnMachine = isRelease && path.basename(INSTALL_FOLDER) !== 'cli';
+export const MACHINE_FOLDER = isOnMachine ? INSTALL_FOLDER : null;
 
 export function version() {
   return JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')).version;
@@ -48,6 +50,7 @@ function defaultFolders() {
   if (IS_CLONE) return { data: path.join(ROOT, 'data'), state: path.join(ROOT, 'agent-state'), cache: path.join(ROOT, '.programs') };
   const folders = userFolders(process.platform, process.env, homeFolder());
   if (isOnMachine) return { ...folders, state: path.join(MACHINE_FOLDER, 'state'), cache: path.join(MACHINE_FOLDER, 'cache') };
+  if (isRelease) return { ...folders, cache: path.join(INSTALL_FOLDER, 'cache') };
   return process.env.CORPGRID_CACHE_DIR ? { ...folders, cache: path.resolve(process.env.CORPGRID_CACHE_DIR) } : folders;
 }
 

@@ -20,9 +20,18 @@ const ENTRY = 'bin/machine.ts';
 /** Installed with an engine, when a machine needs one. */
 const ENGINE_PACKAGES = new Set(['node-llama-cpp']);
 
+/** The commands that need the coordinator's code or a complete installation. Each of these modules is imported on demand. */
+const LEFT_OUT = /^bin\/commands\/run-(?:up|doctor|export|import|recover|release)\.[jt]s$/;
+const IN_PLACE_OF_LEFT_OUT = `import { GridError } from '#runtime/errors.ts';
+throw new GridError('BAD_CONFIGURATION', 'the CLI from a join line or a login line does not include this command', {
+  fix: 'run it with the coordinator’s installation of CorpGrid',
+});
+`;
+
 const IS_SOURCE = /\.[jt]s$/;
-/** Static and dynamic imports, except those of types. */
-const IMPORT = /^(?:import|export) (?!type )(?:[^'";]*? from )?['"]([^'"]+)['"]|\bimport\(['"]([^'"]+)['"]\)/gm;
+/** Static and dynamic imports, except those of types, and the programs of child processes. */
+const IMPORT =
+  /^(?:import|export) (?!type )(?:[^'";]*? from )?['"]([^'"]+)['"]|\bimport\(['"]([^'"]+)['"]\)|\bnew URL\('(\.[^']+\.main\.[jt]s)'/gm;
 const RUNS_OR_LICENSES = /\.(?:[cm]?js|json|wasm)$|^licen[cs]e/i;
 /** Only at the top of a package. Further down, a folder of such a name may hold its code, as yaml's `dist/doc` does. */
 const DEVELOPMENT_FOLDER = /^(?:tests?|benchmarks?|examples?|docs?)$/;
@@ -48,7 +57,7 @@ export async function readCompiled(file: string): Promise<Buffer> {
   return file.endsWith('.ts') ? Buffer.from(compileSource(await readFile(file, 'utf8'))) : readFile(file);
 }
 
-/** The machine's CLI, all of agent/, what those import, and the npm packages that they need. */
+/** The CLI without the coordinator, all of agent/, what those import, and the npm packages that they need. */
 export async function agentPackageContents(warn: (message: string) => void): Promise<PackageContents> {
   const agent = await filesBelow(path.join(ROOT, 'agent'));
   const own = new Set([path.join(ROOT, 'package.json'), path.join(ROOT, ENTRY), ...agent.filter((file) => !file.endsWith('.d.ts'))]);
@@ -56,10 +65,14 @@ export async function agentPackageContents(warn: (message: string) => void): Pro
   const packages = new Set(['koffi']);
   const files = new Map<string, Buffer>();
   for (const file of own) {
+    if (LEFT_OUT.test(inPackage(file))) {
+      files.set(compiledName(inPackage(file)), Buffer.from(compileSource(IN_PLACE_OF_LEFT_OUT)));
+      continue;
+    }
     files.set(compiledName(inPackage(file)), await readCompiled(file));
     if (!IS_SOURCE.test(file)) continue;
-    for (const [, fixed, dynamic] of (await readFile(file, 'utf8')).matchAll(IMPORT)) {
-      const specifier = fixed ?? dynamic ?? '';
+    for (const [, fixed, dynamic, child] of (await readFile(file, 'utf8')).matchAll(IMPORT)) {
+      const specifier = fixed ?? dynamic ?? child ?? '';
       if (/^[.#]/.test(specifier)) own.add(createRequire(file).resolve(specifier));
       else if (!isBuiltin(specifier)) packages.add(specifier.split('/', specifier.startsWith('@') ? 2 : 1).join('/'));
     }

@@ -26,6 +26,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       flag: '--url',
     },
     CORPGRID_KEY: { meaning: 'The API key', flag: '--key' },
+    CORPGRID_COMMAND: { meaning: 'How hints name the CLI, for a wrapper or an alias', default: 'as it was started' },
     CORPGRID_CREDENTIALS: {
       meaning:
         'The file of [stored credentials](../security.md#command-line), which `corpgrid up` writes too. `none`: no file is read or written',

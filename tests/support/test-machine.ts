@@ -83,6 +83,15 @@ export async function createToken(grid: Grid, ...args: string[]): Promise<{ toke
   return JSON.parse(stdout) as { token: string; join: string; joinPowerShell: string };
 }
 
+export async function createKey(
+  grid: Grid,
+  ...args: string[]
+): Promise<{ id: string; key: string; login: string; loginPowerShell: string }> {
+  const { code, stdout, stderr } = await grid.corpgrid('keys', 'create', '--json', ...args);
+  if (code !== 0) throw new Error(stderr);
+  return JSON.parse(stdout) as Awaited<ReturnType<typeof createKey>>;
+}
+
 /** Waits until the installed agent of that name is connected. Fails at once if `agent` ends. */
 export async function untilJoined(grid: Grid, name: string, agent?: Running): Promise<DeviceSummary> {
   let found: DeviceSummary | undefined;

@@ -1,4 +1,4 @@
-import { shellWord } from '#bin/commands/way-back.ts';
+import { CLI, shellWord } from '#bin/terminal/cli-name.ts';
 
 const MAX_LENGTH = 300;
 /** A local run of one shard must not replace what the job has delivered. */
@@ -14,6 +14,6 @@ export function localCommand(typed: readonly string[], shard: number): string | 
   // Standard input is gone, only the grid has shared folders and the files of other jobs, and a key is not printed.
   if (flags.some((word) => /^--(stdin|mount|from|secret|key)(=|$)/.test(word))) return undefined;
   const kept = flags.filter((word, n) => !DESTINATION.test(word) && !['--out', '--table'].includes(flags[n - 1] ?? ''));
-  const command = ['corpgrid run --local --shard', shard, ...[...kept, ...typed.slice(end)].map(shellWord)].join(' ');
+  const command = [`${CLI} run --local --shard`, shard, ...[...kept, ...typed.slice(end)].map(shellWord)].join(' ');
   return command.length > MAX_LENGTH || /\p{Cc}/u.test(command) ? undefined : command;
 }

@@ -4,6 +4,7 @@ import type { Environment } from '#agent/drivers/driver.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import { clientOf, type GridOptions } from '#bin/commands/settings.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { note } from '#bin/terminal/print.ts';
 import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
@@ -53,7 +54,7 @@ async function obtain(
   for (;;) {
     const { order, build } = await client.provideEnvironment(wanted);
     if (order !== undefined) return order;
-    note(`waiting for its build: corpgrid logs ${build} --follow`);
+    note(`waiting for its build: ${CLI} logs ${build} --follow`);
     const { state, reasons } = await showJobProgress(client, build, { signal, onlyWaiting: true });
     if (state === 'done') continue;
     throw new GridError('CONFLICT', `the environment could not be built: ${reasons[0]?.reason ?? `its build is ${state}`}`, {

@@ -1,3 +1,4 @@
+import type { CliSource } from '#contract/agent/join-line.ts';
 import type { AuditEvent, Identity, KeySummary, TokenSummary } from '#contract/api/access.ts';
 import type { SecretSummary } from '#contract/api/secrets.ts';
 import type { PolicyChange, TenantSummary } from '#contract/api/tenant-policy.ts';
@@ -28,6 +29,7 @@ const secret = (name: string): string => `/api/secrets/${encodeURIComponent(name
 export function accessRoutes({ get, post, put, remove }: Verbs) {
   return {
     whoami: () => get<Identity>('/api/whoami'),
+    cliSource: () => get<CliSource>('/api/cli'),
     createSignInLink: () => post<{ path: string; expiresAt: number }>('/api/sign-in/links'),
     keys: () => get<KeySummary[]>('/api/keys'),
     createKey: (wanted: NewKey) => post<{ key: string }>('/api/keys', wanted),

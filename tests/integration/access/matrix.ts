@@ -33,9 +33,9 @@ export const ACCESS = {
  * `colleague` gets. So does `inference`, except that it sees no files and batches of other keys.
  */
 export const OPEN_TO = {
-  inference: /^\w+ \/(v1\/|api\/(whoami|sign-out|receipts\/:id)$)/,
+  inference: /^\w+ \/(v1\/|api\/(whoami|cli|cli\/files\/:name|sign-out|receipts\/:id)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|jobs|erasures|environments|builders|log|receipts|cluster|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs|erasures|environments|builders|log|receipts|cluster|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^POST \/api\/sign-out$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
 } as const;
 
 /** The rows that leave no entry in the audit log. */
@@ -75,6 +75,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/join': { access: 'admin' },
   'GET /join/join.sh': { access: 'public' },
   'GET /join/join.ps1': { access: 'public' },
+  'GET /api/cli': { access: 'anyKey' },
+  'GET /api/cli/files/:name': { access: 'anyKey', of: () => 'agent' },
   'GET /join/files/:name': { access: 'enrolmentToken', of: () => 'agent' },
   'POST /join/packages': { access: 'public', body: the.engineRequest, status: 404 },
   'GET /join/packages/:sha512': { access: 'public', of: () => 'ab'.repeat(64), status: 404 },

@@ -6,12 +6,12 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { ownNodeFiles } from '#gateway/join/own-node.ts';
 import { startTestGrid } from '#tests/faults/grid-under-test.ts';
-import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
+import { createKey, createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
 
 const POWERSHELL = execFileSync('sh', ['-c', 'command -v "${CORPGRID_POWERSHELL:-pwsh}"'], { encoding: 'utf8' }).trim();
 
 // On Linux: the branch that downloads Node for Windows does not run.
-it('the join line for PowerShell joins a machine that has Node, and refuses a wrong hash, certificate or token', async () => {
+it('the lines for PowerShell install the CLI and join a machine that has Node, and refuse a wrong hash, certificate or token', async () => {
   const grid = await startTestGrid({ environment: { CORPGRID_TLS: 'auto' } });
   const machine = createMachine();
   onTestFinished(() => machine.end());
@@ -36,6 +36,10 @@ it('the join line for PowerShell joins a machine that has Node, and refuses a wr
     expect(await machine.run(inPowerShell(wrong))).toMatchObject({ code: 1, output: expect.stringMatching(reason) });
     expect(machine.files().filter((file) => file.includes('corpgrid'))).toEqual([]);
   }
+
+  const { loginPowerShell, key } = await createKey(grid, 'ann');
+  expect((await machine.run(inPowerShell(loginPowerShell.replace(key, 'cg_unknown')))).output).toContain('key is unknown');
+  expect(await machine.run(inPowerShell(loginPowerShell))).toMatchObject({ code: 0, output: expect.stringContaining('as ann (submitter') });
 
   const agent = machine.start(inPowerShell(line));
   const device = await untilJoined(grid, 'windows', agent);

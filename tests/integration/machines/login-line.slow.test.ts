@@ -1,0 +1,113 @@
+import { readdirSync, readlinkSync, statSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+
+import { COMMANDS } from '#bin/program.ts';
+import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { createKey, createMachine, createToken, type TestMachine, untilJoined } from '#tests/support/test-machine.ts';
+
+const CORPGRID = '~/.local/bin/corpgrid';
+
+describe('the login line', () => {
+  let grid: Grid;
+
+  beforeAll(async () => {
+    grid = await startGrid({ environment: { CORPGRID_TLS: 'auto' } });
+    await grid.startAgent('worker');
+  });
+  afterAll(() => endWithoutLeak(grid));
+
+  function newMachine(): TestMachine {
+    const machine = createMachine();
+    onTestFinished(() => machine.end());
+    return machine;
+  }
+
+  it('takes a colleague with an empty home and curl to a finished job', async () => {
+    const machine = newMachine();
+    const { login, id } = await createKey(grid, 'ann', '--tenant', 'physics', '--expires', '90d');
+    expect(login).toContain(`--pinnedpubkey "${grid.pin}"`);
+    const startedAt = performance.now();
+    const installed = await machine.run(login);
+    expect(installed).toMatchObject({
+      code: 0,
+      output: expect.stringContaining(`logged in to ${grid.url} as ann (submitter, tenant physics)`),
+    });
+    expect(installed.output).toContain(`next: ${CORPGRID} --help`);
+    expect(await machine.run(`${CORPGRID} run --no-workdir -- echo hello`)).toMatchObject({
+      code: 0,
+      output: expect.stringContaining('hello\n'),
+    });
+    console.info(`from the line to a finished job in ${Math.round(performance.now() - startedAt)} ms`);
+
+    const identity: unknown = JSON.parse((await machine.run(`${CORPGRID} whoami --json`)).output);
+    expect(identity).toMatchObject({ url: grid.url, keyId: id, name: 'ann', role: 'submitter', expiresAt: expect.any(Number) });
+    expect(statSync(path.join(machine.home, '.config/corpgrid/credentials.json')).mode & 0o077).toBe(0);
+    expect((await machine.run(`${CORPGRID} results nothing`)).output).toContain(`fix: \`${CORPGRID} jobs\` lists them`);
+
+    // These load the packer, the table's writer and the sandbox.
+    const work = `mkdir work && cd work && printf "n\\n2\\n" >rows.csv && ${CORPGRID} run --csv rows.csv`;
+    const table = await machine.run(
+      `sh -c '${work} --table - -- expr {n} + 40 && ${CORPGRID} run --local --csv rows.csv -- expr {n} + 50'`,
+    );
+    expect(table).toMatchObject({ code: 0, output: expect.stringMatching(/42.*52/s) });
+
+    expect((await machine.run(`${CORPGRID} uninstall`)).code).toBe(0);
+    expect(readdirSync(machine.home).sort()).toEqual(['.config', 'work']);
+  });
+
+  it('installs every command but those of a coordinator, for any role, and a second line replaces the login', async () => {
+    const machine = newMachine();
+    await machine.run((await createKey(grid, 'first')).login);
+    expect((await machine.run((await createKey(grid, 'chat', '--role', 'inference')).login)).code).toBe(0);
+    expect((await machine.run(`${CORPGRID} whoami`)).output).toMatch(/^chat \(inference, tenant default\) at https:.*expires: never/s);
+    expect(readdirSync(path.join(machine.folder, '../cli/node'))).toHaveLength(1);
+
+    const { output: help } = await machine.run(`${CORPGRID} --help`);
+    const names = Object.values(COMMANDS).flatMap((modules) => modules.flatMap(([listed]) => listed.split(' ')));
+    expect(names.filter((name) => !help.includes(`\n  ${name} `))).toEqual(['up', 'service', 'db']);
+    expect(await machine.run(`${CORPGRID} keys recover`)).toMatchObject({ code: 2, output: expect.stringContaining('does not include') });
+    expect(machine.files().filter((file) => /releases\/\w+\/(coordinator|store\/postgres)|mikro-orm|aws-sdk/.test(file))).toEqual([]);
+
+    // A module that the packer missed would fail only when a user runs its command.
+    const importAll = `for (const file of (await import('node:fs')).globSync('.local/share/corpgrid/cli/releases/*/{bin,sdk}/*/**/*.js'))
+      if (!file.endsWith('.main.js')) await import('./' + file).catch((error) => error.code === 'BAD_CONFIGURATION' || console.log(file, error));`;
+    writeFileSync(path.join(machine.home, 'all.mjs'), importAll);
+    expect(await machine.run('.local/share/corpgrid/cli/node/*/bin/node all.mjs')).toEqual({ code: 0, output: '' });
+  });
+
+  it('installs nothing with a revoked key, another pin or another grid key', async () => {
+    const machine = newMachine();
+    const { login, id } = await createKey(grid, 'bob');
+    const refusal = async (line: string): Promise<string> => {
+      const { code, output } = await machine.run(line);
+      expect([code === 0, machine.files()]).toEqual([false, []]);
+      return output;
+    };
+    expect(await refusal(login.replaceAll(grid.pin ?? '', `sha256//${'A'.repeat(43)}=`))).toContain('does not match pinned public key');
+    expect(await refusal(login.replace(grid.gridKey, 'a'.repeat(64)))).toContain('not signed by the key');
+    await grid.client.revokeKey(id);
+    expect(await refusal(login)).toContain('the key is unknown or revoked');
+  });
+
+  it('shares the login and the command’s name with a machine that joins later', async () => {
+    const machine = newMachine();
+    const linked = (): string => readlinkSync(path.join(machine.home, '.local/bin/corpgrid'));
+    await machine.run((await createKey(grid, 'cy')).login);
+    const agent = machine.start(`${(await createToken(grid)).join} --no-service --name desk --slots 1`);
+    await untilJoined(grid, 'desk', agent);
+    expect(linked()).toContain('/machine/');
+    expect((await machine.run(`${CORPGRID} whoami`)).output).toMatch(/^cy /);
+    await agent.stop();
+    await machine.run(`${CORPGRID} uninstall`);
+    expect(linked()).toContain('/cli/');
+  });
+
+  it('keeps the lines off stdout, where scripts read the key', async () => {
+    const { stdout, stderr } = await grid.corpgrid('keys', 'create', 'script');
+    expect(stdout).toMatch(/^cg_\w+\n$/);
+    expect(stderr).toContain(`corpgrid login ${grid.url} --pin ${grid.pin} --key ${stdout}`);
+  });
+});
