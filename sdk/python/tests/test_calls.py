@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os
 import struct
@@ -152,6 +153,14 @@ def test_a_large_closure_is_uploaded_once_and_again_after_a_change(worker: Worke
     array[2**17] = 5
     calls.append(worker.call(lambda: array.sum()))
     assert (len(worker.uploads), worker.run(*calls)) == (2, [0, 0, 0, 5])
+
+
+def test_a_cached_local_function_travels(worker: Worker) -> None:
+    @functools.cache
+    def fibonacci(index: int) -> int:
+        return index if index < 2 else fibonacci(index - 1) + fibonacci(index - 2)
+
+    assert worker.run(worker.call(fibonacci, 80)) == [fibonacci(80)]
 
 
 def test_an_unpicklable_argument_is_named(worker: Worker) -> None:

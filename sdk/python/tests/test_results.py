@@ -67,7 +67,7 @@ ARRAYS: list[Any] = [
     np.array([(1, "a")], [("n", "i8"), ("s", "U1")]).view(np.recarray),
     np.ma.MaskedArray([1, 2], [False, True], fill_value=7),
     np.ma.MaskedArray(objects("a", 1), [False, True]),
-    *(np.float32(1.5), np.float64(2), np.int64(3), np.bool_(True), np.str_(""), np.bytes_(b"a"), np.datetime64("NaT"), np.dtype("f4")),
+    *(np.float32(1.5), np.float64(2), np.int64(3), np.bool_(True), np.str_(""), np.bytes_(b"a"), np.datetime64("NaT", "s"), np.dtype("f4")),
 ]
 
 DAYS = pd.date_range("2024-03-30", periods=3, tz=BERLIN, name="day")

@@ -39,6 +39,8 @@ _POLL_SECONDS = 1
 _HEARTBEAT_SECONDS = 60
 _COUNT_SECONDS = 10
 _FAILED_ITEM = re.compile(r"worker failed at item (\d{1,10}): ")
+_KILLED = re.compile(r"[^:]*: the program ended with SIG(KILL|TERM|HUP)")
+"""Somebody ended the worker. A crash has another signal, and an exceeded limit another reason."""
 _FAILED_START = "worker failed to start: "
 
 
@@ -83,6 +85,9 @@ class Dispatcher:
                 self._threads = [threading.Thread(target=run, name="corpgrid", daemon=True) for run in (self._send_all, self._receive_all)]
                 for thread in self._threads:
                     thread.start()
+            # As in the standard executors, a call for which a worker is free cannot be cancelled.
+            if self._session is not None and self.unfinished < self._session.workers:
+                call.started = call.receiver.set_running_or_notify_cancel()
             self._submitted += 1
             self._waiting.append(call)
             if self._has_room():
@@ -326,6 +331,7 @@ class Dispatcher:
                     self._batcher.measured(call.kind, record.seconds)
                 self._put_back(batch[len(records) :] if records else [], aborts)
             if records:
+                job.has_run_calls = True
                 self._deliver(job, batch[: len(records)], records, device, aborts)
             elif error is not None:
                 self._fail(batch, error)
@@ -364,7 +370,9 @@ class Dispatcher:
 
     def _crashed(self, job: OpenJob, batch: list[Call], result: Mapping[str, Any], device: str, aborts: int) -> None:
         reason = printable(result.get("reason") or "")
-        if reason.startswith(_FAILED_START):
+        was_killed = _KILLED.match(reason)
+        # If other workers have started, the fault is probably that of one machine.
+        if reason.startswith(_FAILED_START) and not was_killed and not job.has_run_calls:
             output = printable(base64.b64decode(result.get("stderrBase64") or "")[-2000:].decode(errors="replace")).strip()
             failure = StartError(
                 "WORKER_START_FAILED", f"A worker failed to start on {device}: {reason.removeprefix(_FAILED_START)}\n{output}".strip()
@@ -378,6 +386,9 @@ class Dispatcher:
         if marked and int(marked[1]) < len(batch):
             culprit = batch.pop(int(marked[1]))
             self._put_back(batch, aborts)
-            self._fail([culprit], error)
+            if was_killed:
+                self._repeat([culprit], aborts, error)
+            else:
+                self._fail([culprit], error)
         else:
             self._repeat(batch, aborts, error)

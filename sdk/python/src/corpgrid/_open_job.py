@@ -34,6 +34,7 @@ class OpenJob:
         self.stored = 0
         """The number of shards that the grid has confirmed."""
         self.exists = False
+        self.has_run_calls = False
         self.refuses = False
         """An append has met a conflict. The next response with results shows why."""
         self._connection = connection

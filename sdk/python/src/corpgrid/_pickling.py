@@ -6,6 +6,7 @@ value that has changed is uploaded again, and a bad cut can cost only time.
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import itertools
 import marshal
@@ -21,6 +22,7 @@ import cloudpickle
 
 from ._errors import UnpicklableError
 from ._worker.messages import MODULE_MARK, Part, Pickled
+from ._worker.unpickling import cached
 
 MAX_FILES = 16
 """Of one pickled value. A shard has at most 64 bundles."""
@@ -31,6 +33,7 @@ _LARGE_BYTES = 2**20
 _PAYLOAD_BYTES = 160 * 2**10
 """More than a frame of a pickle, so a write of this size is the content of one bytes object or string."""
 _REMEMBERED_SECONDS = 600
+_CachedFunction: Any = type(functools.cache(abs))
 
 Reference = dict[str, Any]
 Piece = bytes | memoryview
@@ -52,6 +55,9 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if type(value) is types.CodeType:
             # cloudpickle drops the name of the file, which tracebacks need. In version 2, the bytes do not depend on reference counts.
             return marshal.loads, (marshal.dumps(value, 2),)
+        if type(value) is _CachedFunction and (value.__module__ == "__main__" or "<locals>" in value.__qualname__):
+            # It would be pickled by a name that the workers do not have.
+            return cached, (value.__wrapped__, value.cache_parameters())
         reduced = super().reducer_override(value)
         if reduced is not NotImplemented and type(value) is types.FunctionType:
             source_files.add(value.__code__.co_filename)

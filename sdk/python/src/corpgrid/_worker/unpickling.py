@@ -6,6 +6,7 @@ Here the functions of one module share their globals, and the client's value doe
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import io
 import mmap
@@ -48,6 +49,10 @@ def _function_setstate(function: types.FunctionType, state: tuple[dict[str, Any]
             else:
                 del sent[name]
     cloudpickle.cloudpickle._function_setstate(function, state)
+
+
+def cached(function: Callable[..., object], parameters: dict[str, Any]) -> object:
+    return functools.lru_cache(**parameters)(function)
 
 
 class _Unpickler(pickle.Unpickler):
