@@ -5,8 +5,10 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import type { MayRead } from '#runtime/objects/object-handler.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import { withRevocableReads } from '#runtime/objects/revocable-reads.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
+import { createUrlSigner } from '#runtime/objects/signed-url.ts';
 import { withVerifiedReads } from '#runtime/objects/verified-reads.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { Store } from '#store/store.ts';
@@ -24,26 +26,22 @@ export interface ObjectsChoice {
 
 export interface OpenedObjects {
   readonly objects: Objects;
-  /** Serves `/objects/...` for the disk store. Undefined with S3, which serves its own URLs. */
-  readonly serve: ((request: IncomingMessage, response: ServerResponse, mayRead: MayRead) => Promise<void>) | undefined;
+  /** Serves `/objects/...`: all URLs of the disk store, and with S3 the revocable ones. */
+  readonly serve: (request: IncomingMessage, response: ServerResponse, mayRead: MayRead) => Promise<void>;
   readonly close: () => void;
 }
 
 /** Opens the grid's object store. @throws GridError if S3 is not usable with its settings */
 export async function openObjects({ s3, dataFolder, store, maxSize, clock, log }: ObjectsChoice): Promise<OpenedObjects> {
+  // URLs are relative, because each client and agent knows its own address for this coordinator.
+  const signing = { secret: await store.clusterSecret(), baseUrl: () => '', clock };
+  const onDefect = (error: unknown): void => log.error({ error }, 'object store');
   if (s3 !== null) {
-    const objects = await openS3Objects({ settings: s3, clock, maxSize });
-    return { objects: withVerifiedReads(objects, log), serve: undefined, close: () => objects.close() };
+    const bucket = await openS3Objects({ settings: s3, clock, maxSize });
+    const { objects, handle } = withRevocableReads(bucket, createUrlSigner(signing), onDefect);
+    return { objects: withVerifiedReads(objects, log), serve: handle, close: () => bucket.close() };
   }
-  const objects = await openDiskObjects({
-    folder: path.join(dataFolder, 'objects'),
-    maxSize,
-    secret: await store.clusterSecret(),
-    // URLs are relative, because each client and agent knows its own address for this coordinator.
-    baseUrl: () => '',
-    clock,
-    onDefect: (error) => log.error({ error }, 'object store'),
-  });
+  const objects = await openDiskObjects({ folder: path.join(dataFolder, 'objects'), maxSize, ...signing, onDefect });
   // Signed URLs return the bytes as stored, like those of S3. Only agents get them, and agents check the hash and report damage.
   return {
     objects: withVerifiedReads(objects, log),

@@ -18,7 +18,7 @@ export interface SharedObjectsOptions {
 
 const TTL_SECONDS = 60;
 const WITHIN_MS = 5_000;
-/** An unsigned URL. A disk store refuses it, and a coordinator that uses S3 has no such route. */
+/** An unsigned URL. A disk store refuses it, and a coordinator that uses S3 answers 404. */
 const UNSIGNED = `/objects/sha256/${'0'.repeat(64)}`;
 const FIX =
   'give all coordinators of one DATABASE_URL the same S3 (S3_ENDPOINT, S3_BUCKET …), or give this one its own database. A disk ' +

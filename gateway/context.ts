@@ -60,7 +60,7 @@ export interface GatewayArgs {
   readonly actors: Pick<System, 'inspect' | 'find' | 'examine' | 'accounting' | 'deadLetters'>;
   /** The recent crashes of those actors, newest first. */
   readonly recentCrashes: () => readonly ActorCrash[];
-  /** Serves the signed URLs of the disk object store; undefined with S3. */
+  /** Serves the coordinator's own signed URLs of objects; undefined if it has none. */
   readonly serveObject: ((request: IncomingMessage, response: ServerResponse, mayRead: MayRead) => Promise<void>) | undefined;
   /** Accepts the sockets of other coordinators; undefined if this one runs alone. */
   readonly acceptPeer?: (socket: SocketLike) => void;

@@ -11,12 +11,14 @@ import { inputDigestOf } from '#contract/receipts/receipt.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
+import { restrictTo } from '#runtime/objects/signed-url.ts';
 import type { AppendedShard } from '#store/appended-shards.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
 import { programOf, settingsOf } from '#store/program.ts';
 
 import { type Address, inlineBody, processSpecOf, rowBody } from './process-spec.ts';
+import { readerOf } from './restrict-urls.ts';
 
 /** Long enough for an agent that was offline over a weekend. A long validity is safe, because the agent checks the object's hash. */
 const URL_TTL_SECONDS = 72 * 3600;
@@ -66,7 +68,7 @@ const PORTION = 500;
 type Input = Pick<AttemptSpec, 'input' | 'inputList'>;
 
 /** What a merge shard reads: the outputs of all others, in a list when they are too many for a message. */
-async function mergedInput(outputs: readonly ObjectRef[], tools: CommandTools): Promise<Input> {
+async function mergedInput(outputs: readonly ObjectRef[], tools: CommandTools, reader: string | null): Promise<Input> {
   const size = outputs.reduce((sum, ref) => sum + ADDRESS_BYTES + (ref.size > INLINE_LIMIT ? 0 : ref.size), 0);
   if (size <= MESSAGE_BYTES) {
     const input: Body[] = [];
@@ -74,7 +76,7 @@ async function mergedInput(outputs: readonly ObjectRef[], tools: CommandTools): 
     return { input };
   }
   // The list's hash is known only now. Record it, because the sweep may be about to delete the same list of an earlier attempt.
-  const list = await tools.objects.put(linesOf(outputs, tools));
+  const list = await tools.objects.put(linesOf(outputs, tools, reader));
   await tools.record(list);
   return { input: [], inputList: await addressedBody(list, tools.objects) };
 }
@@ -91,10 +93,19 @@ async function* bodiesOf(outputs: readonly ObjectRef[], { objects, smallOutputs 
   }
 }
 
-async function* linesOf(outputs: readonly ObjectRef[], tools: CommandTools): AsyncGenerator<Uint8Array> {
+async function* linesOf(outputs: readonly ObjectRef[], tools: CommandTools, reader: string | null): AsyncGenerator<Uint8Array> {
+  const restricted = (body: Body): Body =>
+    reader === null || body.get === undefined ? body : { ...body, get: restrictTo(reader, body.get) };
   for await (const bodies of bodiesOf(outputs, tools)) {
-    yield new TextEncoder().encode(bodies.map((body) => `${inputLine(body)}\n`).join(''));
+    yield new TextEncoder().encode(bodies.map((body) => `${inputLine(restricted(body))}\n`).join(''));
   }
+}
+
+/** Devices share a list unless its URLs must be revocable. A list of small outputs contains their bytes, so it needs no copy per device. */
+function mergedInputFor(lease: Lease, digest: string, outputs: readonly ObjectRef[], tools: CommandTools): Promise<Input> {
+  const reader = tools.isRevocable ? readerOf(lease.device, lease.job) : null;
+  const isOwn = reader !== null && outputs.some(({ size }) => size > INLINE_LIMIT);
+  return tools.mergedInputs(isOwn ? `${digest} ${reader}` : digest, () => mergedInput(outputs, tools, reader));
 }
 
 /** Signed URLs are reused for this long. They stay valid for days afterwards. */
@@ -125,6 +136,8 @@ export function rememberSigned<T>(now: () => number, keepMs = SIGN_AGAIN_MS): Re
 
 export interface CommandTools {
   readonly objects: Objects;
+  /** The grid has pools, so a device may lose the right to use its URLs. */
+  readonly isRevocable: boolean;
   /** Objects that many shards use, by digest: the module, bundles and packs. */
   readonly shared: Remembered<Body>;
   /** The shard's row, if the job has a table. */
@@ -186,9 +199,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     kind: spec.kind,
     module: spec.run === undefined ? await address(module) : module,
     args: moduleArguments(spec, index, row),
-    ...(isMerge
-      ? await tools.mergedInputs(digest, () => mergedInput(outputs, tools))
-      : await ownInput(spec, index, row, address, tools.objects)),
+    ...(isMerge ? await mergedInputFor(lease, digest, outputs, tools) : await ownInput(spec, index, row, address, tools.objects)),
     framed: isMerge,
     inputDigest: digest,
     limits: spec.limits,

@@ -4,6 +4,10 @@ import { restrictTo } from '#runtime/objects/signed-url.ts';
 
 /** The downloads of an attempt name its device and its job, so that they are refused once the device has left the job's pools. */
 
+export function readerOf(device: string, job: string): string {
+  return `${device}.${job}`;
+}
+
 export function parseReader(reader: string): { readonly device: string; readonly job: string } {
   const [device = '', job = ''] = reader.split('.');
   return { device, job };
@@ -14,7 +18,7 @@ const last = new WeakMap<SignedRequest, { readonly reader: string; readonly requ
 
 /** Restricts every download in the command. Commands share parts, so nothing is changed in place. */
 export function restrictUrls(command: AttemptSpec, device: string): AttemptSpec {
-  const reader = `${device}.${command.job}`;
+  const reader = readerOf(device, command.job);
 
   function restrict(request: SignedRequest): SignedRequest {
     const known = last.get(request);

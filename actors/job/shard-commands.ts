@@ -4,8 +4,9 @@ import type { ShardInput } from '#contract/api/shard-reports.ts';
 import { hasAccess } from '#contract/jobs/job-access.ts';
 import { shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
-import { scopeOfJob } from '#contract/pools/pool-rules.ts';
+import { type PoolRules, scopeOfJob } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
+import type { Objects } from '#runtime/objects/objects.ts';
 import type { AppendedShard } from '#store/appended-shards.ts';
 import type { Lease } from '#store/claims.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -22,6 +23,8 @@ import { TableRows } from './table-rows.ts';
 
 /** A change of the tenant's cache time reaches the attempts of an open job after this time. */
 const TERMS_MS = 60_000;
+/** Attempts that start within this time share one read of the pools. */
+const RULES_MS = 1_000;
 
 export interface ShardCommandsArgs {
   readonly services: JobServices;
@@ -52,14 +55,25 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
   }
   const grant = createAccessGranter(services, clock);
   const terms = rememberSigned<DataTerms>(() => clock.now(), TERMS_MS);
-  const tools: CommandTools = {
-    objects,
+  const toolsWith = (presignGet: Objects['presignGet'], isRevocable: boolean): CommandTools => ({
+    objects: { ...objects, presignGet },
+    isRevocable,
     rowOf,
     shared: rememberSigned(() => clock.now()),
     mergedInputs: rememberSigned(() => clock.now()),
     smallOutputs: (range) => smallOutputs(store, job(), range),
     record: (object) => store.recordObjects([object], clock.wall()),
-  };
+  });
+  const presignGet: Objects['presignGet'] = (ref, ttlSeconds) => objects.presignGet(ref, ttlSeconds);
+  const [direct, revocable] = [toolsWith(presignGet, false), toolsWith(objects.presignRevocable ?? presignGet, true)];
+  const rules = rememberSigned<PoolRules>(() => clock.now(), RULES_MS);
+
+  /** Revocable URLs cost a request to the coordinator with S3, and a merge's list for each device. A grid without pools needs neither. */
+  async function toolsFor(isMerge: boolean): Promise<CommandTools> {
+    if (!isMerge && objects.presignRevocable === undefined) return direct;
+    const { admitted, bound } = await rules('', () => services.retrying(() => store.poolRules()));
+    return admitted.size + bound.size > 0 ? revocable : direct;
+  }
 
   async function readTerms(): Promise<DataTerms> {
     const scope = scopeOfJob(job());
@@ -80,11 +94,13 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
   return {
     async commandOf(lease, appended) {
       const isMerge = isMergeShard(job().spec, lease.index);
+      const tools = await toolsFor(isMerge);
       const common = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
       const command = job().spec.open === undefined ? common : await withAppended(common, appended, tools);
       command.terms = await terms('', readTerms);
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
-      return restrictUrls(await withCheckpoint({ store, objects, log, job: job(), trusted: isTrusted }, lease, command), lease.device);
+      const source = { store, objects: tools.objects, log, job: job(), trusted: isTrusted };
+      return restrictUrls(await withCheckpoint(source, lease, command), lease.device);
     },
     inputOf: async (index) => shardInputOf(job().spec, index, await rowOf(index).catch(() => null)),
     async removeDamagedInput(index, sha256) {

@@ -5,6 +5,7 @@ import { backoffMs } from '#runtime/actor/backoff.ts';
 import { messageOf } from '#runtime/errors.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { download, pause, type RetryPolicy, type Span } from '#runtime/net/resumable.ts';
+import { FOLLOWS_REDIRECTS } from '#runtime/objects/objects.ts';
 
 /** The context of an object transfer. URLs may be relative to `gridUrl`. */
 export interface Transfer extends Pick<RetryPolicy, 'signal' | 'after'> {
@@ -50,6 +51,17 @@ export function retryPolicy(transfer: Transfer): RetryPolicy {
   };
 }
 
+/** The coordinator may redirect to S3. `fetch` cannot follow that by itself, because it would stay on the pinned connection. */
+async function fetchSigned({ method, url, headers }: SignedRequest, gridUrl: string, signal: AbortSignal): Promise<Response> {
+  const target = new URL(url, gridUrl);
+  if (!url.startsWith('/')) return pinnedFetch(target, { method, headers, signal });
+  const response = await pinnedFetch(target, { method, headers: { ...headers, [FOLLOWS_REDIRECTS]: '1' }, signal, redirect: 'manual' });
+  const location = response.status >= 300 && response.status < 400 ? response.headers.get('location') : null;
+  if (location === null) return response;
+  await response.body?.cancel();
+  return pinnedFetch(new URL(location, target), { method, headers, signal });
+}
+
 /** Downloads a span of a stored object; see `download`. `what` names the object in errors. */
 export function storedBytes(
   { method, url, headers }: SignedRequest,
@@ -58,7 +70,7 @@ export function storedBytes(
   transfer: Transfer,
 ): AsyncGenerator<Uint8Array> {
   async function request(range: string, signal: AbortSignal, from: number): Promise<Response> {
-    const response = await pinnedFetch(new URL(url, transfer.gridUrl), { method, headers: { ...headers, range }, signal });
+    const response = await fetchSigned({ method, url, headers: { ...headers, range } }, transfer.gridUrl, signal);
     if (response.status !== 416 || from === span.start) await expectOk(response, what);
     return response;
   }

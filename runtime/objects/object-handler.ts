@@ -5,14 +5,14 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
 
 import { parseRange } from './byte-range.ts';
-import type { ObjectRef, Objects } from './objects.ts';
+import { FOLLOWS_REDIRECTS, type ObjectRef, type Objects, type SignedRequest } from './objects.ts';
 import type { SignedTarget, UrlSigner } from './signed-url.ts';
 
 /**
  * Serves signed URLs over HTTP.
  *
  *   PUT   200 {sha256, size, existed}; the body must be the object that the URL names; `existed` is false for a staged upload
- *   GET   200, or 206 for a range; 404 if the object does not exist
+ *   GET   200, or 206 for a range; 404 if the object does not exist; with `redirect`, 307 for a client that follows it
  *   HEAD  like GET without the body, with a GET URL
  *
  * Errors are JSON {code, message, path?, fix?} with the status from runtime/errors.ts. The exception is 416 for a range past the end,
@@ -22,6 +22,8 @@ import type { SignedTarget, UrlSigner } from './signed-url.ts';
 export interface ObjectHandlerOptions {
   readonly objects: Objects;
   readonly store: (source: AsyncIterable<Uint8Array>, expected: ObjectRef, area?: string) => Promise<{ ref: ObjectRef; existed: boolean }>;
+  /** The store's own URL of an object. */
+  readonly redirect?: (ref: ObjectRef) => Promise<SignedRequest>;
   readonly signer: UrlSigner;
   readonly onDefect: (error: unknown) => void;
 }
@@ -34,7 +36,7 @@ const DRAIN_BYTES = 4 * 1024 * 1024;
 
 const JSON_HEADERS = { 'content-type': 'application/json', 'cache-control': 'no-store' };
 
-export function createObjectHandler({ objects, store, signer, onDefect }: ObjectHandlerOptions) {
+export function createObjectHandler({ objects, store, redirect, signer, onDefect }: ObjectHandlerOptions) {
   async function put(request: IncomingMessage, response: ServerResponse, { area, ...ref }: SignedTarget): Promise<void> {
     const announced = request.headers['content-length'];
     if (announced !== undefined && Number(announced) > ref.size) {
@@ -52,7 +54,11 @@ export function createObjectHandler({ objects, store, signer, onDefect }: Object
     response.writeHead(200, JSON_HEADERS).end(JSON.stringify({ ...stored, existed }));
   }
 
-  async function get(request: IncomingMessage, response: ServerResponse, { sha256 }: ObjectRef): Promise<void> {
+  async function get(request: IncomingMessage, response: ServerResponse, { sha256, size }: ObjectRef): Promise<void> {
+    if (redirect !== undefined && request.method === 'GET' && request.headers[FOLLOWS_REDIRECTS] !== undefined) {
+      response.writeHead(307, { location: (await redirect({ sha256, size })).url, 'cache-control': 'no-store' }).end();
+      return;
+    }
     const found = await objects.head(sha256);
     if (found === null) throw missing(sha256);
     const range = parseRange(request.headers.range, found.size);

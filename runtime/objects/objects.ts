@@ -45,7 +45,12 @@ export interface Objects {
   promoteStaged(tenant: string, hashes: readonly string[]): Promise<void>;
   /** A request that reads exactly this object, whole or in ranges. */
   presignGet(ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest>;
+  /** Like `presignGet`, but usable only after `restrictTo`. Absent if `restrictTo` works on the requests of `presignGet`. */
+  readonly presignRevocable?: Objects['presignGet'];
 }
+
+/** The request header with which a client accepts a redirect to another origin. Released agents with a certificate pin cannot follow one. */
+export const FOLLOWS_REDIRECTS = 'x-corpgrid-redirect';
 
 export type ObjectReader = Pick<Objects, 'open' | 'head' | 'isQuarantined'>;
 

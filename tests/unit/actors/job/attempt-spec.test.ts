@@ -4,10 +4,12 @@ import { expect, it } from 'vitest';
 
 import { rememberSigned, attemptSpecOf } from '#actors/job/attempt-spec.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
+import { readInputLine } from '#contract/jobs/input-list.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
+import { createUrlSigner } from '#runtime/objects/signed-url.ts';
 import type { JobRow } from '#store/rows.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -32,6 +34,7 @@ it('a merge of thousands of outputs fits into a message, and its agent reads the
   const now = (): number => 0;
   const command = await attemptSpecOf(job, lease, outputs, {
     objects,
+    isRevocable: false,
     shared: rememberSigned(now),
     mergedInputs: rememberSigned(now),
     // Every other one was uploaded.
@@ -53,4 +56,33 @@ it('a merge of thousands of outputs fits into a message, and its agent reads the
   expect(parts.map(({ sha256, size }) => ({ sha256, size }))).toEqual(outputs);
   expect(parts.every((part, index) => (index % 2 === 0 ? part.bytes?.length === part.size : part.get?.method === 'GET'))).toBe(true);
   expect(sha256Hex(parts[42]?.bytes ?? new Uint8Array())).toBe(parts[42]?.sha256);
+});
+
+it('restricts the URLs in the list of a merge to each device that gets it', async () => {
+  const signer = createUrlSigner({ secret: new Uint8Array(32), baseUrl: () => '', clock: { now: () => 0, wall: () => 0 } });
+  const objects = { ...memoryObjects(), presignGet: async (ref: ObjectRef) => signer.sign('GET', ref, 60) };
+  const module = { sha256: '0'.repeat(64), size: 1 };
+  const spec = JobSpec.parse({ version: 1, name: 'sums', kind: 'wasm', module, shards: { count: SHARDS }, merge: { module } });
+  const job = { id: 'job', partition: 0, spec } as JobRow;
+  const outputs = Array.from({ length: SHARDS }, (_, index) => ({ sha256: String(index).padStart(64, '0'), size: MIB }));
+  const caches = { shared: rememberSigned<never>(() => 0), mergedInputs: rememberSigned<never>(() => 0) };
+  const tools = {
+    objects,
+    isRevocable: true,
+    ...caches,
+    rowOf: async () => null,
+    smallOutputs: async () => new Map(),
+    record: async () => {},
+  };
+  for (const device of ['one', 'two']) {
+    const lease = { job: job.id, partition: 0, index: SHARDS, shardId: 1, fence: { epoch: 1, seq: 1 }, device };
+    const { inputList } = await attemptSpecOf(job, lease, outputs, tools);
+    const list = await objects.open(inputList?.sha256 ?? '');
+    const lines = Buffer.concat((await list?.stream.toArray()) ?? [])
+      .toString()
+      .trim()
+      .split('\n');
+    const readers = lines.map((line) => signer.check('GET', readInputLine(line).get?.url ?? '').reader);
+    expect([readers.length, ...new Set(readers)]).toEqual([SHARDS, `${device}.job`]);
+  }
 });
