@@ -11,8 +11,12 @@ export interface Fleet {
   readonly pools: {
     /** Other keys than an admin's get the pools that admit their tenant. */
     list(): Promise<PoolSummary[]>;
-    /** `*` in `tenants` stands for all. @throws GridError CONFLICT if the pool exists */
-    create(name: string, options?: { readonly tenants?: readonly string[] }): Promise<PoolSummary>;
+    /**
+     * `*` in `tenants` stands for all. `restore` takes back the devices and enrolment tokens of a deleted pool of this name.
+     *
+     * @throws GridError CONFLICT if the pool exists, or has such members and `restore` is not set
+     */
+    create(name: string, options?: { readonly tenants?: readonly string[]; readonly restore?: boolean }): Promise<PoolSummary>;
     /** Replaces the tenants that the pool admits, or changes the `limits` of its devices; null removes a limit. */
     set(name: string, change: { readonly tenants?: readonly string[] } & Pick<PoolChange, 'limits'>): Promise<PoolSummary>;
     add(name: string, devices: readonly string[]): Promise<void>;
@@ -42,7 +46,7 @@ export function fleetOf(client: GridClient): Fleet {
   return {
     pools: {
       list: () => client.pools(),
-      create: (name, { tenants = [] } = {}) => client.createPool({ name, tenants: tenants as string[] }),
+      create: (name, { tenants = [], restore } = {}) => client.createPool({ name, tenants: tenants as string[], restore }),
       set: (name, change) => client.changePool(name, change as PoolChange),
       add: (name, devices) => changeDevices(name, 'add', devices),
       remove: (name, devices) => changeDevices(name, 'remove', devices),

@@ -9,7 +9,7 @@ import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { poolSummaries } from './pool-summaries.ts';
-import { noSuchPool, requirePools } from './require-pools.ts';
+import { noSuchPool, requireNoFormerMembers, requirePools } from './require-pools.ts';
 
 export interface PoolServiceArgs {
   readonly store: Store;
@@ -36,8 +36,9 @@ export class PoolService {
   }
 
   /** @throws GridError CONFLICT */
-  async create(name: string, tenants: readonly string[]): Promise<PoolSummary> {
+  async create(name: string, tenants: readonly string[], restore = false): Promise<PoolSummary> {
     const { store, clock } = this.#args;
+    if (!restore) await requireNoFormerMembers(store, name, clock.wall());
     if (!(await store.createPool(name, tenants, clock.wall()))) {
       throw new GridError('CONFLICT', `the pool ${name} exists`, {
         path: 'name',

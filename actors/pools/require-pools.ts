@@ -23,3 +23,28 @@ export async function requirePools(
   const missing = pools.find((pool) => !admitted.has(pool) && !before.includes(pool));
   if (missing !== undefined) throw noSuchPool(missing, 'pools');
 }
+
+const MAX_NAMED = 5;
+
+/**
+ * Devices and enrolment tokens keep the name of a deleted pool, so a new pool of that name would give them its tenants' data at once.
+ *
+ * @throws GridError CONFLICT if there are any
+ */
+export async function requireNoFormerMembers(
+  store: Pick<Store, 'poolRules' | 'listDevices' | 'listEnrolmentTokens'>,
+  pool: string,
+  at: number,
+): Promise<void> {
+  const [{ admitted }, devices, tokens] = await Promise.all([store.poolRules(), store.listDevices(), store.listEnrolmentTokens(at)]);
+  const members = [
+    ...devices.filter(({ state, pools }) => state !== 'revoked' && pools?.includes(pool)).map(({ name }) => `the device ${name}`),
+    ...tokens.filter(({ pools }) => pools?.includes(pool)).map(({ name }) => `the token ${name}`),
+  ];
+  if (admitted.has(pool) || members.length === 0) return;
+  const more = members.length > MAX_NAMED ? ` and ${members.length - MAX_NAMED} more` : '';
+  throw new GridError('CONFLICT', `a deleted pool ${pool} still has members: ${members.slice(0, MAX_NAMED).join(', ')}${more}`, {
+    path: 'restore',
+    fix: `add --restore to take them back, or choose another name. \`corpgrid pools remove ${pool} DEVICE\` takes a device out`,
+  });
+}

@@ -74,9 +74,10 @@ export function poolCommands(program: Command): void {
 
   withGrid(pools.command('create').argument('<name>').description('create a pool'))
     .option('--tenants <names>', TENANTS, 'none')
-    .action(async (name: string, options: GridOptions & { tenants: string }) => {
+    .option('--restore', 'take back the devices and enrolment tokens of a deleted pool of this name')
+    .action(async (name: string, options: GridOptions & { tenants: string; restore?: true }) => {
       const client = clientOf(options);
-      const pool = await client.createPool({ name, tenants: parseNames(options.tenants, 'none') });
+      const pool = await client.createPool({ name, tenants: parseNames(options.tenants, 'none'), restore: options.restore });
       if (options.json) printJson(pool);
       else await printAdmission(client, pool);
     });

@@ -21,6 +21,8 @@ export const NewPool = z.strictObject({
     error: 'none and any are reserved: choose a name such as finance-pcs',
   }),
   tenants: Tenants.default([]),
+  /** Takes back the devices and enrolment tokens of a deleted pool of this name. Without it, such a name is refused. */
+  restore: z.boolean().default(false),
 });
 export type NewPool = z.input<typeof NewPool>;
 

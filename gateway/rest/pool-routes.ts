@@ -16,7 +16,7 @@ export function poolRoutes(app: FastifyInstance, { tenants, pools }: GatewayArgs
   app.post('/api/pools', async (request, reply) => {
     requireAdmin(await authenticate(tenants, bearerOf(request)));
     const wanted = parse(NewPool, request.body ?? {});
-    return reply.code(201).send(await pools.create(wanted.name, wanted.tenants));
+    return reply.code(201).send(await pools.create(wanted.name, wanted.tenants, wanted.restore));
   });
 
   app.put('/api/pools/:name', async (request) => {

@@ -4,6 +4,7 @@
   import type { PoolSummary } from '#contract/api/pools.ts';
 
   import { useSession } from '../../app/context.ts';
+  import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
   import { namesOf } from '../../parts/name-list.ts';
   import TextField from '../../parts/TextField.svelte';
@@ -13,11 +14,12 @@
   const { http } = useSession();
 
   let name = $state('');
+  let restore = $state(false);
   let admitted = $state(untrack(() => pool?.tenants.join(', ') ?? ''));
 
   async function save(): Promise<void> {
     const tenants = namesOf(admitted);
-    await (pool === null ? http.createPool({ name: name.trim(), tenants }) : http.changePool(pool.name, { tenants }));
+    await (pool === null ? http.createPool({ name: name.trim(), tenants, restore }) : http.changePool(pool.name, { tenants }));
     onsaved();
     onclose();
   }
@@ -26,4 +28,5 @@
 <Form submit={pool ? 'Save' : 'Create the pool'} onsubmit={save} oncancel={onclose}>
   {#if pool === null}<TextField label="Name" name="name" hint="Lower-case letters, digits and hyphens." required maxlength={40} bind:value={name} />{/if}
   <TextField label="Admitted tenants" name="tenants" hint="Separated by commas, or * for all. To keep a tenant’s work in the pool, also set its pools under Tenants." bind:value={admitted} />
+  {#if pool === null}<CheckField label="Restore the devices and tokens of a deleted pool of this name" name="restore" bind:checked={restore} />{/if}
 </Form>
