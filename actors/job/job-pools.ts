@@ -9,10 +9,10 @@ import type { Store } from '#store/store.ts';
 const PATH = 'constraints.pools';
 
 /** @throws GridError FORBIDDEN for a pool that does not exist or gets none of the tenant's work */
-export async function checkPools(store: Pick<Store, 'poolRules'>, tenant: string, { constraints }: JobSpec): Promise<void> {
-  if (constraints?.pools === undefined) return;
+export async function checkPools(store: Pick<Store, 'poolRules'>, tenant: string, pools: readonly string[] | undefined): Promise<void> {
+  if (pools === undefined) return;
   const rules = await store.poolRules();
-  const [problem] = constraints.pools.flatMap((pool) => whyClosed(rules, pool, tenant) ?? []);
+  const [problem] = pools.flatMap((pool) => whyClosed(rules, pool, tenant) ?? []);
   if (problem === undefined) return;
   const open = [...rules.admitted.keys()].filter((pool) => whyClosed(rules, pool, tenant) === null);
   throw new GridError('FORBIDDEN', `${PATH}: ${problem}`, {

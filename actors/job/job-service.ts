@@ -187,7 +187,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     ...createOpenJobService(services, jobs, clock),
     async submit(submission, by) {
       // Not for a retry, which keeps its pools even if some have been closed to it since.
-      await checkPools(store, tenantOf(submission.spec, by), submission.spec);
+      await checkPools(store, tenantOf(submission.spec, by), submission.spec.constraints?.pools);
       return submit(submission, by);
     },
     async retry(job, id, by, failedOnly = false, changes = {}) {
@@ -214,6 +214,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       return submit({ id, spec }, by, inherited);
     },
     async environment(wanted, id, by) {
+      await checkPools(store, by.tenant, wanted.pools);
       // The id of a new build is a hash of `id` and of this number, which only has to differ between claims.
       let claims = 0;
       const resolver = { services, at: clock.wall(), random: () => (claims += 1), created: (build: string) => void jobs.created(build) };

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { createEnvironmentService } from '#actors/environments/environment-service.ts';
+import { PoolService } from '#actors/pools/pool-service.ts';
 import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
 import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -96,6 +97,27 @@ scenario('later jobs do not get what a revoked builder built, also after its bui
   expect((await grid.run()).state).toBe('done');
   expect(grid.builds).toEqual(['first', 'second']);
   expect(await grid.environments.list(null)).toMatchObject([{ state: 'ready', builder: second.id }]);
+});
+
+scenario('the environment of `run --local` is built in the pools of its job, and shared only with them', async (grid, stage) => {
+  const pools = new PoolService({ store: grid.store, devices: grid.refs.devices, clock: stage.host.clock });
+  await grid.addMachine('outside', true);
+  const { id } = await grid.addMachine('inside', true);
+  await grid.store.setBuilder(id, false);
+  await Promise.all([pools.create('a', ['default']).then(() => pools.add('a', [id])), stage.host.advance(1_000)]);
+  await grid.run();
+  const provide = (pool = 'a') =>
+    grid.jobService.environment({ environment: { conda: ['six'] }, platform: 'linux-x64', pools: [pool] }, 'local', SUBMITTER);
+  await expect(provide('typo')).rejects.toThrow('the pool typo does not exist');
+  expect((await provide()).order).toBeUndefined();
+  await stage.host.advance(15_000);
+  expect(grid.builds).toEqual(['outside']);
+
+  await grid.store.setBuilder(id, true);
+  await stage.host.advance(15_000);
+  const { build, order } = await provide();
+  expect([grid.builds, order?.tenant]).toEqual([['outside', 'inside'], 'default']);
+  expect((await grid.run({ constraints: { pools: ['a'] } })).environment?.build).toBe(build);
 });
 
 for (const source of ['its own build', 'the cache']) {

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 
+import { PoolService } from '#actors/pools/pool-service.ts';
 import { whyNotReused } from '#actors/job/explain-reuse.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
@@ -88,6 +89,15 @@ scenario('only new inputs run, wherever the old ones moved, and the earlier job 
   const third = await grid.run('3,1');
   expect(third).toMatchObject({ ran: [], outputs: ['result 3', 'result 1'], summary: { state: 'done', reused: 2, votes: 0 } });
   expect(third.receipts.map(({ leaf }) => leaf.reusedFrom)).toEqual([origins[2], { job: second.id, shard: 0 }]);
+});
+
+scenario('a result is reused only by a job with the same pools', async (grid, stage) => {
+  const pools = new PoolService({ store: grid.store, devices: grid.refs.devices, clock: stage.host.clock });
+  const join = (pool: string) => pools.create(pool, ['default']).then(() => pools.add(pool, [grid.first.id]));
+  await Promise.all([join('a').then(() => join('b')), stage.host.advance(1_000)]);
+  const ranIn = async (...names: string[]) => (await grid.run('1', names.length === 0 ? {} : { constraints: { pools: names } })).ran.length;
+  expect([await ranIn('a'), await ranIn(), await ranIn('b'), await ranIn('a', 'b')]).toEqual([1, 1, 1, 1]);
+  expect([await ranIn('a'), await ranIn('b', 'a')]).toEqual([0, 0]);
 });
 
 scenario('nothing is reused across tenants, commands, variables, numbers of cores, weaker quorums, or without `cache`', async (grid) => {
