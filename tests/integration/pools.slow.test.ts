@@ -35,8 +35,8 @@ function filesWithCanary(agent: string): string[] {
   return files.filter((file) => path.relative(grid.folder, file).includes(agent) && readFileSync(file).includes(CANARY));
 }
 
-async function chat(apiKey: string): Promise<Response> {
-  const body = JSON.stringify({ model: 'tiny', prompt: CANARY, max_tokens: 2 });
+async function chat(apiKey: string, model = 'tiny'): Promise<Response> {
+  const body = JSON.stringify({ model, prompt: CANARY, max_tokens: 2 });
   return fetch(`${grid.url}/v1/completions`, {
     method: 'POST',
     headers: { authorization: `Bearer ${apiKey}`, 'content-type': 'application/json' },
@@ -51,10 +51,11 @@ beforeAll(async () => {
   await cli('pools', 'create', 'finance', '--tenants', 'finance');
   await cli('tenants', 'set', 'finance', '--pools', 'finance');
   const { token } = JSON.parse(await cli('tokens', 'create', '--pool', 'finance', '--json')) as { token: string };
-  const model = path.join(grid.folder, 'tiny.gguf');
+  const [model, both] = [path.join(grid.folder, 'tiny.gguf'), path.join(grid.folder, 'both.gguf')];
   writeTinyLlama(model);
-  inside = await grid.startAgent('inside', { more: ['--token', token] });
-  outside = await grid.startAgent('outside', { models: [model], more: ['--site', 'finance'] });
+  writeTinyLlama(both, { seed: 2 });
+  inside = await grid.startAgent('inside', { models: [both], threads: 1, more: ['--token', token] });
+  outside = await grid.startAgent('outside', { models: [model, both], threads: 1, more: ['--site', 'finance'] });
   mkdirSync(path.join(grid.folder, 'work'));
   writeFileSync(path.join(grid.folder, 'work', 'payroll.csv'), CANARY);
 }, 180_000);
@@ -78,6 +79,36 @@ it('keeps a tenant’s files and prompts from a machine outside its pool, whatev
   expect(filesWithCanary('outside')).toEqual([]);
   expect(outside.output()).not.toContain(CANARY);
   await grid.client.control(bySite.id, 'cancel');
+});
+
+it('serves a tenant’s prompts and a job’s own calls of models only in their pools', SLOW, async () => {
+  const loadedOn = async (name: string) =>
+    (await grid.client.models()).flatMap((model) =>
+      model.name === name ? model.replicas.flatMap(({ device, state }) => (state === 'offered' ? [] : device)) : [],
+    );
+  for (const response of await Promise.all([1, 2, 3].map(() => chat(key, 'both')))) expect(response.status).toBe(200);
+  expect(await loadedOn('both')).toEqual([inside.device]);
+
+  // The tenant `lab` is not bound, so only the job's own pool keeps its call from the machine that has the model `tiny`.
+  await cli('pools', 'set', 'finance', '--tenants', 'finance,lab');
+  const { key: labKey } = await grid.client.createKey({ name: 'bob', tenant: 'lab', role: 'submitter' });
+  const lab = await connect({ url: grid.url, key: labKey });
+  const call = (model: string): string =>
+    `curl -s -o /dev/null -w '%{http_code} ' -H 'content-type: application/json' -d '${JSON.stringify({ model, prompt: CANARY, max_tokens: 2 })}' $OPENAI_BASE_URL/completions`;
+  const constraints = { power: 'any', owner: 'any', pools: ['finance'] } as const;
+  const job = await lab.run({
+    run: ['sh', '-c', `${call('both')}; ${call('tiny')}`],
+    workdir: false,
+    network: { grid: true },
+    constraints,
+  });
+  expect(await Promise.all((await job.results()).map((result) => result.text()))).toEqual(['200 503 ']);
+  expect([await loadedOn('both'), await loadedOn('tiny'), filesWithCanary('outside')]).toEqual([[inside.device], [], []]);
+  expect(outside.output()).not.toContain(CANARY);
+
+  expect((await chat(labKey)).status).toBe(200);
+  await cli('models', 'set', 'tiny', '--pools', 'finance');
+  expect((await chat(labKey)).status).toBe(503);
 });
 
 it('builds no environment outside the pool, and passes a job’s pools to the jobs that read its files', SLOW, async () => {

@@ -1,10 +1,13 @@
+import { inspect } from 'node:util';
+
 import { describe, expect, it } from 'vitest';
 
-import type { PoolService } from '#actors/pools/pool-service.ts';
+import { PoolService } from '#actors/pools/pool-service.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 
-import { ADDRESSES, POOLS, poolsGrid, type PoolsGrid, TENANTS } from './worlds/pools-world.ts';
+import { poolDice, POOLS, poolSeeds, TENANTS } from './worlds/pools-invariant.ts';
+import { ADDRESSES, poolsGrid, type PoolsGrid, SECRET } from './worlds/pools-world.ts';
 
 const only = (...pools: string[]): Partial<JobSpec> => ({ constraints: Constraints.parse({ pools }) });
 const devicesOf = (log: PoolsGrid['received'], job: string): string[] =>
@@ -27,51 +30,86 @@ async function withFinancePool(durationMs: number, test: (grid: PoolsGrid, membe
   await grid.end();
 }
 
-describe('device pools', () => {
-  it.each([1, 2, 3, 4, 5, 6])('keep every shard inside under random moves and failures: seed %i', { timeout: 60_000 }, async (seed) => {
-    const grid = await poolsGrid(seed, (random) => 5 + random ** 3 * 600);
-    const { chance, host, ids } = grid;
-    const pick = <T>(list: readonly T[]): T => list[Math.floor(chance() * list.length)] as T;
-    const some = (list: readonly string[]): string[] => list.filter(() => chance() < 0.55);
-    const changes: ((pools: PoolService) => Promise<unknown>)[] = [
-      (pools) => pools.add(pick(POOLS), [pick(ids)]),
-      (pools) => pools.remove(pick(POOLS), some(ids)),
-      (pools) => pools.changeDevice(pick(ids), { pools: [pick(POOLS)], trusted: chance() < 0.4 }),
-      (pools) => pools.change(pick(POOLS), { tenants: some(TENANTS) }),
-      (pools) => pools.bind(pick(TENANTS), some(POOLS)),
-      (pools) => (chance() < 0.4 ? pools.delete(pick(POOLS)) : pools.create(pick(POOLS), some(TENANTS))),
-    ];
-    const kinds: Partial<JobSpec>[] = [{}, { quorum: 2 }, { trust: { maxError: 0.01 } }, { checkpoint: { everySeconds: 1 } }];
-    for (const name of POOLS) await grid.admin((pools) => pools.create(name, some(TENANTS)));
-    const jobs: string[] = [];
-    for (let step = 0; step < 40; step++) {
-      const kind = { ...pick(kinds), ...(chance() < 0.3 && only(pick(POOLS))) };
-      if (step % 3 === 0) jobs.push(...[await grid.submit(pick(TENANTS), 40, kind).catch(() => [])].flat());
-      const [fault, agent, address] = [chance(), pick(grid.agents), pick(ADDRESSES)];
-      if (fault < 0.15) grid.network.cut(agent.id, 1);
-      else if (fault < 0.25) agent.crash(false);
-      else if (fault < 0.3) grid.coordinators.get(address)?.crash(false);
-      await grid.admin(pick(changes));
-      agent.start();
-      if (grid.coordinators.get(address)?.process.state === 'dead') grid.startCoordinator(address);
-      await host.advance(chance() * 900);
-    }
-    await host.advance(5_000);
-    for (const name of POOLS) {
-      await grid.admin((pools) => pools.create(name, []));
-      await grid.admin((pools) => pools.change(name, { tenants: ['*'] }));
-      await grid.admin((pools) => pools.add(name, ids));
-    }
-    for (const tenant of TENANTS) await grid.admin((pools) => pools.bind(tenant, []));
-    await grid.untilEnded(jobs);
-    expect(grid.violations.list).toEqual([]);
-    expect(grid.received.length).toBeGreaterThan(100);
-    // A job with `maxError` fails if its pools have too few devices to reach it.
-    for (const job of jobs.filter((one) => grid.stateOf(one) !== 'done')) {
-      expect(grid.tables.jobs.get(job)?.row.reason ?? (await why(grid, job))).toContain('target unreachable');
-    }
-    await grid.end();
+/** Long enough to be running when a device must have stopped it. */
+const LONG_MS = 60_000;
+
+/** Returns the kinds of work that devices have received. */
+async function playJobs(seed: number): Promise<ReadonlySet<string>> {
+  const grid = await poolsGrid(seed, (random, spec) => {
+    if (spec?.secrets !== undefined) return LONG_MS;
+    return spec?.checkpoint === undefined ? 5 + random ** 3 * 600 : 4_000;
   });
+  const { host, ids, module } = grid;
+  const { chance, pick, some, changes } = poolDice(seed, ids);
+  const kinds: [shards: number, fields: object][] = [
+    [40, {}],
+    [20, { merge: { module } }],
+    [20, { quorum: 2 }],
+    [20, { trust: { maxError: 0.01 } }],
+    [4, { checkpoint: { everySeconds: 1 } }],
+    [1, { run: ['work'], environment: { conda: ['six'] } }],
+    [1, { run: ['work'], secrets: [SECRET] }],
+    [10, { run: ['work'], network: { grid: true } }],
+  ];
+  for (const name of POOLS) await grid.admin((pools) => pools.create(name, some(TENANTS)));
+  const jobs: string[] = [];
+  for (let step = 0; step < 40; step++) {
+    // Every kind gets its turn.
+    const [shards, kind] = kinds[(seed + (step >> 1)) % kinds.length] ?? expect.unreachable();
+    const fields = { ...kind, ...(chance() < 0.3 && only(pick(POOLS))) };
+    if (step % 2 === 0) jobs.push(...[await grid.submit(pick(TENANTS), shards, fields).catch(() => [])].flat());
+    const [fault, agent, address] = [chance(), pick(grid.agents), pick(ADDRESSES)];
+    if (fault < 0.15) grid.network.cut(agent.id, 1);
+    else if (fault < 0.25) agent.crash(false);
+    else if (fault < 0.3) grid.coordinators.get(address)?.crash(false);
+    await grid.admin(pick(changes));
+    agent.start();
+    if (grid.coordinators.get(address)?.process.state === 'dead') grid.startCoordinator(address);
+    await host.advance(chance() * 900);
+  }
+  await host.advance(LONG_MS);
+  for (const name of POOLS) {
+    await grid.admin((pools) => pools.create(name, [], true));
+    await grid.admin((pools) => pools.change(name, { tenants: ['*'] }));
+    await grid.admin((pools) => pools.add(name, ids));
+  }
+  for (const tenant of TENANTS) await grid.admin((pools) => pools.bind(tenant, []));
+  for (const id of ids.slice(0, 2)) await grid.admin((pools) => pools.changeDevice(id, { trusted: true }));
+  await grid.untilEnded(jobs);
+  expect(grid.violations.list).toEqual([]);
+  expect(grid.received.length).toBeGreaterThan(20);
+  // A job with `maxError` fails if its pools have too few devices to reach it, and a simulated builder makes no valid archive.
+  for (const job of jobs.filter((one) => grid.stateOf(one) !== 'done')) {
+    expect(grid.tables.jobs.get(job)?.row.reason ?? (await why(grid, job))).toMatch(/target unreachable|delivered an invalid archive/);
+  }
+  await grid.end();
+  return grid.kinds;
+}
+
+describe('device pools', () => {
+  const seeds = poolSeeds(6);
+
+  it('keep every kind of attempt inside under random moves and failures', { timeout: seeds.length * 30_000 }, async () => {
+    const kinds = new Set<string>();
+    const failures: string[] = [];
+    for (const seed of seeds) {
+      for (const kind of await playJobs(seed).catch((error: unknown) => (failures.push(`seed ${seed}: ${inspect(error)}`), [])))
+        kinds.add(kind);
+    }
+    expect(failures).toEqual([]);
+    expect([...kinds].sort()).toEqual(['arbiter', 'build', 'checkpoint', 'merge', 'model key', 'secrets', 'vote']);
+  });
+
+  it('stop a job with secrets on a device that loses its trust', () =>
+    withFinancePool(60_000, async (grid, [first, second]) => {
+      await grid.admin((pools) => pools.changeDevice(first, { trusted: true }));
+      const job = await grid.submit('finance', 1, { run: ['work'], secrets: [SECRET] });
+      await grid.host.advance(6_000);
+      await grid.admin((pools) => pools.changeDevice(first, { trusted: false }));
+      await grid.admin((pools) => pools.changeDevice(second, { trusted: true }));
+      await grid.untilEnded([job]);
+      expect([devicesOf(grid.received, job), devicesOf(grid.computed, job)]).toEqual([[first, second], [second]]);
+    }));
 
   it.each(['connected', 'disconnected'])('stop the running shards of a device that leaves while it is %s', (state) =>
     withFinancePool(60_000, async (grid, [leaver, stayer]) => {
@@ -109,7 +147,7 @@ describe('device pools', () => {
   it('borrow no trusted device, and say so', () =>
     withFinancePool(20, async (grid, members) => {
       await grid.host.advance(6_000);
-      const job = await grid.submit('finance', 1, { trust: { maxError: 0.000_001 } });
+      const job = await grid.submit('finance', 1, { trust: { maxError: 0.000_01 } });
       await grid.untilEnded([job]);
       expect(grid.tables.jobs.get(job)?.row.reason).toContain('a trusted device would reach it; only devices in the pool a count');
       expect(devicesOf(grid.received, job)).toEqual(members);
@@ -123,6 +161,22 @@ describe('device pools', () => {
       expect(devicesOf(grid.received, bound)).toEqual([]);
       expect(devicesOf(grid.received, other).filter((device) => members.includes(device))).toEqual([]);
       expect(await why(grid, bound)).toBe('no device can take it now, because the pool a does not exist: of 6, 6 are outside the pool a');
+    }));
+
+  it('take back the members of a deleted one only on request', () =>
+    withFinancePool(20, async (grid, members) => {
+      await grid.store.createEnrolmentToken({ hash: 'old', name: 'old', uses: 1, expiresAt: Infinity, createdAt: 0, pools: ['b'] });
+      await grid.admin((pools) => pools.delete('a'));
+      const create = (name: string) =>
+        grid.request(({ refs }) =>
+          refs ? new PoolService({ ...grid, devices: refs.allDevices, clock: grid.host.clock }).create(name, ['*']) : undefined,
+        );
+      await expect(create('a')).rejects.toThrow(`a deleted pool a still has members: the device ${members[0]}, the device ${members[1]}`);
+      await expect(create('b')).rejects.toThrow('still has members: the token old');
+      expect(await grid.admin((pools) => pools.create('a', ['finance'], true))).toBe(true);
+      const job = await grid.submit('finance', 20);
+      await grid.untilEnded([job]);
+      expect([grid.stateOf(job), devicesOf(grid.received, job)]).toEqual(['done', members]);
     }));
 
   it('pass from a job to the jobs that read its outputs', () =>

@@ -75,6 +75,8 @@ export interface AgentWorld {
   /** The grid's public key. */
   readonly serverKey: string;
   readonly address: () => string;
+  /** Replace those of a plain WASM machine; `features` are added. */
+  readonly capabilities?: Partial<Capabilities>;
   readonly attempt: Omit<AttemptWorld, 'onObeyed' | 'files'>;
   readonly onObeyed: (agent: SimulatedAgent, command: AttemptSpec) => void;
   /** Called when the grid has accepted this vote as durable, or refused it. The agent then no longer resends it on its own. */
@@ -122,7 +124,7 @@ export class SimulatedAgent {
 
   start(): void {
     if (this.#life !== null) return;
-    const { host, network, serverKey, address, random } = this.#world;
+    const { host, network, serverKey, address, random, capabilities: own = {} } = this.#world;
     this.#lives += 1;
     const process = virtualProcess(host, this.id, this.#world.drift?.());
     const system = createSystem({ name: `${this.id}.${this.#lives}`, host: process.host });
@@ -133,10 +135,10 @@ export class SimulatedAgent {
       actor: sessionActor,
       restart: 'permanent',
       args: {
-        capabilities: CAPABILITIES,
+        capabilities: { ...CAPABILITIES, ...own, features: [...(CAPABILITIES.features ?? []), ...(own.features ?? [])] },
         vitals: VITALS,
         watchVitals: () => () => undefined,
-        readLoad: () => ({ load: 0, memoryFreeBytes: CAPABILITIES.memoryBytes }),
+        readLoad: () => ({ load: 0, memoryFreeBytes: own.memoryBytes ?? CAPABILITIES.memoryBytes }),
         key: this.key,
         gridUrl: () => 'http://grid',
         epochs: this.#openEpochs(process),

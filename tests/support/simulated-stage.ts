@@ -22,9 +22,13 @@ interface Run {
   readonly sink: GenerationSink;
   position: number;
   readonly end: number;
+  /** The sampling seed of its request. */
+  readonly seed: number;
 }
 
 const STEP_MS = 10;
+/** A row starts at its request's seed times this, so that each stage can tell whose data it has. */
+const SEED_UNIT = 1_000;
 const LOAD_MS = 100;
 const ROUTE_TIMEOUT_MS = 5_000;
 const PROOF = { engine: 'simulated cpu', prompt: 'a'.repeat(64) };
@@ -36,6 +40,7 @@ const PROOF = { engine: 'simulated cpu', prompt: 'a'.repeat(64) };
 export class SimulatedStage {
   readonly #options: Options;
   readonly #faults: StageFaults;
+  readonly #onRow: (seed: number) => void;
   readonly #runs: Run[] = [];
   #state: 'absent' | 'loading' | 'ready' = 'absent';
   #reader: FrameReader | undefined;
@@ -44,7 +49,8 @@ export class SimulatedStage {
   #flight: { readonly run: Run; readonly timer: { cancel(): void } } | undefined;
   readonly model: InferenceHost;
 
-  constructor(options: Options, faults: StageFaults) {
+  constructor(options: Options, faults: StageFaults, onRow: (seed: number) => void = () => {}) {
+    this.#onRow = onRow;
     this.#options = options;
     this.#faults = faults;
     const state = (): string => this.#state;
@@ -62,7 +68,8 @@ export class SimulatedStage {
       load: () => this.#load(),
       unload: async () => this.#exit('unloaded'),
       useThreads() {},
-      generate: ({ request }, sink) => this.#begin({ sink, position: request.resume?.tokens.length ?? 0, end: request.sampling.maxTokens }),
+      generate: ({ request }, sink) =>
+        this.#begin({ sink, position: request.resume?.tokens.length ?? 0, end: request.sampling.maxTokens, seed: request.sampling.seed }),
       compute: ({ task }, sink) => {
         const gaps = task.kind === 'audit' ? [...task.tokens.map((token, position) => Math.abs(token - position) * 10), 0] : [];
         options.host.scheduler.after(STEP_MS, () => {
@@ -103,6 +110,7 @@ export class SimulatedStage {
     if (routeOf(frame) !== writer?.route) return;
     try {
       const [row = 0] = this.#reader?.read(frame)?.rows ?? [];
+      if (row >= SEED_UNIT) this.#onRow(Math.floor(row / SEED_UNIT));
       const value = row + slice.layers.to - slice.layers.from + Number(this.#faults.lies === true);
       host.scheduler.after(STEP_MS, () => {
         if (this.#writer !== writer) return;
@@ -140,7 +148,7 @@ export class SimulatedStage {
       this.#options.onRouteFailure({ route, code: 'ROUTE_SILENT', reason: 'no frame came back' });
     });
     this.#flight = { run, timer };
-    this.#send(0);
+    this.#send(run.seed * SEED_UNIT);
   }
 
   #sample(value: number): void {
@@ -148,7 +156,7 @@ export class SimulatedStage {
     timer?.cancel();
     this.#flight = undefined;
     if (run !== undefined && this.#remove(run)) {
-      const token = run.position + value - this.#options.slice.modelLayers;
+      const token = run.position + value - run.seed * SEED_UNIT - this.#options.slice.modelLayers;
       run.sink.tokens(run.position++, [token], `${token} `);
       if (run.position < run.end) this.#runs.push(run);
       else run.sink.ended({ outcome: 'length', promptTokens: 1, completionTokens: run.end, retryable: false, proof: PROOF });

@@ -31,19 +31,22 @@ import type { GridError } from '#runtime/errors.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
-import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
 import { createMemoryDatabase } from '#store/memory/memory-store.ts';
 
 import { inventHeader } from './gguf/invented-header.ts';
 import { memoryObjects } from './memory-objects.ts';
 import { SimulatedCoordinator } from './simulated-coordinator.ts';
+import { simulatedEngine } from './simulated-engine.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStage, type StageFaults } from './simulated-stage.ts';
 
 /** Real coordinators, links and agent actors in virtual time, with a stored model of 32 layers and 4.5 GiB whose stages are simulated. */
 
 const MODEL = 'large';
+/** A second model, which machines can offer whole. */
+export const WHOLE_MODEL = 'small';
 const LAYERS = 32;
 const DOWNLOAD_MS = 1_000;
 const ASK = { timeoutMs: 20_000 };
@@ -58,6 +61,18 @@ export interface MachineOptions {
   readonly at?: string;
   /** Its agent knows nothing of stages. */
   readonly isOld?: boolean;
+  readonly offersWhole?: boolean;
+}
+
+/** Sees every command that reaches a machine, and the sampling seed of each row that its stage computes. */
+export interface Watcher {
+  received(machine: Machine, message: ToAgent): void;
+  computed(machine: Machine, seed: number): void;
+}
+
+interface StreamOptions extends Partial<Pick<GenerationArgs, 'quorum' | 'notOn' | 'tenant' | 'model' | 'pools' | 'priority'>> {
+  readonly at?: string;
+  readonly seed?: number;
 }
 
 export interface Stream {
@@ -103,12 +118,14 @@ export class Machine {
 
   start(): void {
     const { network, key: gridKey, random, crashes } = this.#world;
-    const { gib = 2.2, site, isOld = false } = this.#options;
+    const { gib = 2.2, site, isOld = false, offersWhole = false } = this.#options;
     const process = virtualProcess(this.#world.host, this.name);
     const { host } = process;
+    const file = { sha256: 'c'.repeat(64), size: 1 };
+    const whole = offersWhole ? [{ name: WHOLE_MODEL, contextSize: 512 }] : [];
     const capabilities: Capabilities = {
       agentVersion: 'simulated', hostname: this.name, os: 'linux', arch: 'x64', cores: 2, memoryBytes: Math.round(gib * 1024 ** 3), slots: 0,
-      kinds: ['inference'], gpus: [], models: [], ...(site && { site }),
+      kinds: ['inference'], gpus: [], models: whole.map((one) => ({ ...one, ...file })), ...(site && { site }),
       features: ['generation-2', 'drain', 'receipts', 'load-plans', ...(isOld ? [] : [STAGES])],
     }; // prettier-ignore
     const slices = (): CachedSlice[] => this.downloads.filter((one) => one !== 'whole');
@@ -125,7 +142,7 @@ export class Machine {
       },
     };
     const start = async (options: ConstructorParameters<typeof SimulatedStage>[0]): Promise<SimulatedStage> => {
-      const stage = new SimulatedStage(options, this.faults);
+      const stage = new SimulatedStage(options, this.faults, (seed) => this.#world.watcher?.computed(this, seed));
       this.stages.push(stage);
       return stage;
     };
@@ -135,7 +152,8 @@ export class Machine {
       watchVitals: () => () => {}, readLoad: () => ({ load: 0, memoryFreeBytes: 0 }), onRefused() {}, onState() {},
       epochs: { all: () => ({}) }, journal: { pending: () => [], tidy: async () => {} },
       modelArgs: {
-        host, offered: [], gpus: { gpus: [], uses: [], deviceFor: () => PROCESSOR }, files: () => files, gridUrl: () => 'http://grid',
+        host, offered: whole.map((one) => ({ ...one, file, engine: simulatedEngine(host) })),
+        gpus: { gpus: [], uses: [], deviceFor: () => PROCESSOR }, files: () => files, gridUrl: () => 'http://grid',
         signatory: { device: this.id, key: this.#key }, sequences: 4, log: silent,
         stages: isOld ? undefined : { stock: new StageStore(slices().reverse()), start },
       },
@@ -145,6 +163,7 @@ export class Machine {
           connect: () => network.dial(process, this.at),
           decode: (raw) => {
             const message = readToAgent(raw);
+            this.#world.watcher?.received(this, message);
             this.commands.add(message.type);
             if (message.type === 'frame') this.frames += 1;
             return message;
@@ -171,22 +190,32 @@ export class Machine {
 }
 
 export class SplitWorld {
-  readonly host = virtualHost(1);
-  readonly network = new SimulatedNetwork(this.host);
+  readonly host: VirtualHost;
+  readonly network: SimulatedNetwork;
   readonly random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(this.host.random() * 256));
-  readonly key = generateKeyPair(this.random);
+  readonly key: KeyPair;
   readonly crashes: unknown[] = [];
   readonly machines: Machine[] = [];
+  watcher: Watcher | undefined;
+  readonly #auditShare: number;
   readonly #database = createMemoryDatabase({ randomBytes: this.random });
+  readonly tables = this.#database.tables;
   readonly store = this.#database.connect().store;
   readonly #objects = memoryObjects();
   readonly #coordinators = new Map<string, SimulatedCoordinator>();
   readonly #answers = new Map<SimulatedCoordinator, AnswersRef>();
   #starts = 0;
 
+  constructor(seed: number, auditShare: number) {
+    this.host = virtualHost(seed);
+    this.network = new SimulatedNetwork(this.host);
+    this.key = generateKeyPair(this.random);
+    this.#auditShare = auditShare;
+  }
+
   /** Runs a test. No actor may crash in it. */
-  static async run(test: (world: SplitWorld) => Promise<void>): Promise<void> {
-    const world = new SplitWorld();
+  static async run(test: (world: SplitWorld) => Promise<void>, { seed = 1, auditShare = 0 } = {}): Promise<void> {
+    const world = new SplitWorld(seed, auditShare);
     const { sha256: rangeTable } = world.#objects.keep(Uint8Array.of(1));
     const row = { name: MODEL, sha256: 'b'.repeat(64), size: 4.5 * 1024 ** 3, chunks: rangeTable, header: inventHeader(), adapter: null };
     await world.store.storeModel({ ...row, contextSize: 512, source: 'invented', createdAt: 1 });
@@ -249,14 +278,14 @@ export class SplitWorld {
     return work;
   }
 
-  async model(at = 'one'): Promise<FoundModel> {
-    const found = await this.wait(this.#refs(at).allModels.find(MODEL, ASK));
+  async model(at = 'one', name = MODEL): Promise<FoundModel> {
+    const found = await this.wait(this.#refs(at).allModels.find(name, ASK));
     if (found === null) throw new Error('the model is unknown');
     return found;
   }
 
-  async configure(change: Parameters<typeof configureModel>[2], settleMs = 50): Promise<void> {
-    await this.wait(configureModel({ store: this.store, models: this.#refs('one').allModels }, MODEL, change));
+  async configure(change: Parameters<typeof configureModel>[2], settleMs = 50, name = MODEL): Promise<void> {
+    await this.wait(configureModel({ store: this.store, models: this.#refs('one').allModels }, name, change));
     await this.host.advance(settleMs);
   }
 
@@ -298,10 +327,11 @@ export class SplitWorld {
     return { isDrained: async () => ref !== null && (await this.wait(ref.summary(undefined, ASK))).drained === true };
   }
 
-  async stream(tokens: number, { at = 'one', quorum = 1, notOn = [] as string[], tenant = 'default' } = {}): Promise<Stream> {
-    const { pool, model } = await this.model(at);
+  async stream(tokens: number, options: StreamOptions = {}): Promise<Stream> {
+    const { at = 'one', quorum = 1, notOn = [], tenant = 'default', model: name = MODEL, seed = 1, pools, priority = 0 } = options;
+    const { pool, model } = await this.model(at, name);
     const stream: Stream = { id: randomUUID(), text: '' };
-    const request = { prompt: 'Count', sampling: { maxTokens: tokens, temperature: 0, topP: 1, seed: 1, stop: [] } };
+    const request = { prompt: 'Count', sampling: { maxTokens: tokens, temperature: 0, topP: 1, seed, stop: [] } };
     const sink: GenerationArgs['sink'] = {
       started() {},
       text: (text) => void (stream.text += text),
@@ -312,7 +342,9 @@ export class SplitWorld {
     const usage = { tenant, apiKey: 'key' };
     this.#generate(at, {
       generation: stream.id,
-      model: MODEL,
+      model: name,
+      pools,
+      priority,
       modelFile: model.sha256,
       pool,
       work: { request },
@@ -342,7 +374,7 @@ export class SplitWorld {
       system.spawn({
         actor: answersActor,
         restart: 'permanent',
-        args: { services, auditShare: 0, coin: auditCoin, randomId: randomUUID, generate },
+        args: { services, auditShare: this.#auditShare, coin: auditCoin, randomId: randomUUID, generate },
       });
     this.#answers.set(coordinator, answers);
     const { usageLog } = this.#refs(at);

@@ -1,8 +1,13 @@
 import { PoolService } from '#actors/pools/pool-service.ts';
+import { readAttemptKey } from '#actors/tenant/attempt-key.ts';
+import { Credentials } from '#contract/agent/access-order.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { commandsOf, type AttemptSpec } from '#contract/agent/link/commands.ts';
-import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { ENVIRONMENT_BUILDS } from '#contract/environments/environment-request.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { createRecipient } from '#runtime/identity/encryption.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import { seededRandom } from '#runtime/simulation/random.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { createMemoryDatabase } from '#store/memory/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
@@ -10,24 +15,18 @@ import { buildModule } from '#tests/support/module-builder.ts';
 import { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 import { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 import { SimulatedNetwork } from '#tests/support/simulated-network.ts';
+import { testVault } from '#tests/support/test-vault.ts';
 
+import { PoolHistory, TENANTS, type Work } from './pools-invariant.ts';
 import { Violations } from './world.ts';
 
-export const POOLS = ['a', 'b', 'c'];
-export const TENANTS = ['finance', 'sales', 'lab'];
 export const ADDRESSES = ['grid-1', 'grid-2'];
-/** A command that was sent before a change may arrive this much later. */
-const TRANSIT_MS = 300;
-/** A coordinator that has not confirmed a change polls for it. */
-const UNCONFIRMED_MS = 6_000;
+export const SECRET = 'TOKEN';
+/** A device may be disconnected for this long before it learns that it must stop an attempt. */
+const STOP_MS = 30_000;
 
-type Allows = (device: string, tenant: string, only: readonly string[] | undefined) => boolean;
-
-/**
- * Two coordinators and six devices, with the invariant of pools: a command reaches a device only if the stored pools allow that, or did
- * before a change that has not been confirmed yet.
- */
-export async function poolsGrid(seed: number, durationMs: (random: number) => number) {
+/** Two coordinators and six devices, of which two are trusted and three are builders. Every command and result is checked against the pools. */
+export async function poolsGrid(seed: number, durationMs: (random: number, spec: JobSpec | undefined) => number) {
   const host = virtualHost(seed, { isolated: true });
   const random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(host.random() * 256));
   const violations = new Violations();
@@ -37,29 +36,57 @@ export async function poolsGrid(seed: number, durationMs: (random: number) => nu
   const [network, objects, key] = [new SimulatedNetwork(host), memoryObjects(), generateKeyPair(random)];
   const module = objects.keep(buildModule());
   const coordinators = new Map<string, SimulatedCoordinator>();
-  const former: { readonly allows: Allows; until: number }[] = [];
+  const history = new PoolHistory(tables, host.clock);
   const received: { device: string; job: string }[] = [];
   const computed: { device: string; job: string }[] = [];
+  /** The kinds of work that devices have received. */
+  const kinds = new Set<string>();
+  const recipient = createRecipient();
+  const capabilities: Partial<Capabilities> = {
+    kinds: ['wasm', 'process'],
+    memoryBytes: 8e9,
+    features: [PROCESS_TREE, ENVIRONMENT_BUILDS],
+    access: { hosts: [], folders: [], encryptionKey: recipient.publicKey },
+  };
   let [lives, jobs] = [0, 0];
 
-  /** The rule of docs/pools.md on a copy of the tables, written without the product's function. */
-  function stored(): Allows {
-    const [admitted, bound] = [new Map(tables.pools), new Map(tables.poolBindings)];
-    const members = new Map(Array.from(tables.devices, ([id, { row }]) => [id, row.pools ?? []]));
-    return (device, tenant, only) => {
-      const limits = [bound.get(tenant), only].filter((limit) => limit !== undefined);
-      const own = members.get(device) ?? [];
-      const open = own.filter((pool) => [tenant, '*'].some((name) => admitted.get(pool)?.includes(name)));
-      return own.length === 0 ? limits.length === 0 : open.some((pool) => limits.every((limit) => limit.includes(pool)));
-    };
+  function workOf(job: string): Work {
+    const { tenant = '', spec } = tables.jobs.get(job)?.row ?? {};
+    // A build stays in the pools of the job that waits for it.
+    const asker = [...tables.jobs.values()].find(({ row }) => row.spec.environmentBuild?.job === job)?.row.spec;
+    return { tenant, only: (asker ?? spec)?.constraints?.pools, hasSecrets: spec?.secrets !== undefined };
   }
 
-  function check(device: string, { job, shard }: AttemptSpec): void {
-    const { tenant = '', spec } = tables.jobs.get(job)?.row ?? {};
-    const states = [stored(), ...former.flatMap(({ allows, until }) => (host.clock.now() <= until ? allows : []))];
+  function check(device: string, { job, shard, checkpoint, framed, process }: AttemptSpec): void {
+    const work = workOf(job);
     received.push({ device, job });
-    if (!states.some((allows) => allows(device, tenant, spec?.constraints?.pools)))
-      violations.add(`${device} got shard ${shard} of ${job} of the tenant ${tenant} from outside its pools`);
+    if (!history.allows(device, work))
+      violations.add(`${device} got shard ${shard} of ${job} from outside its pools: ${JSON.stringify(work)}`);
+    const { spec } = tables.jobs.get(job)?.row ?? {};
+    const isFurtherVote = tables.jobs.get(job)?.votes.some(({ index }) => index === shard) === true;
+    const isArbiter = isFurtherVote && spec?.trust !== undefined && tables.devices.get(device)?.row.trusted === true;
+    const facts = {
+      vote: isFurtherVote,
+      arbiter: isArbiter,
+      checkpoint: checkpoint?.from,
+      merge: framed,
+      build: spec?.build,
+      secrets: spec?.secrets,
+    };
+    for (const [kind, fact] of Object.entries(facts)) if (fact !== undefined && fact !== false) kinds.add(kind);
+    if (spec?.network?.grid !== true) return;
+    kinds.add('model key');
+    const text = recipient.decrypt(process?.access?.credentials ?? new Uint8Array(), job) ?? '';
+    const claims = readAttemptKey(Credentials.parse(JSON.parse(text)).modelKey ?? '', key);
+    if (claims?.tenant !== work.tenant || claims.pools?.join() !== work.only?.join())
+      violations.add(`the model key of ${job} has other pools`);
+  }
+
+  function compute(device: string, { job, shard }: AttemptSpec): Uint8Array {
+    computed.push({ device, job });
+    if (!history.allows(device, workOf(job), STOP_MS)) violations.add(`${device} finished shard ${shard} of ${job}, which it had to stop`);
+    // Some outputs are uploaded.
+    return new TextEncoder().encode(`${job} ${shard}`.repeat(shard % 8 === 7 ? 200 : 1));
   }
 
   function startCoordinator(address: string): void {
@@ -74,11 +101,11 @@ export async function poolsGrid(seed: number, durationMs: (random: number) => nu
   const agents = Array.from({ length: 6 }, (_, n) => {
     const id = `dev-${String(n).padStart(10, '0')}`;
     return new SimulatedAgent(id, generateKeyPair(random), {
-      host, network, random, serverKey: key.publicKey, onObeyed() {}, onSettled() {}, onEnd() {},
+      host, network, random, capabilities, serverKey: key.publicKey, onObeyed() {}, onSettled() {}, onEnd() {},
       address: () => ADDRESSES[n % 2] ?? '',
       attempt: {
-        compute: ({ job, shard }) => (computed.push({ device: id, job }), new TextEncoder().encode(`${job} ${shard}`)),
-        durationMs: () => durationMs(host.random()),
+        compute: (command) => compute(id, command),
+        durationMs: ({ job }) => durationMs(host.random(), tables.jobs.get(job)?.row.spec),
         upload: async (bytes, put) => objects.upload(bytes, put),
       },
       onMessage(_agent, message) {
@@ -87,9 +114,18 @@ export async function poolsGrid(seed: number, durationMs: (random: number) => nu
     }); // prettier-ignore
   });
   for (const [n, { id, key: own }] of agents.entries()) {
-    await store.createEnrolmentToken({ hash: id, name: id, uses: 1, expiresAt: Infinity, createdAt: 0, trusted: n % 3 === 0 });
+    await store.createEnrolmentToken({
+      hash: id,
+      name: id,
+      uses: 1,
+      expiresAt: Infinity,
+      createdAt: 0,
+      trusted: n % 3 === 0,
+      builder: n % 2 === 0,
+    });
     await store.enrol(id, { id, name: id, publicKey: own.publicKey }, 1);
   }
+  for (const tenant of TENANTS) await testVault(store).set({ tenant, name: SECRET, updatedAt: 0, updatedBy: 'admin' }, 'a secret value');
   for (const address of ADDRESSES) startCoordinator(address);
   for (const agent of agents) agent.start();
   await host.advance(3_000);
@@ -110,24 +146,17 @@ export async function poolsGrid(seed: number, durationMs: (random: number) => nu
   }
 
   /** Returns whether the change was confirmed. */
-  async function admin(change: (pools: PoolService) => Promise<unknown>): Promise<boolean> {
-    const before = { allows: stored(), until: Infinity };
-    former.push(before);
-    const changing = request(({ refs }) =>
-      refs ? change(new PoolService({ store, devices: refs.allDevices, clock: host.clock })) : undefined,
+  function admin(change: (pools: PoolService) => Promise<unknown>): Promise<boolean> {
+    return history.change(() =>
+      request(({ refs }) => (refs ? change(new PoolService({ store, devices: refs.allDevices, clock: host.clock })) : undefined)),
     );
-    const isConfirmed = await changing.then(
-      () => true,
-      () => false,
-    );
-    before.until = host.clock.now() + (isConfirmed ? TRANSIT_MS : UNCONFIRMED_MS);
-    return isConfirmed;
   }
 
-  async function submit(tenant: string, count: number, changes: Partial<JobSpec> = {}): Promise<string> {
+  async function submit(tenant: string, count: number, changes: Readonly<Record<string, unknown>> = {}): Promise<string> {
     const id = `00000000-0000-4000-8000-${String(jobs++).padStart(12, '0')}`;
     const limits = { memoryMiB: 1, timeoutSeconds: 600, outputMiB: 1 };
-    const spec: JobSpec = { version: 1, name: id, kind: 'wasm', module, args: [], limits, quorum: 1, maxFailures: 100, priority: 0, shards: { count }, ...changes }; // prettier-ignore
+    const program = changes['run'] === undefined && { kind: 'wasm', module };
+    const spec = JobSpec.parse({ version: 1, name: id, ...program, limits, quorum: changes['trust'] ? undefined : 1, maxFailures: 100, shards: { count }, ...changes }); // prettier-ignore
     await request(({ jobService }) => jobService?.submit({ id, spec }, { tenant, name: 'client', role: 'submitter' }));
     return id;
   }
@@ -144,9 +173,8 @@ export async function poolsGrid(seed: number, durationMs: (random: number) => nu
     await host.settle();
   }
 
-  const chance = seededRandom(seed ^ 0x9001);
   const ids = agents.map(({ id }) => id);
-  const parts = { host, network, tables, violations, coordinators, agents, ids, received, computed, chance };
+  const parts = { host, network, tables, violations, coordinators, agents, ids, received, computed, kinds, module, store };
   return { ...parts, startCoordinator, request, admin, submit, stateOf, untilEnded, end };
 }
 export type PoolsGrid = Awaited<ReturnType<typeof poolsGrid>>;
