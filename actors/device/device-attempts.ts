@@ -23,6 +23,8 @@ import { createVoteRelay, type VoteRelay } from './vote-relay.ts';
 
 /** The job that a slot was leased for may be restarting; after this time the slot is released to other jobs. */
 const COMMAND_TIMEOUT_MS = 10_000;
+/** An agent lists its attempts before its finished results, which need no stop, and no machine has more slots than this. */
+const MAX_UNLEASED_STOPS = 4_096;
 
 type AttemptMessage = Extract<FromAgent, { type: 'vote' | 'votes' | 'offer' | 'attemptReport' | 'checkpoint' | 'offerFailedFiles' }>;
 type EndMessage = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
@@ -95,6 +97,19 @@ export class DeviceAttempts {
       if (held) this.#hold({ job, index, fence, gpus: hello.heldGpus?.[fenceText(fence)] });
     }
     if (found.length > 0) jobs().report(found);
+  }
+
+  /**
+   * After `adopt`: stops the agent's attempts that have no lease any more. The stop of an eviction may have been lost with its session, or
+   * the shard was finished elsewhere meanwhile. Their jobs are unknown, so the stops repeat an epoch that the agent has reported.
+   */
+  stopUnleased(): void {
+    const { hello, features, send } = this.#options;
+    const [seen] = Object.entries(hello.epochs);
+    if (seen === undefined || !features.has(STOP_EPOCHS)) return;
+    const [partition, epoch] = [Number(seen[0]), seen[1]];
+    for (const fence of hello.held.filter((one) => !this.#held.has(one)).slice(0, MAX_UNLEASED_STOPS))
+      send({ type: 'stop', partition, fence, epoch, reason: 'cancelled' });
   }
 
   /** Asks the agent for the votes of leases that this session does not know: a database failover may have lost them. */

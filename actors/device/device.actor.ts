@@ -190,7 +190,10 @@ export const deviceActor = defineActor({
     for (const generation of hello.generations ?? []) command({ type: 'reattach', generation });
     attempts.recall(args.session.attempts.map(({ fence }) => fence));
     // The device may have left a pool while it was disconnected.
-    if (args.pools.hasChanges) evictAdopted(() => {});
+    if (args.pools.hasChanges) {
+      attempts.stopUnleased();
+      evictAdopted(() => {});
+    }
     args.feed.device(summary());
     context.onStop(end);
     context.showState(() => ({ ...summary(), suspended: condition.isDisconnected, attempts: held.fences, sessionEpoch }));

@@ -111,24 +111,28 @@ describe('device pools', () => {
       expect([devicesOf(grid.received, job), devicesOf(grid.computed, job)]).toEqual([[first, second], [second]]);
     }));
 
-  it.each(['connected', 'disconnected'])('stop the running shards of a device that leaves while it is %s', (state) =>
-    withFinancePool(60_000, async (grid, [leaver, stayer]) => {
-      const job = await grid.submit('finance', 4);
-      await grid.host.advance(500);
-      if (state === 'disconnected') {
-        for (const { name } of grid.coordinators.values()) grid.network.block(leaver, name);
-        grid.network.cut(leaver, 1);
-        await grid.host.advance(20_000);
-      }
-      await grid.admin((pools) => pools.remove('a', [leaver]));
-      grid.network.unblockAll();
-      await grid.untilEnded([job]);
-      expect([grid.stateOf(job), devicesOf(grid.received, job), devicesOf(grid.computed, job)]).toEqual([
-        'done',
-        [leaver, stayer],
-        [stayer],
-      ]);
-    }),
+  it.each(['connected', 'disconnected', 'losing its connection'])(
+    'stop the running shards of a device that leaves while it is %s',
+    (state) =>
+      withFinancePool(60_000, async (grid, [leaver, stayer]) => {
+        const job = await grid.submit('finance', 4);
+        await grid.host.advance(500);
+        if (state !== 'connected') {
+          for (const { name } of grid.coordinators.values()) grid.network.block(leaver, name);
+          grid.network.cut(leaver, 1);
+        }
+        if (state === 'disconnected') await grid.host.advance(20_000);
+        await grid.admin((pools) => pools.remove('a', [leaver]));
+        // The session ends before it has delivered its stops.
+        if (state === 'losing its connection') await grid.host.advance(20_000);
+        grid.network.unblockAll();
+        await grid.untilEnded([job]);
+        expect([grid.stateOf(job), devicesOf(grid.received, job), devicesOf(grid.computed, job)]).toEqual([
+          'done',
+          [leaver, stayer],
+          [stayer],
+        ]);
+      }),
   );
 
   it('take back the queued shards of a device that leaves', () =>
