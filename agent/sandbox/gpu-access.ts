@@ -17,6 +17,8 @@ const RENDER_NODE = /^renderD\d+$/;
 const SETTINGS = ['VK_DRIVER_FILES', 'VK_ICD_FILENAMES', 'LD_LIBRARY_PATH', 'CORPGRID_SOFTWARE_GPU'];
 /** An invalid index hides all GPUs from CUDA. Windows treats an empty variable as unset. */
 const NO_CUDA_DEVICE = '-1';
+const NVIDIA_SMI = ['usr/bin/nvidia-smi', 'usr/lib/wsl/lib/nvidia-smi'];
+const WSL_DRIVER_STORE = 'usr/lib/wsl/drivers';
 
 interface OfferedGpu extends FoundGpu {
   /** The owner's selection leaves it out, so no job may use it. */
@@ -47,9 +49,12 @@ export function gpuAccess(
     devices.some((file) => SHARED_DEVICES.nvidia.test(path.basename(file))),
   );
   const settings = SETTINGS.flatMap((name) => (environment[name] === undefined ? [] : [[name, environment[name]] as const]));
+  const existing = (...files: string[]): string[] => files.map((file) => path.join(root, file)).filter((file) => existsSync(file));
   return {
     devices,
     libraries,
+    programs: existing(...NVIDIA_SMI).slice(0, 1),
+    driverStore: existing(WSL_DRIVER_STORE)[0],
     environment: { ...Object.fromEntries(settings), ...searchPath(libraries, environment['LD_LIBRARY_PATH']) },
     each: found.map((gpu) => ({ ...gpu, uuid: cudaSelector(gpu, environment), devices: devicesOf(gpu, devices, root) })),
   };
@@ -84,11 +89,16 @@ export function grantedAccess(machine: MachineGpus, grants: readonly { readonly 
   const { each = [], ...all } = machine;
   if (grants === undefined && each.every(({ isWithheld, migInstances }) => isWithheld !== true && migInstances === undefined)) return all;
   const granted = grants?.flatMap(({ index }) => each[index] ?? []) ?? each.filter(({ isWithheld }) => isWithheld !== true);
-  const uuids = granted.flatMap(({ backend, uuid }) => (backend === 'cuda' && uuid !== null ? [uuid] : []));
+  const nvidia = granted.filter(({ backend, uuid }) => backend === 'cuda' && uuid !== null);
+  // CUDA numbers only the GPUs whose device files it finds. Some programs, such as vLLM, accept numbers but no UUIDs.
+  const hasOwnFiles = nvidia.every(
+    ({ devices, migInstances }) => migInstances === undefined && devices.some((file) => /nvidia\d+$/.test(file)),
+  );
+  const visible = nvidia.map(({ uuid }, n) => (hasOwnFiles ? n : uuid));
   return {
     ...all,
     devices: [...new Set(granted.flatMap(({ devices }) => devices))],
-    environment: { ...all.environment, CUDA_VISIBLE_DEVICES: uuids.join(',') || NO_CUDA_DEVICE },
+    environment: { ...all.environment, CUDA_VISIBLE_DEVICES: visible.join(',') || NO_CUDA_DEVICE },
   };
 }
 

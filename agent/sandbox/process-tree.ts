@@ -14,6 +14,8 @@ export const CHECKPOINT_PATH = '/corpgrid/checkpoint';
 
 /** Where a Linux sandbox has those of `GpuAccess.libraries` that are not among the system's. */
 export const GPU_LIBRARY_PATH = '/run/gpu/lib';
+/** Where an image sees the programs of the GPU driver. */
+export const GPU_PROGRAM_PATH = '/run/gpu/bin';
 
 /** The port on a Linux sandbox's own 127.0.0.1 that ends in the agent. */
 export const NETWORK_PORT = 3128;
@@ -38,6 +40,10 @@ export interface GpuAccess {
   readonly devices: readonly string[];
   /** Files of the GPU driver and of its compiler that the program must be able to load. They may be outside the system's folders. */
   readonly libraries?: readonly string[];
+  /** Programs of the GPU driver, which an image lacks. */
+  readonly programs?: readonly string[];
+  /** Under WSL: the folder from which the libraries load the Windows driver, by its absolute path. */
+  readonly driverStore?: string | undefined;
   readonly environment: Readonly<Record<string, string>>;
 }
 

@@ -1,4 +1,4 @@
-import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
+import { GPU_PROGRAM_PATH, type GpuAccess, type ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 
 import type { PreparedAttempt, Environment } from '../driver.ts';
@@ -9,8 +9,11 @@ const IMAGE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 /** The GPU driver's libraries come first, because images ship stubs of them. */
 function variablesOf({ layout, variables }: Environment, tree: ProcessTree, gpus: GpuAccess | undefined): Record<string, string> {
+  const driver = gpus?.programs?.length ? [GPU_PROGRAM_PATH] : [];
   const path =
-    layout === 'root' ? [variables['PATH'] ?? IMAGE_PATH] : [variables['PATH'] ?? `${ENVIRONMENT_PATH}/bin`, tree.environment['PATH']];
+    layout === 'root'
+      ? [variables['PATH'] ?? IMAGE_PATH, ...driver]
+      : [variables['PATH'] ?? `${ENVIRONMENT_PATH}/bin`, tree.environment['PATH']];
   const libraries = [gpus?.environment['LD_LIBRARY_PATH'], variables['LD_LIBRARY_PATH']].filter(Boolean).join(':');
   return { ...variables, ...gpus?.environment, PATH: path.join(':'), ...(libraries !== '' && { LD_LIBRARY_PATH: libraries }) };
 }

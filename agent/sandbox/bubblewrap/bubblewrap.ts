@@ -60,6 +60,8 @@ export interface BubblewrapOptions {
   /** Without it there are no images. */
   readonly hostPerl?: HostPerl | undefined;
   readonly cgroups?: Cgroups | undefined;
+  /** False before version 0.7.0, which added `--size`. */
+  readonly sizesTmpfs?: boolean;
 }
 
 /**
@@ -68,7 +70,8 @@ export interface BubblewrapOptions {
  *
  * @param bubblewrap its executable
  */
-export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl, hostPerl, cgroups }: BubblewrapOptions = {}): Sandbox {
+export function createBubblewrap(bubblewrap: string, arch: FilteredArch, given: BubblewrapOptions = {}): Sandbox {
+  const { perl, hostPerl, cgroups, sizesTmpfs = true } = given;
   const launch = createLauncher(bubblewrap);
   const filters = { plain: singleProcessFilter(arch), cuda: singleProcessFilter(arch, { loadsCuda: true }) };
   const libraries = librariesOfNode();
@@ -92,7 +95,7 @@ export function createBubblewrap(bubblewrap: string, arch: FilteredArch, { perl,
     exceededMemory: (child) => outOfMemory.has(child),
     async openTree(options) {
       if (perl === undefined) throw new Error('Perl is not installed');
-      return openTree({ launch, arch, perl, hostPerl, cgroups }, options);
+      return openTree({ launch, arch, perl, hostPerl, cgroups, sizesTmpfs }, options);
     },
   };
 }

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { access, constants } from 'node:fs/promises';
+import { access, constants, realpath } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
@@ -11,83 +11,131 @@ import { bareProcess } from '../sandbox.ts';
 import { testImage, testLinuxProcess, testLinuxTree } from '../self-test.ts';
 import { createBubblewrap } from './bubblewrap.ts';
 import { findHostPerl, type HostPerl } from './host-perl.ts';
+import { switchesUser } from './job-user.ts';
 import type { FilteredArch } from './seccomp.ts';
+import { userNamespaceFix } from './user-namespaces.ts';
 
 export interface LinuxMachine {
   /** Where bubblewrap is searched. Default: PATH. */
   readonly path?: string | undefined;
-  /** Installs bubblewrap on a machine that has none, and returns its executable. */
+  /** Installs bubblewrap on a machine that has none that runs commands, and returns its executable. */
   readonly installBubblewrap?: (() => string | undefined) | undefined;
 }
 
 const INSTALL = 'install bubblewrap: `apt-get install bubblewrap`, or the equivalent of your distribution';
-/** Ubuntu 24.04 and others allow user namespaces only to programs with an AppArmor profile. */
-const ALLOW = 'allow bubblewrap to create user namespaces; where AppArmor forbids it, load its profile bwrap-userns-restrict';
+const NOT_AS_ROOT = 'if AppArmor confines bubblewrap, as on Ubuntu 25.04 and later, run the agent as another user than root';
 const INSTALL_PERL = 'install Perl: `apt-get install perl-base`, or the equivalent of your distribution';
 const UPGRADE = 'install bubblewrap 0.12.0 or newer, from your distribution or from conda-forge, first on the PATH of the agent';
 const DELEGATE = 'run the agent as a service of its own with Delegate=yes, as docs/sandbox.md describes';
 
+/** Tries every bubblewrap on the PATH, because a security policy may cover one of them and not another. */
 export async function findBubblewrap(
   arch: FilteredArch,
   { path: folders = process.env['PATH'], installBubblewrap }: LinuxMachine,
 ): Promise<FoundSandbox> {
-  const bubblewrap = (await findProgram('bwrap', folders)) ?? installBubblewrap?.();
-  if (bubblewrap === undefined) return { sandbox: bareProcess, problem: { reason: 'bubblewrap is not installed', fix: INSTALL } };
+  const onPath = await findPrograms('bwrap', folders);
+  const first = onPath[0] ?? installBubblewrap?.();
+  if (first === undefined) return { sandbox: bareProcess, problem: { reason: 'bubblewrap is not installed', fix: INSTALL } };
   // Only the system's own Perl is visible inside the sandbox.
-  const perl = await findProgram('perl', '/usr/bin');
-  const preparing = perl === undefined ? undefined : prepareImages(bubblewrap, perl);
+  const [perl] = await findPrograms('perl', '/usr/bin');
+  const host = { arch, perl, ...delegatedCgroups(perl, arch) };
 
-  const test = async (cgroups?: Cgroups): Promise<FoundSandbox> => {
-    const { hostPerl, obstacle } = (await preparing) ?? {};
-    const sandbox = createBubblewrap(bubblewrap, arch, { perl, hostPerl, cgroups });
-    const problem = await problemOf(testLinuxProcess(sandbox), { name: 'bubblewrap', subject: 'process', fix: ALLOW });
-    if (problem !== null) return { sandbox: bareProcess, problem };
-    if (perl === undefined) return withoutCommands(sandbox, { reason: 'Perl is not installed', fix: INSTALL_PERL });
-    const [treeProblem, imageProblem] = await Promise.all([
-      problemOf(testLinuxTree(sandbox, perl), { name: 'bubblewrap', subject: 'command' }),
-      obstacle ?? problemOf(testImage(sandbox), { name: 'an image', subject: 'command' }),
-    ]);
-    if (treeProblem !== null || imageProblem === null) return withoutCommands(sandbox, treeProblem);
-    return { sandbox: createBubblewrap(bubblewrap, arch, { perl, cgroups }), imageProblem };
+  let best = await testWithCgroups(first, host);
+  const tryAlso = async (bubblewrap: string | undefined): Promise<void> => {
+    const found = bubblewrap === undefined ? best : await testWithCgroups(bubblewrap, host);
+    if (rankOf(found) > rankOf(best)) best = found;
   };
+  for (const other of onPath.slice(1)) if (rankOf(best) < RUNS_COMMANDS) await tryAlso(other);
+  // Ubuntu's profile for /usr/bin/bwrap denies the capabilities that the supervisor of a root agent needs, and covers no other copy.
+  if (rankOf(best) === RUNS_PROCESSES && perl !== undefined && onPath.length > 0) await tryAlso(installBubblewrap?.());
+  return best;
+}
 
-  let cgroupFailure: string;
+const [RUNS_NOTHING, RUNS_PROCESSES, RUNS_COMMANDS] = [0, 1, 2];
+
+function rankOf({ sandbox }: FoundSandbox): number {
+  return sandbox.takesPrograms ? RUNS_COMMANDS : sandbox === bareProcess ? RUNS_NOTHING : RUNS_PROCESSES;
+}
+
+interface Host {
+  readonly arch: FilteredArch;
+  readonly perl: string | undefined;
+  readonly cgroups?: Cgroups | undefined;
+  /** Why a delegated cgroup could not be taken over. */
+  readonly cgroupFailure?: string;
+}
+
+function delegatedCgroups(perl: string | undefined, arch: FilteredArch): Pick<Host, 'cgroups' | 'cgroupFailure'> {
   try {
-    const cgroups = claimCgroups({ isMarked: (folder) => perl !== undefined && hasDelegationMark(folder, perl, arch) });
-    const found = await test(cgroups ?? undefined);
-    if (cgroups === null || found.problem === undefined || perl === undefined) return found;
-    cgroupFailure = found.problem.reason;
+    return { cgroups: claimCgroups({ isMarked: (folder) => perl !== undefined && hasDelegationMark(folder, perl, arch) }) ?? undefined };
   } catch (error) {
-    cgroupFailure = messageOf(error);
+    return { cgroupFailure: messageOf(error) };
   }
-  const found = await test();
-  return { problem: { reason: `the delegated cgroup cannot be used: ${cgroupFailure}`, fix: DELEGATE }, ...found };
+}
+
+async function testWithCgroups(bubblewrap: string, host: Host): Promise<FoundSandbox> {
+  const found = await test(bubblewrap, host);
+  const hasFailedInCgroup = host.cgroups !== undefined && host.perl !== undefined && found.problem !== undefined;
+  const failure = hasFailedInCgroup ? found.problem?.reason : host.cgroupFailure;
+  if (failure === undefined) return found;
+  const without = hasFailedInCgroup ? await test(bubblewrap, { ...host, cgroups: undefined }) : found;
+  return { problem: { reason: `the delegated cgroup cannot be used: ${failure}`, fix: DELEGATE }, ...without };
+}
+
+async function test(bubblewrap: string, { arch, perl, cgroups }: Host): Promise<FoundSandbox> {
+  const version = await versionOf(bubblewrap);
+  const { hostPerl, obstacle } = perl === undefined ? {} : await prepareImages(version, perl);
+  const options = { perl, cgroups, sizesTmpfs: version.isAtLeast(0, 7) };
+  const sandbox = createBubblewrap(bubblewrap, arch, { ...options, hostPerl });
+  const fix = userNamespaceFix(await realpath(bubblewrap));
+  const problem = await problemOf(testLinuxProcess(sandbox), { name: 'bubblewrap', subject: 'process', fix });
+  if (problem !== null) return { sandbox: bareProcess, problem };
+  if (perl === undefined) return withoutCommands(sandbox, { reason: 'Perl is not installed', fix: INSTALL_PERL });
+  const [treeProblem, imageProblem] = await Promise.all([
+    problemOf(testLinuxTree(sandbox, perl), { name: 'bubblewrap', subject: 'command', ...(switchesUser() && { fix: NOT_AS_ROOT }) }),
+    obstacle ?? problemOf(testImage(sandbox), { name: 'an image', subject: 'command' }),
+  ]);
+  if (treeProblem !== null || imageProblem === null) return withoutCommands(sandbox, treeProblem);
+  return { sandbox: createBubblewrap(bubblewrap, arch, options), imageProblem };
+}
+
+interface Version {
+  readonly text: string;
+  isAtLeast(major: number, minor: number): boolean;
+}
+
+/** An unknown version counts as the oldest. */
+async function versionOf(bubblewrap: string): Promise<Version> {
+  const { stdout } = await promisify(execFile)(bubblewrap, ['--version'], { timeout: 30_000 }).catch(() => ({ stdout: '' }));
+  const [text = 'of an unknown version', ...numbers] = /(\d+)\.(\d+)[.\d]*/.exec(stdout) ?? [];
+  const [own = 0, ownMinor = 0] = numbers.map(Number);
+  return { text, isAtLeast: (major, minor) => own > major || (own === major && ownMinor >= minor) };
 }
 
 /** Before 0.12.0, bubblewrap follows the links of an image out of the sandbox while it creates mount points (CVE-2026-87766). */
 async function prepareImages(
-  bubblewrap: string,
+  version: Version,
   perl: string,
 ): Promise<{ readonly hostPerl?: HostPerl; readonly obstacle?: SandboxProblem }> {
+  if (!version.isAtLeast(0, 12)) return { obstacle: { reason: `bubblewrap ${version.text} does not mount an image safely`, fix: UPGRADE } };
   try {
-    const { stdout } = await promisify(execFile)(bubblewrap, ['--version'], { timeout: 30_000 });
-    const [version = 'of an unknown version', major = 0, minor = 0] = /(\d+)\.(\d+)[.\d]*/.exec(stdout) ?? [];
-    if (Number(major) > 0 || Number(minor) >= 12) return { hostPerl: await findHostPerl(perl) };
-    return { obstacle: { reason: `bubblewrap ${version} does not mount an image safely`, fix: UPGRADE } };
+    return { hostPerl: await findHostPerl(perl) };
   } catch (error) {
     return { obstacle: { reason: messageOf(error) } };
   }
 }
 
-async function findProgram(name: string, folders = '/usr/bin:/bin'): Promise<string | undefined> {
+/** In the order of the folders, and each file once. */
+async function findPrograms(name: string, folders = '/usr/bin:/bin'): Promise<string[]> {
+  const found = new Map<string, string>();
   for (const folder of folders.split(path.delimiter)) {
     if (!path.isAbsolute(folder)) continue;
     const file = path.join(folder, name);
-    const isExecutable = await access(file, constants.X_OK).then(
-      () => true,
-      () => false,
+    const real = await access(file, constants.X_OK).then(
+      () => realpath(file),
+      () => undefined,
     );
-    if (isExecutable) return file;
+    if (real !== undefined && !found.has(real)) found.set(real, file);
   }
-  return undefined;
+  return [...found.values()];
 }

@@ -179,9 +179,7 @@ const INOTIFY: Calls = {
 /** A timer can send SIGCONT, which wakes a process that SIGSTOP has suspended. */
 const TIMERS: Calls = { timer_create: [222, 107] };
 
-/** One call would take any amount of disk space before the next measurement. */
-const PREALLOCATION: Calls = { fallocate: [285, 47] };
-
+const FALLOCATE: Numbers = [285, 47];
 const CLONE: Numbers = [56, 220];
 const SOCKET: Numbers = [41, 198];
 const SOCKETPAIR: Numbers = [53, 199];
@@ -238,7 +236,9 @@ export function processTreeFilter(arch: FilteredArch, { hasCgroup, hasGpus }: { 
   const routing: Instruction[] = [[OP.equal, 0, 3, FAMILY.netlink], loadArgument(2), ...answerIf(OP.equal, NETLINK_ROUTE, ALLOW)];
   return assemble(arch, [
     ...COMMON,
-    ...always(EOPNOTSUPP, EXTENDED_ATTRIBUTES, PREALLOCATION),
+    ...always(EOPNOTSUPP, EXTENDED_ATTRIBUTES),
+    // One call could take much disk space before the next measurement. NCCL has no fallback, and the limit of a file's size bounds its mode 0.
+    byArgument(FALLOCATE, 1, hasGpus ? [0] : [], ALLOW, EOPNOTSUPP),
     ...always(ENOSYS, INOTIFY),
     ...(hasCgroup ? [] : always(ENOSYS, SYSTEM_V, TIMERS)),
     // CUDA does not start without memfd_create.

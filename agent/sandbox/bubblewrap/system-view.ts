@@ -1,7 +1,15 @@
 import { existsSync, lstatSync, readdirSync, readlinkSync } from 'node:fs';
 import path from 'node:path';
 
-import { GPU_LIBRARY_PATH, type GpuAccess, SHARED_FOLDERS_PATH, type TreeOptions } from '../process-tree.ts';
+import {
+  type EnvironmentTree,
+  GPU_LIBRARY_PATH,
+  GPU_PROGRAM_PATH,
+  type GpuAccess,
+  SHARED_FOLDERS_PATH,
+  type TreeOptions,
+} from '../process-tree.ts';
+import { hasNvrtc } from './environment-view.ts';
 
 /** The parts of the machine's own file system that sandboxes see, as arguments for bubblewrap. All of them are read-only. */
 
@@ -69,13 +77,22 @@ export function sharedFolderMounts(folders: TreeOptions['sharedFolders'] = []): 
   return mounts.length === 0 ? [] : ['--dir', SHARED_FOLDERS_PATH, ...mounts];
 }
 
-/** GPU drivers identify their devices through /sys. An image gets all of the driver's libraries, and brings its own NVRTC. */
-export function gpuMounts({ devices, libraries = [] }: GpuAccess, inImage = false): readonly string[] {
-  const outside = libraries.filter((file) => (inImage ? !path.basename(file).startsWith('libnvrtc') : !isOfSystem(file)));
+/**
+ * GPU drivers identify their devices through /sys. An image gets all of the driver's libraries and programs. The machine's NVRTC is left out
+ * where it would shadow that of the environment.
+ */
+export function gpuMounts({ devices, libraries = [], programs = [] }: GpuAccess, environment?: EnvironmentTree): readonly string[] {
+  const inImage = environment?.layout === 'root';
+  const ownsNvrtc = hasNvrtc(environment);
+  const outside = libraries.filter((file) => (inImage || !isOfSystem(file)) && !(ownsNvrtc && path.basename(file).startsWith('libnvrtc')));
+  const mountsIn = (target: string, files: readonly string[]): string[] => [
+    ...(files.length === 0 ? [] : ['/run', path.dirname(target), target].flatMap((folder) => ['--dir', folder])),
+    ...files.flatMap((file) => ['--ro-bind-try', file, path.join(target, path.basename(file))]),
+  ];
   return [
     ...devices.flatMap((device) => ['--dev-bind', device, device]),
-    ...(outside.length === 0 ? [] : ['/run', path.dirname(GPU_LIBRARY_PATH), GPU_LIBRARY_PATH].flatMap((folder) => ['--dir', folder])),
-    ...outside.flatMap((file) => ['--ro-bind-try', file, path.join(GPU_LIBRARY_PATH, path.basename(file))]),
+    ...mountsIn(GPU_LIBRARY_PATH, outside),
+    ...mountsIn(GPU_PROGRAM_PATH, inImage ? programs : []),
     '--ro-bind',
     '/sys',
     '/sys',

@@ -68,6 +68,8 @@ export interface TreeTools {
   /** Without it there are no images. */
   readonly hostPerl: HostPerl | undefined;
   readonly cgroups: Cgroups | undefined;
+  /** Without it /dev/shm has the kernel's default size, and only the memory limit bounds it. */
+  readonly sizesTmpfs: boolean;
 }
 
 /** Before Linux 5.14, RLIMIT_NPROC counts all processes of the user, not those of one user namespace. */
@@ -85,7 +87,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const { memoryBytes, tasks, entries, gpus, hasNetwork = false } = options;
     const groups = asNobody ? groupsOf(gpus?.devices ?? []) : [];
     const system = systemOf(tools, options);
-    const args = optionsOf(options, system, folder, asNobody);
+    const args = optionsOf(options, system, folder, { asNobody, sizesTmpfs: tools.sizesTmpfs });
     const overhead = OVERHEAD_BYTES + entries.length * OVERHEAD_BYTES_PER_ENTRY;
     // Three extra tasks: bubblewrap, the supervisor, and one that lets the agent detect that the limit was exceeded.
     cgroup = tools.cgroups?.create({ memoryBytes: memoryBytes + overhead, tasks: tasks + 3 });
@@ -124,11 +126,12 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
 /** The programs and libraries that a sandbox sees, and the command that starts Perl among them. */
 function systemOf(
   { perl, hostPerl }: TreeTools,
-  { environment, hasNetwork, sharedFolders = [] }: TreeOptions,
+  { environment, hasNetwork, gpus, sharedFolders = [] }: TreeOptions,
 ): SystemView & { readonly perl: readonly string[] } {
   if (environment?.layout === 'root') {
     if (hostPerl === undefined) throw new Error('this machine cannot run container images');
-    return { first: [...imageMounts(environment.folder, sharedFolders.length > 0), ...hostPerl.options], last: [], perl: hostPerl.argv };
+    const image = imageMounts(environment.folder, sharedFolders.length > 0, gpus?.driverStore);
+    return { first: [...image, ...hostPerl.options], last: [], perl: hostPerl.argv };
   }
   const { first, last } = systemPrograms();
   const parents = ['/etc', '/etc/ssl', '/var/cache', '/var/lib', '/corpgrid'].flatMap((folder) => ['--dir', folder]);
@@ -140,7 +143,7 @@ function optionsOf(
   { memoryBytes, gpus, environment, sharedFolders }: TreeOptions,
   system: SystemView,
   folder: TreeFolder,
-  asNobody: boolean,
+  { asNobody, sizesTmpfs }: { readonly asNobody: boolean; readonly sizesTmpfs: boolean },
 ): readonly string[] {
   return [
     // For a root agent the supervisor starts as root, and gives up these capabilities when it changes its user.
@@ -150,8 +153,8 @@ function optionsOf(
     ['--as-pid-1', '--info-fd', String(INFO_PIPE)],
     system.first,
     ['--proc', '/proc', '--ro-bind', '/proc/sys', '/proc/sys', '--dev', '/dev'],
-    ['--perms', '1777', '--size', String(memoryBytes + MIB), '--tmpfs', '/dev/shm'],
-    gpus === undefined ? [] : ['--dir', '/dev/dri', ...gpuMounts(gpus, environment?.layout === 'root')],
+    ['--perms', '1777', ...(sizesTmpfs ? ['--size', String(memoryBytes + MIB)] : []), '--tmpfs', '/dev/shm'],
+    gpus === undefined ? [] : ['--dir', '/dev/dri', ...gpuMounts(gpus, environment)],
     folder.mounts,
     sharedFolderMounts(sharedFolders),
     system.last,

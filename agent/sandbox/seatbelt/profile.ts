@@ -75,6 +75,9 @@ const COMMAND = `(allow process-fork process-exec)
 (allow file-read* file-write-data (subpath "/dev/fd"))
 ; Locks of Python's multiprocessing, and the names of users.
 (allow ipc-posix-sem)
+; Python's ProcessPoolExecutor reads this limit first, and the OpenMP runtime of PyTorch registers itself in shared memory.
+(allow sysctl-read (sysctl-name-prefix "kern.sysv.sem"))
+(allow ipc-posix-shm-read-data ipc-posix-shm-write-create ipc-posix-shm-write-unlink (ipc-posix-name-prefix "/__KMP_REGISTERED_LIB_"))
 (allow mach-lookup (global-name "com.apple.system.opendirectoryd.libinfo"))
 (allow system-socket (socket-domain AF_UNIX))`;
 

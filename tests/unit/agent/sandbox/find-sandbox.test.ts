@@ -1,9 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { chmodSync, closeSync, openSync, writeFileSync } from 'node:fs';
+import { chmodSync, closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
+import { userNamespaceFix } from '#agent/sandbox/bubblewrap/user-namespaces.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { testLinuxProcess, testProcess } from '#agent/sandbox/self-test.ts';
@@ -13,11 +14,15 @@ const hasBubblewrap = spawnSync('bwrap', ['--version']).status === 0;
 
 /** With this shell script in the place of bubblewrap. */
 async function foundWith(script: string): Promise<FoundSandbox> {
+  return findSandbox({ path: await folderWith(script) });
+}
+
+async function folderWith(script: string): Promise<string> {
   const folder = await temporaryFolder('bwrap');
   const file = path.join(folder, 'bwrap');
   writeFileSync(file, `#!/bin/sh\n${script}\n`);
   chmodSync(file, 0o755);
-  return findSandbox({ path: folder });
+  return folder;
 }
 
 describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
@@ -61,7 +66,32 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
     const { sandbox, problem } = await foundWith('echo "bwrap: setting up uid map: Permission denied" >&2; exit 1');
     expect(sandbox.grade).toBe('weak');
     expect(problem?.reason).toContain('uid map: Permission denied');
-    expect(problem?.fix).toContain('bwrap-userns-restrict');
+    expect(problem?.fix).toContain('user namespaces');
+  });
+
+  it('has a fix with an AppArmor profile for the bubblewrap in use', () => {
+    expect(userNamespaceFix('/opt/conda/bin/bwrap', true)).toContain(
+      'profile corpgrid-bwrap /opt/conda/bin/bwrap flags=(unconfined) { userns, }',
+    );
+    expect(userNamespaceFix("/home/o'neil/bwrap", true)).not.toContain('sudo');
+  });
+
+  it.runIf(hasBubblewrap)('is the next bubblewrap on the PATH if nothing runs in the first', async () => {
+    const { sandbox, problem } = await findSandbox({ path: `${await folderWith('exit 1')}:${process.env['PATH']}` });
+    expect([sandbox.takesPrograms, problem]).toEqual([true, undefined]);
+  });
+
+  it.runIf(hasBubblewrap)('is an installed bubblewrap if that of the machine runs no commands', async () => {
+    const confined = await folderWith('case " $* " in *" --args "*) exit 1;; esac; exec bwrap "$@"');
+    const installed = path.join(await folderWith('exec bwrap "$@"'), 'bwrap');
+    expect((await findSandbox({ path: confined, installBubblewrap: () => installed })).sandbox.takesPrograms).toBe(true);
+  });
+
+  it.runIf(hasBubblewrap)('runs commands with only the options of bubblewrap 0.6.1, which Ubuntu 22.04 has', async () => {
+    const folder = await temporaryFolder('bwrap');
+    writeFileSync(path.join(folder, 'bwrap'), readFileSync(new URL('bubblewrap-0.6.1.pl', import.meta.url)), { mode: 0o755 });
+    const { sandbox, problem, imageProblem } = await findSandbox({ path: folder });
+    expect([sandbox.takesPrograms, problem, imageProblem?.reason]).toEqual([true, undefined, expect.stringContaining('0.6.1')]);
   });
 
   it.runIf(hasBubblewrap)('is an installed bubblewrap if the machine has none', async () => {

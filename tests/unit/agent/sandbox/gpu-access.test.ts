@@ -48,10 +48,10 @@ async function visibleTo(indices: readonly number[] | undefined, found: readonly
 
 describe.runIf(process.platform === 'linux')('access to GPUs', () => {
   it.each([
-    [[0], 'nvidia-uvm nvidia1 nvidiactl', 'GPU-a'],
-    [[1], 'nvidia-uvm nvidia0 nvidiactl renderD129', 'GPU-b'],
+    [[0], 'nvidia-uvm nvidia1 nvidiactl', '0'],
+    [[1], 'nvidia-uvm nvidia0 nvidiactl renderD129', '0'],
     [[2], 'kfd renderD128', '-1'],
-    [[1, 0], 'nvidia-uvm nvidia0 nvidia1 nvidiactl renderD129', 'GPU-b,GPU-a'],
+    [[1, 0], 'nvidia-uvm nvidia0 nvidia1 nvidiactl renderD129', '0,1'],
     [undefined, 'kfd nvidia-uvm nvidia0 nvidia1 nvidiactl renderD128 renderD129', undefined],
   ])('with the grants %j has only their devices', async (indices, devices, visible) => {
     expect(await visibleTo(indices, FOUND)).toEqual([devices, visible]);
@@ -59,7 +59,7 @@ describe.runIf(process.platform === 'linux')('access to GPUs', () => {
 
   it('without a grant leaves out the GPUs that the owner withholds', async () => {
     const found = FOUND.map((each, at) => ({ ...each, isWithheld: at !== 1 }));
-    expect(await visibleTo(undefined, found)).toEqual(['nvidia-uvm nvidia0 nvidiactl renderD129', 'GPU-b']);
+    expect(await visibleTo(undefined, found)).toEqual(['nvidia-uvm nvidia0 nvidiactl renderD129', '0']);
   });
 
   it.each([
@@ -69,6 +69,23 @@ describe.runIf(process.platform === 'linux')('access to GPUs', () => {
   ])('with the grants %j and the agent’s variables %j has one MIG instance and its capabilities', async (indices, environment, visible) => {
     const found = [{ ...gpu('cuda', '0000:17:00.0', 'GPU-a'), migInstances: ['MIG-a', 'MIG-b'] }];
     expect(await visibleTo(indices, found, environment)).toEqual(['nvidia-cap21 nvidia-uvm nvidia1 nvidiactl', visible]);
+  });
+
+  it('under WSL names the GPU by its UUID, and has the driver store and nvidia-smi', async () => {
+    const root = await treeOf({ 'dev/dxg': '', 'usr/lib/wsl/lib/nvidia-smi': '', 'usr/lib/wsl/drivers/nv.inf/libcuda.so.1.1': '' });
+    const access = grantedAccess(gpuAccess({}, FOUND, root), [{ index: 1 }]);
+    expect(access).toMatchObject({ environment: { CUDA_VISIBLE_DEVICES: 'GPU-b' }, driverStore: `${root}/usr/lib/wsl/drivers` });
+    expect(gpuMounts(access, { folder: root, layout: 'root' })).toContain('/run/gpu/bin/nvidia-smi');
+  });
+
+  it.each([
+    ['lib/libz.so', true],
+    ['lib/libnvrtc.so.12', false],
+    ['lib/python3.12/site-packages/nvidia/cuda_nvrtc/lib/libnvrtc.so.12', false],
+  ])('decides whether an environment with %s gets the machine’s NVRTC', async (file, isMounted) => {
+    const access = gpuAccess({ LD_LIBRARY_PATH: await treeOf({ 'libnvrtc.so.12': '' }) }, [], await treeOf({}));
+    const mounts = gpuMounts(access, { folder: await treeOf({ [file]: '' }), layout: 'prefix' });
+    expect(mounts.includes('/run/gpu/lib/libnvrtc.so.12')).toBe(isMounted);
   });
 
   it('leaves a command’s PATH alone', async () => {

@@ -16,7 +16,8 @@ import { packFiles, type TreeFiles } from '#tests/support/environments.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const driverLibrary = '/usr/share/common-licenses/GPL-3';
-const gpus = { devices: [], libraries: [driverLibrary], environment: { LD_LIBRARY_PATH: '/run/gpu/lib' } };
+const driverFiles = { libraries: [driverLibrary], programs: ['/bin/busybox'], driverStore: '/usr/lib/apt/methods' };
+const gpus = { devices: [], ...driverFiles, environment: { LD_LIBRARY_PATH: '/run/gpu/lib' } };
 const { folder, driver, sandboxes, outputOf, reasonOf } = commandDriver({ gpus });
 const cache = new EnvironmentCache({ folder: path.join(folder, 'cache'), maxBytes: 2 ** 30, now: () => 0 });
 
@@ -114,6 +115,22 @@ describe('an image', { timeout: 60_000 }, () => {
     expect(await outputOf({ run, process: { environment, gpus: 1 } })).toBe(
       `/run/gpu/lib:/opt/lib\n${readFileSync(driverLibrary, 'utf8')}`,
     );
+  });
+
+  it('gets the GPU driver’s programs, and its store at the machine’s path beside the files of the image', async () => {
+    const environment = await image({ 'usr/lib/own': 'own\n', 'usr/lib/apt': '-> /etc' });
+    const run = 'ls /usr/lib/apt /usr/lib/apt/methods/file /run/gpu/bin; cat /lib/own; echo ${PATH##*:}; touch /usr/lib/x 2>&1';
+    expect((await outputOf({ run: `${run}; true`, process: { environment, gpus: 1 } }))?.split(/\n+/)).toEqual([
+      '/usr/lib/apt/methods/file',
+      '/run/gpu/bin:',
+      'busybox',
+      '/usr/lib/apt:',
+      'methods',
+      'own',
+      '/run/gpu/bin',
+      expect.stringContaining('Read-only'),
+      '',
+    ]);
   });
 
   it('gets shared folders in the place of its own /data, and the proxy', async () => {

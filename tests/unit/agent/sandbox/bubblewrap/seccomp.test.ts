@@ -142,6 +142,11 @@ describe.each(['x64', 'arm64'] as const)('the filter for a process tree on %s', 
     expect(ask(plain, x64, arm64, more)).toBe(expected);
   });
 
+  it('lets a job with GPUs extend a file, as NCCL does, but not reserve space behind its end', () => {
+    const filter = processTreeFilter(arch, { hasCgroup: false, hasGpus: true });
+    expect([0, 1].map((mode) => ask(filter, 285, 47, { second: mode }))).toEqual([ALLOWED, EOPNOTSUPP]);
+  });
+
   it.each([
     [false, false, [ENOSYS, ENOSYS, ENOSYS]],
     [false, true, [ALLOWED, ENOSYS, ENOSYS]],
