@@ -1,4 +1,5 @@
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
+import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { type ArchiveSource, readManifest } from '#runtime/environments/archive.ts';
 import { EnvironmentError } from '#runtime/environments/manifest.ts';
@@ -18,6 +19,16 @@ export function storedArchive(objects: Pick<ObjectReader, 'open'>, { sha256, siz
       for await (const chunk of opened.stream) await take(chunk as Uint8Array);
     },
   };
+}
+
+/** Null if it has no valid one: a submitter may have made the archive, so its lock can be any text. */
+export async function storedLock(objects: Pick<ObjectReader, 'open'>, { archive }: BuiltEnvironment): Promise<EnvironmentLock | null> {
+  const { lock = '' } = await readManifest(storedArchive(objects, archive));
+  try {
+    return EnvironmentLock.parse(JSON.parse(lock));
+  } catch {
+    return null;
+  }
 }
 
 /**

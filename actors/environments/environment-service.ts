@@ -1,11 +1,10 @@
-import { storedArchive } from './check-environment.ts';
+import { storedLock } from './check-environment.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { EnvironmentSummary } from '#contract/api/environments.ts';
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
-import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { Clock } from '#runtime/actor/host.ts';
-import { readManifest } from '#runtime/environments/archive.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { EnvironmentRow } from '#store/environments.ts';
@@ -52,16 +51,12 @@ export function createEnvironmentService(services: Services, jobs: Pick<JobServi
     return summary;
   }
 
-  /** A submitter may have made the archive, so its lock can be any text. */
-  async function lockOf({ id, archive }: BuiltEnvironment): Promise<EnvironmentLock> {
-    const { lock = '' } = await readManifest(storedArchive(objects, archive));
-    try {
-      return EnvironmentLock.parse(JSON.parse(lock));
-    } catch {
-      throw new GridError('CONFLICT', `the environment with the hash ${id} has no valid lock`, {
-        fix: 'name the packages or the image in `environment`, and let the grid build it',
-      });
-    }
+  async function lockOf(built: BuiltEnvironment): Promise<EnvironmentLock> {
+    const lock = await storedLock(objects, built);
+    if (lock !== null) return lock;
+    throw new GridError('CONFLICT', `the environment with the hash ${built.id} has no valid lock`, {
+      fix: 'name the packages or the image in `environment`, and let the grid build it',
+    });
   }
 
   return {

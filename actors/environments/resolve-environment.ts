@@ -1,5 +1,6 @@
 import type { Services } from '#actors/services.ts';
 import type { BuiltEnvironment, EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+import { cudaOfLock } from '#contract/environments/cuda-version.ts';
 import { environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { deviceMayHave, scopeOfJob } from '#contract/pools/pool-rules.ts';
@@ -10,6 +11,7 @@ import type { DeviceRow, JobRow } from '#store/rows.ts';
 
 import { buildJobId, buildSpec, commonestPlatform, delays, demandedPlatform, environmentId } from './build-job.ts';
 import { type BuildServices, isRevoked, settleBuild } from './build-result.ts';
+import { storedLock } from './check-environment.ts';
 
 /**
  * Turns the `environment` of a queued job into its `builtEnvironment`.
@@ -69,7 +71,7 @@ export async function resolveEnvironment(resolver: Resolver, job: Asker): Promis
   const build = awaited === undefined ? null : await services.store.findJob(awaited.job);
   if (awaited === undefined || build === null) return claim(resolver, job, spec.environment);
   const result = await settleBuild(services, awaited.environment, build, at);
-  if (result.type === 'ready') return ready(spec, awaited, result);
+  if (result.type === 'ready') return ready(resolver, spec, awaited, result);
   if (result.type === 'failed') return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
   const isDelayed =
     build.state === 'running' && delays(build.spec, spec) && (await services.store.shardsOf(build.id, 0))[0]?.state === 'pending';
@@ -78,11 +80,21 @@ export async function resolveEnvironment(resolver: Resolver, job: Asker): Promis
   return claim(resolver, job, spec.environment, [build.spec]);
 }
 
-/** The spec records the builder, because a retry may come after the build job and the cached environment were deleted. */
-function ready(spec: JobSpec, build: NonNullable<JobSpec['environmentBuild']>, { built, builder }: Found): Resolution {
+/**
+ * The spec records the builder, because a retry may come after the build job and the cached environment were deleted. For a job with GPUs it
+ * records the CUDA version of the packages, which placement compares with the machines' drivers.
+ */
+async function ready(
+  { services }: Resolver,
+  spec: JobSpec,
+  build: NonNullable<JobSpec['environmentBuild']>,
+  { built, builder }: Found,
+): Promise<Resolution> {
+  const lock = spec.resources?.gpu === undefined ? null : await storedLock(services.objects, built);
+  const cuda = lock === null ? undefined : cudaOfLock(lock);
   return {
     type: 'ready',
-    spec: { ...spec, builtEnvironment: built, environmentBuild: { ...build, ...(builder !== null && { builder }) } },
+    spec: { ...spec, builtEnvironment: built, environmentBuild: { ...build, ...(builder !== null && { builder }), ...(cuda && { cuda }) } },
   };
 }
 
@@ -108,7 +120,7 @@ async function claim(resolver: Resolver, job: Asker, request: EnvironmentRequest
     const environmentBuild = { environment: row.id, job: row.build };
     const found = row.built === null ? await joinBuild(resolver, job, newBuild, row) : await reuse(resolver, row);
     if (found === 'building') return waiting({ ...job.spec, environmentBuild }, row.build);
-    if (found !== null) return ready(job.spec, environmentBuild, found);
+    if (found !== null) return ready(resolver, job.spec, environmentBuild, found);
     await store.deleteEnvironment(row.id, row.build);
   }
   throw new Error(`the environment ${wanted.id} was replaced ${MAX_CLAIMS} times in a row`);

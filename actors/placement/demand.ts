@@ -1,5 +1,6 @@
 import { type AccessNeeds, accessNeedsOf } from '#contract/agent/access-order.ts';
 import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
+import { firstDriverOf } from '#contract/environments/cuda-version.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { classByOf, continuesOnFailure, needsDistinctOwners, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { isLongCommand } from '#contract/jobs/process-fields.ts';
@@ -36,6 +37,8 @@ export interface Demand {
   /** The memory needed on each GPU; null for whole GPUs. */
   readonly vramMiB: number | null;
   readonly backend: GpuBackend | null;
+  /** The oldest NVIDIA driver that runs the CUDA packages of the environment; 0 for any. */
+  readonly minDriver: number;
   /** The required grade, as an index into SANDBOX_GRADES; -1 for none. */
   readonly sandboxRank: number;
   readonly constraints: Constraints;
@@ -82,6 +85,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     gpus: resources.gpu?.count ?? 0,
     vramMiB: resources.gpu?.vramMiB ?? null,
     backend: resources.gpu?.backend ?? null,
+    minDriver: firstDriverOf(spec.environmentBuild?.cuda ?? 0),
     sandboxRank: rankOf(resources.sandbox),
     constraints: constraintsOf(spec),
     classBy: classByOf(spec),

@@ -47,6 +47,8 @@ export interface NodeGpu {
   readonly languages: readonly KernelLanguage[];
   /** The agent offers it to no job. */
   readonly isWithheld?: boolean;
+  /** The major version of NVIDIA's driver; undefined for other GPUs, and if it is unknown. */
+  readonly driver?: number | undefined;
   readonly totalMiB: number;
   /** Reserved for attempts. */
   claimedMiB: number;
@@ -164,8 +166,9 @@ export function fleetNode({
     cores: Math.max(c.cores, c.slots),
     memoryMiB: Math.floor(c.memoryBytes / MIB),
     slots: c.slots,
-    gpus: c.gpus.map(({ backend, memoryBytes, withheld = false }) => ({
+    gpus: c.gpus.map(({ backend, memoryBytes, driver = '', withheld = false }) => ({
       backend,
+      driver: (backend === 'cuda' && Number.parseInt(driver)) || undefined,
       isWithheld: withheld,
       languages: kernels.languages.filter((language) => runsOn(language, { backend })),
       totalMiB: Math.floor(memoryBytes / MIB),
@@ -259,7 +262,12 @@ export function suitsGpu({ backend, kernel }: Demand, gpu: NodeGpu): boolean {
   return kernel === null || kernel.languages.some((language) => gpu.languages.includes(language));
 }
 
+export function hasDriverFor({ minDriver }: Demand, { driver = Infinity }: NodeGpu): boolean {
+  return driver >= minDriver;
+}
+
 export function fitsGpu(demand: Demand, gpu: NodeGpu): boolean {
+  if (!hasDriverFor(demand, gpu)) return false;
   return suitsGpu(demand, gpu) && (demand.vramMiB === null ? isIdle(gpu) : freeVramMiB(gpu) >= demand.vramMiB);
 }
 

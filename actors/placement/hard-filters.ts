@@ -8,7 +8,7 @@ import { mayHave } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
-import { allowedMemoryMiB, fitsGpu, freeCores, freeMemoryMiB, suitsGpu, type FleetNode } from './fleet-node.ts';
+import { allowedMemoryMiB, fitsGpu, freeCores, freeMemoryMiB, hasDriverFor, suitsGpu, type FleetNode } from './fleet-node.ts';
 import { crowdsOutModel } from './model-room.ts';
 
 /** The standing of a device with one app. */
@@ -54,6 +54,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
     let large = 0;
     for (const gpu of node.gpus) {
       if (!suitsGpu(demand, gpu)) continue;
+      if (!hasDriverFor(demand, gpu)) return 'driver';
       offered += 1;
       if (demand.vramMiB === null || gpu.totalMiB >= demand.vramMiB) large += 1;
     }

@@ -16,6 +16,7 @@ import { type Connection, hasCredentials, type Source } from './sources/source.t
 /** Where the public sources keep their files. */
 const FILE_HOSTS: Readonly<Record<string, string>> = {
   'pypi.org:443': 'files.pythonhosted.org:443',
+  'download.pytorch.org:443': 'download-r2.pytorch.org:443',
   'conda.anaconda.org:443': 'binstar-cio-packages-prod.s3.amazonaws.com:443',
 };
 /** The folders beside `simple` in which the usual layouts of a local Python index keep its files. */
@@ -36,13 +37,16 @@ export class BuildNetwork {
   readonly #origins = new Map<string, string>();
   #folders = 0;
 
-  constructor(machine: Machine, { proxy, authorities }: Connection) {
+  constructor(machine: Machine, { proxy, noProxy, authorities }: Connection) {
     const { env } = machine;
     const files = [...authorities, ...AUTHORITY_VARIABLES.map((name) => env[name])];
     // Only the certificates: such a file may also hold a private key.
     const own = files.flatMap((file) => (file ? machine.read(file) : undefined)?.match(CERTIFICATE) ?? []);
     this.authorities = [...new Set([...allAuthorities(), ...own].map((pem) => pem.trim()))];
-    this.#proxy = readProxySettings(proxy ? { ...env, http_proxy: proxy, https_proxy: proxy } : env, () => undefined);
+    this.#proxy = readProxySettings(
+      { ...env, ...(proxy && { http_proxy: proxy, https_proxy: proxy }), ...(noProxy && { no_proxy: noProxy }) },
+      () => undefined,
+    );
     this.#hosts = words(env['CORPGRID_BUILD_HOSTS']).map((text) => {
       const pattern = canonicalPattern(text);
       if (pattern === null) throw new SettingsError('CORPGRID_BUILD_HOSTS has an entry that is not HOST or HOST:PORT');

@@ -1,6 +1,8 @@
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import { cudaConstraints, cudaOfLock } from '#contract/environments/cuda-version.ts';
 import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
 
+import { BuildFailure } from './build-failure.ts';
 import { BuildNetwork } from './build-network.ts';
 import { type BuildWorkspace, countOf, type Step } from './build-workspace.ts';
 import { readPythonSources } from './sources/python-sources.ts';
@@ -22,6 +24,7 @@ async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<stri
     ...(indexes.length === 0
       ? ['--no-index']
       : indexes.flatMap((index, n) => [n === indexes.length - 1 ? '--default-index' : '--index', index])),
+    ...(sources.indexStrategy === undefined ? [] : ['--index-strategy', sources.indexStrategy]),
     ...sources.findLinks.flatMap((source) => [
       '--find-links',
       network.add(source, { hasLinks: true }) + (/\/$/.exec(source.url.pathname)?.[0] ?? ''),
@@ -56,17 +59,37 @@ export async function resolvePip(
   request: EnvironmentRequest,
   variables: Record<string, string>,
 ): Promise<string[]> {
-  const { pip = [], pipConstraints = [], pipOverrides = [] } = request;
+  const { pip = [], pipConstraints = [], pipOverrides = [], cuda } = request;
   const uv = await openUv(workspace, variables);
   const wanted = await workspace.write('requirements.txt', pip.join('\n'));
-  const constraints = pipConstraints.length === 0 ? [] : ['-c', await workspace.write('constraints.txt', pipConstraints.join('\n'))];
-  if (pipOverrides.length > 0) constraints.push('--overrides', await workspace.write('overrides.txt', pipOverrides.join('\n')));
+  const overrides = pipOverrides.length === 0 ? [] : ['--overrides', await workspace.write('overrides.txt', pipOverrides.join('\n'))];
   const hasHashes = pip.some((line) => line.includes(' --hash'));
   workspace.note(`resolving ${countOf(pip.length, 'Python requirement')}`);
   const goal = 'resolve the requirements';
-  const { stderr } = await uv(goal, ['install', '--dry-run', '-r', wanted, ...constraints, ...(hasHashes ? ['--require-hashes'] : [])]);
+  async function plan(file: string, constraints: readonly string[]): Promise<string[]> {
+    const limited = constraints.length === 0 ? [] : ['-c', await workspace.write(file, constraints.join('\n'))];
+    const { stderr } = await uv(goal, [
+      'install',
+      '--dry-run',
+      '-r',
+      wanted,
+      ...limited,
+      ...overrides,
+      ...(hasHashes ? ['--require-hashes'] : []),
+    ]);
+    return plannedRequirements(stderr);
+  }
+  let pins = await plan('constraints.txt', pipConstraints);
   if (hasHashes) return [...pip];
-  const pins = plannedRequirements(stderr);
+  const newest = cudaOfLock({ pip: pins });
+  if (cuda !== undefined && newest !== undefined && newest > Number(cuda)) {
+    workspace.note(`the newest packages need CUDA ${newest}; looking for releases for CUDA ${cuda}, which \`environment.cuda\` can change`);
+    pins = await plan('cuda-constraints.txt', [...pipConstraints, ...cudaConstraints(cuda)]).catch((error: unknown) => {
+      if (!(error instanceof BuildFailure) || error.isMachineFault) throw error;
+      workspace.note(`warning: there are none, so the job will run only on machines with a driver for CUDA ${newest}`);
+      return pins;
+    });
+  }
   if (pins.length === 0) return [];
   const compile = ['compile', '--quiet', '--no-deps', '--generate-hashes', '--no-header', '--no-annotate'];
   const { stdout } = await uv(goal, [...compile, await workspace.write('pins.txt', pins.join('\n'))], { isQuery: true });

@@ -27,7 +27,7 @@ export const EnvironmentRequest = z
     conda: z.array(CondaPackage).min(1).max(MAX_PACKAGES).optional(),
     /** Searched before the builder's own channels. */
     channels: z.array(CondaChannel).min(1).max(MAX_CHANNELS).optional(),
-    /** The CUDA version of the machines' drivers, which lets conda choose packages for GPUs. */
+    /** The CUDA version of the machines' drivers, by which conda and uv choose packages for GPUs. */
     cuda: z
       .string()
       .regex(/^\d{1,2}(\.\d{1,2})?$/, 'expected a CUDA version, such as 12 or 12.4')

@@ -360,7 +360,9 @@ export type JobSpec = z.infer<typeof Fields> & {
   /** With `cache`, the coordinator sets this when the job starts. */
   readonly reusedShards?: number | undefined;
   /** With `environment`, the coordinator sets this when it has found or started the build. `builder` comes with `builtEnvironment`. */
-  readonly environmentBuild?: { readonly environment: string; readonly job: string; readonly builder?: string } | undefined;
+  readonly environmentBuild?:
+    | { readonly environment: string; readonly job: string; readonly builder?: string; readonly cuda?: number }
+    | undefined;
   /** With `from`, the coordinator sets this when the job starts. */
   readonly received?: Received | undefined;
   /** Only the coordinator creates such jobs. The one shard builds this environment instead of running a command. */

@@ -41,6 +41,7 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   sandbox: ({ sandboxRank }) => `has a ${SANDBOX_GRADES[sandboxRank]} sandbox`,
   coresTotal: ({ cores }) => `has ${cores} cores`,
   memoryTotal: ({ memoryMiB }) => `has ${size(memoryMiB)} of memory`,
+  driver: ({ minDriver }) => `has an NVIDIA driver of version ${minDriver} or newer`,
   backend: ({ gpus, backend }) => `has ${gpus === 1 ? 'a' : gpus} ${backend === null ? '' : `${backend} `}GPU${gpus === 1 ? '' : 's'}`,
   vramTotal: ({ gpus, vramMiB }) => `has ${gpus === 1 ? 'a GPU' : `${gpus} GPUs`} with ${size(vramMiB ?? 0)} of memory`,
 };

@@ -44,6 +44,7 @@ export function readNpmSources(machine: Machine): NpmSources {
       Array.from(addresses, ([key, address]) => [key, sourceOf(address, `npm’s ${key}`, machine, authorizationOf(address, settings))]),
     ),
     proxy: [settings.get('https-proxy'), settings.get('proxy')].find((proxy) => proxy?.includes('://')),
+    noProxy: settings.get('noproxy'),
     authorities: [settings.get('cafile')],
   };
 }

@@ -10,6 +10,8 @@ export interface PythonSources extends Connection {
   /** In the order in which they are searched. The last is the default index. Empty with `no-index`. */
   readonly indexes: readonly Source[];
   readonly findLinks: readonly Source[];
+  /** By default uv takes a package from the first index that has its name, so that a public index cannot replace a private package. */
+  readonly indexStrategy: string | undefined;
 }
 
 const PYPI = 'https://pypi.org/simple';
@@ -19,6 +21,7 @@ const Indexes = z.object({
   'extra-index-url': z.array(z.string()).default([]),
   'find-links': z.array(z.string()).default([]),
   'no-index': z.boolean().optional(),
+  'index-strategy': z.string().optional(),
 });
 const UvToml = Indexes.extend({
   index: z
@@ -35,7 +38,7 @@ interface Configured {
   readonly hasNoIndex: boolean;
 }
 
-function ofUv(machine: Machine): Configured {
+function ofUv(machine: Machine): Configured & Pick<PythonSources, 'indexStrategy'> {
   const { env } = machine;
   const given = env['UV_CONFIG_FILE'];
   const files = parseFiles(machine, given ? [given] : [path.join(configFolder(machine), 'uv/uv.toml'), '/etc/uv/uv.toml'], (text) =>
@@ -54,6 +57,7 @@ function ofUv(machine: Machine): Configured {
     ],
     findLinks: [...words(env['UV_FIND_LINKS']), ...sections.flatMap((each) => each['find-links'])],
     hasNoIndex: sections.some((each) => each['no-index']),
+    indexStrategy: [env['UV_INDEX_STRATEGY'], ...sections.map((each) => each['index-strategy'])].find(Boolean),
   };
 }
 
@@ -102,6 +106,7 @@ export function readPythonSources(machine: Machine): PythonSources {
   return {
     indexes: hasNoIndex ? [] : [...extra, main ?? PYPI].map(source),
     findLinks: findLinks.map(source),
+    indexStrategy: uv.indexStrategy,
     proxy: pip('proxy'),
     authorities: [pip('cert')],
   };

@@ -48,6 +48,8 @@ export function hasCredentials({ authorization, token }: Source): boolean {
 /** The settings that every package manager has besides its sources. */
 export interface Connection {
   readonly proxy?: string | undefined;
+  /** The hosts that are reached directly, in place of NO_PROXY. */
+  readonly noProxy?: string | undefined;
   /** Files with certificate authorities. */
   readonly authorities: readonly (string | undefined)[];
 }

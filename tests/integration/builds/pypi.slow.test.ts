@@ -77,6 +77,20 @@ it('a script whose header allows any newer Python gets one for which its package
   expect(await test.output('run', '--', 'python', 'script.py')).toBe('3.12 1.26.4 30\n');
 });
 
+it.each([
+  ['cuda-toolkit[cudart]', /nvidia_cuda_runtime_cu12-12\./, 'looking for releases for CUDA 12'],
+  ['nvidia-cuda-runtime>=13', /nvidia_cuda_runtime-13\./, 'only on machines with a driver for CUDA 13'],
+])('%s gets the packages for the drivers’ CUDA version if there are any', async (requirement, installed, note) => {
+  const run = 'cd /corpgrid/env/lib/python3.12/site-packages && ls -d nvidia_cuda_runtime*';
+  test.write({
+    'cuda.yaml': JSON.stringify({ version: 1, name: 'cuda', workdir: false, run, environment: { pip: [requirement], cuda: 12 } }),
+  });
+  const { id } = JSON.parse(await test.output('submit', 'cuda.yaml', '--json'));
+  expect(await test.output('logs', id)).toMatch(installed);
+  const { environment } = JSON.parse(await test.output('jobs', id, '--json'));
+  expect(Object.values(await test.corpgrid('logs', environment.build)).join()).toContain(note);
+});
+
 it('a wrong hash fails the build', async () => {
   test.write({ 'requirements.txt': REQUIREMENTS.replace(DOCOPT, '0'.repeat(64)) });
   expect(await test.failedBuild('--pip', 'requirements.txt')).toMatch(

@@ -48,7 +48,8 @@ export async function packEnvironment(packing: Packing, job: FileWork): Promise<
   const projects = await read(pip.length === 0 ? 'conda' : 'pip', (files) => addProjects(files, locals, lists));
   // A file without requirements still asks for Python.
   if (pip.length + projects.length > 0 && lists.pip.length === 0) addHeader({ python: undefined, pip: [] }, lists);
-  const { cuda = job.resources?.gpu !== undefined && lists.conda.length > 0 ? DEFAULT_CUDA : undefined } = job.environment;
+  const { cuda = job.resources?.gpu !== undefined && lists.conda.length + lists.pip.length > 0 ? DEFAULT_CUDA : undefined } =
+    job.environment;
   const request = {
     ...withoutEmpty(lists),
     ...(cuda !== undefined && { cuda }),

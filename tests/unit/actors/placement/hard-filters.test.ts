@@ -1,7 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
+import { demandOf } from '#actors/placement/demand.ts';
 import { charge, readLoad, readVitals, refund } from '#actors/placement/fleet-node.ts';
 import { roomBlock, shardBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 
 import { FINE, job, node } from './scene.ts';
 
@@ -74,6 +76,24 @@ describe('hard placement filters', () => {
     expect(reputation(['dev-0000000001'], { constraints: { excludeDevices: ['dev-0000000001'] } })).toBe('excluded');
     expect(reputation(['a', {}, { celsius: 91 }])).toBe('temperature');
     expect(reputation(['a', { sandbox: 'strong' }], { resources: { sandbox: 'limited' } })).toBeNull();
+  });
+
+  it.each([
+    [13, '570.133.20', 'driver'],
+    [13, '580.65.06', null],
+    [12, '535.104.05', null],
+    [13, undefined, null],
+  ])('decide on packages for CUDA %i under the driver %s', (cuda, driver, reason) => {
+    const spec = JobSpec.parse({
+      version: 1,
+      name: 'x',
+      kind: 'wasm',
+      module: { sha256: 'a'.repeat(64), size: 1 },
+      shards: { count: 1 },
+      resources: { gpu: {} },
+    });
+    const demand = demandOf({ ...spec, environmentBuild: { environment: 'e', job: 'j', cuda } });
+    expect(reputationBlock(node('a', { gpus: [{ ...GPU, driver }] }), demand, undefined, 0)).toBe(reason);
   });
 
   it('exclude an overheated machine until it has cooled down', () => {

@@ -12,25 +12,35 @@ import { archiveOf, PLATFORM } from '#tests/support/environments.ts';
 import { serve, shellRegistry } from '#tests/support/image-registry.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-it('packs an image that crane pulled, although crane keeps its layers private', { timeout: 300_000 }, async () => {
-  await using registry = await serve(shellRegistry());
+async function build(resources: ReturnType<typeof shellRegistry>) {
+  await using registry = await serve(resources);
   vi.stubEnv('CORPGRID_BUILD_REGISTRIES', registry.url.origin);
   onTestFinished(() => void vi.unstubAllEnvs());
   const folder = await temporaryFolder('build');
   const { sandbox } = await findSandbox();
   const driver = createDrivers({ host: realHost(), sandbox, gpus: null, trialFolder: folder }).find(({ kind }) => kind === 'process');
   const outputPath = path.join(folder, 'archive');
-  const build = { request: { image: `${registry.url.host}/shell:latest` }, platform: PLATFORM } as const;
+  const order = { request: { image: `${registry.url.host}/shell:latest` }, platform: PLATFORM } as const;
   const result = await driver?.run({
     modulePath: '',
     args: [],
     inputPath: devNull,
     outputPath,
     limits: { memoryMiB: 2048, timeoutSeconds: 240, outputMiB: 64 },
-    process: { argv: ['corpgrid-build'], env: {}, layers: [], okExitCodes: [0], cores: 1, gpus: 0, build },
+    process: { argv: ['corpgrid-build'], env: {}, layers: [], okExitCodes: [0], cores: 1, gpus: 0, build: order },
     signal: new AbortController().signal,
   });
   await driver?.close?.();
+  return { result, outputPath };
+}
+
+it('refuses a large image by its manifest, before it downloads a layer', { timeout: 300_000 }, async () => {
+  const { result } = await build(shellRegistry({ layerSize: 12 * 2 ** 30 }));
+  expect(result).toMatchObject({ ok: false, reason: expect.stringContaining('12.0 GiB of compressed layers') as string });
+});
+
+it('packs an image that crane pulled, although crane keeps its layers private', { timeout: 300_000 }, async () => {
+  const { result, outputPath } = await build(shellRegistry());
   expect(result, JSON.stringify(result)).toMatchObject({ ok: true });
   expect(await readManifest(archiveOf(readFileSync(outputPath), ''))).toMatchObject({
     layout: 'root',

@@ -33,6 +33,11 @@ async function pack(flags: JobFlags, files: Record<string, string>, save: Save =
   return packed;
 }
 
+test('a job with GPUs and Python packages asks for CUDA 12, and one without GPUs for none', async () => {
+  const requests = await Promise.all([pack({ pip: ['torch'], gpus: '1' }, {}), pack({ pip: ['torch'] }, {})]);
+  expect(requests.map((packed) => packed?.request.cuda)).toEqual(['12', undefined]);
+});
+
 describe.each(Object.entries(SAVED))('a file saved as %s', (_name, save) => {
   test('environment.yml', async () => {
     const text = `name: lab

@@ -1,0 +1,36 @@
+import type { EnvironmentLock } from './environment-lock.ts';
+
+/** Which CUDA an environment has, and which of NVIDIA's drivers runs it. Within a major version, CUDA runs on that version's first driver. */
+
+/** From the table of minor version compatibility in the release notes of the CUDA toolkit. */
+const FIRST_DRIVERS: ReadonlyMap<number, number> = new Map([
+  [11, 450],
+  [12, 525],
+  [13, 580],
+]);
+
+/** Zero for a version that is not known here. */
+export function firstDriverOf(cuda: number): number {
+  return FIRST_DRIVERS.get(cuda) ?? 0;
+}
+
+/** The oldest major version of the CUDA runtimes in a lock, because a program may use only that one. */
+export function cudaOfLock({ conda = [], pip = [] }: Pick<EnvironmentLock, 'conda' | 'pip'>): number | undefined {
+  const majors = [
+    ...conda.map(({ file }) => /\/cuda-cudart-(\d+)\./.exec(file)?.[1]),
+    ...pip.map((line) => /^nvidia[-_]cuda[-_]runtime(?:[-_]cu\d+)?==(\d+)\./i.exec(line)?.[1]),
+  ].flatMap((major) => (major === undefined ? [] : Number(major)));
+  return majors.length === 0 ? undefined : Math.min(...majors);
+}
+
+/**
+ * Constraints that make a resolver choose releases of packages such as torch that need no newer CUDA than this version. Up to 12, NVIDIA's
+ * packages have the major version in their names.
+ */
+export function cudaConstraints(version: string): string[] {
+  const next = Number.parseInt(version) + 1;
+  const suffixed = [12, 13]
+    .filter((major) => major >= next)
+    .flatMap((major) => [`nvidia-cuda-runtime-cu${major}`, `nvidia-cudnn-cu${major}`]);
+  return [`cuda-toolkit<${next}`, `nvidia-cuda-runtime<${next}`, ...suffixed.map((name) => `${name}<0`)];
+}
