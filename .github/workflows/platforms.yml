@@ -1,0 +1,46 @@
+# The portable tests and real jobs on the systems that .ci/run does not cover. docs/platforms.md has the status of this workflow.
+name: platforms
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { runner: macos-15, os: darwin }
+          - { runner: windows-2025, os: win32 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v5.0.0
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5.0.0
+        with:
+          node-version: 24
+
+      - name: Portable tests
+        run: npm test -- tests/unit/runtime/actor/ tests/unit/contract/ tests/unit/actors/ tests/simulation/
+
+      - name: Self-test of the sandbox and the drivers
+        if: ${{ !cancelled() }}
+        run: npm run corpgrid -- doctor --self-test
+
+      - name: A WASM job and a command on a real grid
+        if: ${{ !cancelled() }}
+        timeout-minutes: 15
+        env:
+          JOB_OS: ${{ matrix.os }}
+        run: bash .ci/real-jobs
