@@ -28,6 +28,7 @@ import { logSandbox } from '#agent/sandbox/log-sandbox.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
 import { openJournal } from '#agent/session/journal.ts';
+import { localNetworkHint } from '#agent/session/local-network.ts';
 import { readPause } from '#agent/session/pause.ts';
 import { rotateKey } from '#agent/session/rotate-key.ts';
 import { sessionActor } from '#agent/session/session.actor.ts';
@@ -297,7 +298,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
             },
             onUnreachable(error) {
               const reason = messageOf(error) + viaProxy(addresses.current());
-              if (!loggedProblems.has(reason)) log.warn({ reason }, 'the grid cannot be reached, trying again');
+              if (!loggedProblems.has(reason))
+                log.warn({ reason: reason + localNetworkHint(reason) }, 'the grid cannot be reached, trying again');
               loggedProblems.add(reason);
             },
             onFault: (error) => log.warn({ error }, 'the connection to the grid had an error'),

@@ -8,6 +8,7 @@ import { type Machine, readMachine, writeMachine } from '#agent/machine/machine-
 import { readMembership } from '#agent/session/enrol.ts';
 import { agentCommand } from '#bin/commands/agent-command.ts';
 import { checkReleaseKey } from '#bin/commands/release-key.ts';
+import { confirmConnection } from '#bin/service/confirm-connection.ts';
 import {
   checkService,
   installService,
@@ -87,7 +88,7 @@ export async function join(args: readonly string[], options: JoinOptions): Promi
       const fix = `run \`${command} service install agent\` again, or \`${command} agent\` in the foreground`;
       throw new GridError('CONFLICT', `the machine has joined, but its service was not started: ${cause.message}`, { fix, cause });
     });
-    for (const line of notes) print(`  ${line}`);
+    for (const line of [...notes, ...(await confirmConnection(path.join(folder, 'state')))]) print(`  ${line}`);
     return;
   }
   if (hasService) await uninstallService(manager, 'agent', serviceFolder(folder));

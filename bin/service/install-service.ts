@@ -19,7 +19,7 @@ const SETTINGS: Readonly<Record<ServiceRole, RegExp>> = {
 };
 /** What decides the package sources of a builder. A coordinator passes these on to its local agent. */
 const BUILDER_SETTINGS =
-  /^(?:UV_|PIP_|(?:MAMBA|CONDA)_(?:EXE|ROOT_PREFIX|CHANNEL_ALIAS|SSL_VERIFY|(?:\w+LIST_)?CHANNELS)$|(?:MAMBA|CONDA|NET)RC$|DOCKER_CONFIG$|REGISTRY_AUTH_FILE$|(?:REQUESTS|CURL)_CA_BUNDLE$|npm_config_(?:registry|userconfig|globalconfig|cafile|(?:https_)?proxy)$)/i;
+  /^(?:UV_|PIP_|(?:MAMBA|CONDA)_(?:EXE|ROOT_PREFIX|CHANNEL_ALIAS|SSL_VERIFY|(?:\w+LIST_)?CHANNELS)$|(?:MAMBA|CONDA|NET)RC$|DOCKER_CONFIG$|REGISTRY_AUTH_FILE$|(?:REQUESTS|CURL)_CA_BUNDLE$|npm_config_(?:registry|userconfig|globalconfig|cafile|noproxy|(?:https_)?proxy)$)/i;
 /** Credentials of the user, and what an agent has saved in its state folder. */
 const NOT_SETTINGS = /^CORPGRID_(?:KEY|TOKEN|URL|PIN|COMMAND)$/i;
 /** Node reads these before its `--env-file`, or would not replace them. */

@@ -16,6 +16,12 @@ function quote(text: string): string {
   return `"${text.replace(/\\+$/, '$&$&')}"`;
 }
 
+/** PowerShell that ends a task's process tree. Older systems report the scheduler's own process, which must stay. */
+function endProcesses(task: string): string {
+  const running = `$s = New-Object -ComObject Schedule.Service; $s.Connect(); $s.GetRunningTasks(1) | Where-Object Name -eq '${task}'`;
+  return `${running} | ForEach-Object { if ((Get-Process -Id $_.EnginePID).Name -eq 'conhost') { taskkill /T /F /PID $_.EnginePID } }`;
+}
+
 /**
  * A task that starts at the user's logon. A Windows service would run in session 0, where it cannot see whether the machine is in use.
  * The task is started again every five minutes unless it is running, because Task Scheduler does not restart a program that fails later.
@@ -24,6 +30,13 @@ function quote(text: string): string {
 export function windowsTask(context: ServiceContext): ServiceManager {
   const { user, run } = context;
   const isInstalled = async (role: ServiceRole): Promise<boolean> => (await run('schtasks', ['/Query', '/TN', nameOf(role)])).ok;
+
+  /** `/End` alone ends only conhost, and leaves Node running. A disabled task is not started again by its trigger. */
+  async function stop(role: ServiceRole): Promise<void> {
+    await run('schtasks', ['/Change', '/TN', nameOf(role), '/DISABLE']);
+    await run('powershell', ['-NoProfile', '-NonInteractive', '-Command', endProcesses(nameOf(role))]);
+    await run('schtasks', ['/End', '/TN', nameOf(role)]);
+  }
 
   function render(service: Service): string {
     // conhost hides the console window, and cmd.exe redirects the output.
@@ -72,7 +85,7 @@ export function windowsTask(context: ServiceContext): ServiceManager {
       const file = path.join(service.folder, 'task.xml');
       await writeFile(file, `\ufeff${render(service)}`, 'utf16le');
       try {
-        if (await isInstalled(service.role)) await run('schtasks', ['/End', '/TN', name]);
+        if (await isInstalled(service.role)) await stop(service.role);
         // The registration trigger starts it.
         await mustRun(context, 'schtasks', ['/Create', '/F', '/TN', name, '/XML', file]);
       } finally {
@@ -82,12 +95,15 @@ export function windowsTask(context: ServiceContext): ServiceManager {
     },
     async uninstall(role) {
       if (!(await isInstalled(role))) return false;
-      await run('schtasks', ['/End', '/TN', nameOf(role)]);
+      await stop(role);
       await mustRun(context, 'schtasks', ['/Delete', '/F', '/TN', nameOf(role)]);
       return true;
     },
-    stop: async (role) => void (await run('schtasks', ['/End', '/TN', nameOf(role)])),
-    start: (role) => mustRun(context, 'schtasks', ['/Run', '/TN', nameOf(role)]),
+    stop,
+    async start(role) {
+      await mustRun(context, 'schtasks', ['/Change', '/TN', nameOf(role), '/ENABLE']);
+      await mustRun(context, 'schtasks', ['/Run', '/TN', nameOf(role)]);
+    },
     async status(role) {
       const installed = await isInstalled(role);
       // schtasks translates the state, and PowerShell does not.

@@ -38,6 +38,9 @@ interface Lines {
   readonly powershell: string;
 }
 
+/** Windows' curl otherwise refuses a certificate whose revocation it cannot check, as is common with private authorities. */
+const REVOCATION = '--ssl-revoke-best-effort';
+
 /** No value needs escaping inside single or double quotes, in either shell. */
 function checked(value: string): string {
   if (/^[\w.:/+=;@[\]-]+$/.test(value)) return value;
@@ -82,7 +85,7 @@ function scriptLines(kind: 'join' | 'login', scripts: JoinScripts, options: Scri
   ];
   // Plain `curl` is an alias of Invoke-WebRequest in Windows PowerShell. The script is ASCII, so the console's encoding does not matter.
   const powershell = [
-    `$s = (& (Get-Command curl -CommandType Application)[0] ${curl("'", 'join.ps1')}) -join [char]10`,
+    `$s = (& (Get-Command curl -CommandType Application)[0] ${pin === undefined ? `${REVOCATION} ` : ''}${curl("'", 'join.ps1')}) -join [char]10`,
     `if ($LASTEXITCODE) { throw 'corpgrid: cannot download the ${kind} script' }`,
     '$b = [IO.MemoryStream]::new([Text.Encoding]::UTF8.GetBytes($s + [char]10))',
     `if ((Get-FileHash -InputStream $b).Hash -ne '${checked(scripts.powershell)}') { throw '${mismatch}' }`,

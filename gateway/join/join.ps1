@@ -20,10 +20,10 @@ if (Get-Argument '--key') { $token, $action, $what, $files, $failure = (Get-Argu
 if (-not ($url -and $token -and $gridKey)) { throw 'corpgrid: run this script with the line from "corpgrid tokens create" or "corpgrid keys create"' }
 $staging = Join-Path $HOME ".corpgrid-join.$([IO.Path]::GetRandomFileName())"
 
-# With a pin, curl checks the server's key in place of its certificate authority.
+# With a pin, curl checks the server's key in place of its certificate authority. A private authority often publishes no revocation list.
 function Get-File($name, $file) {
   $target = Join-Path $staging $file
-  $trust = @(if ($pin) { '--insecure', '--pinnedpubkey', $pin })
+  $trust = @(if ($pin) { '--insecure', '--pinnedpubkey', $pin } else { '--ssl-revoke-best-effort' })
   $status = & (Find-Program curl) --silent --show-error --globoff @trust --header "authorization: Bearer $token" --output $target --write-out '%{http_code}' "$url/$files/$name"
   if ($LASTEXITCODE -ne 0) { throw "corpgrid: cannot download $file from $url" }
   if ($status -ne '200') {

@@ -139,7 +139,14 @@ describe('the Windows task', () => {
     expect(registered?.toString('utf16le')).toMatch(/^\ufeff<\?xml/);
     expect(await manager.status('agent')).toEqual({ installed: true, running: true, definition: 'CorpGrid agent' });
     expect([await manager.uninstall('agent'), await files()]).toEqual([true, []]);
-    expect(calls.slice(-2)).toEqual(['schtasks /End /TN CorpGrid agent', 'schtasks /Delete /F /TN CorpGrid agent']);
+    expect(calls.slice(-4)).toEqual([
+      'schtasks /Change /TN CorpGrid agent /DISABLE',
+      expect.stringMatching(/^powershell .*'CorpGrid agent'.*taskkill \/T \/F/),
+      'schtasks /End /TN CorpGrid agent',
+      'schtasks /Delete /F /TN CorpGrid agent',
+    ]);
+    await manager.start('agent');
+    expect(calls.slice(-2)).toEqual(['schtasks /Change /TN CorpGrid agent /ENABLE', 'schtasks /Run /TN CorpGrid agent']);
   });
 });
 
