@@ -10,6 +10,7 @@ import { cli } from './cli.ts';
 import { commands } from './commands.ts';
 import { convert } from './convert.ts';
 import { dispatch } from './dispatch.ts';
+import { downloads } from './downloads.ts';
 import { environments } from './environments.ts';
 import { failover } from './failover.ts';
 import { fairModels } from './fair-models.ts';
@@ -45,6 +46,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   commands,
   convert,
   dispatch,
+  downloads,
   environments,
   failover,
   'fair-models': fairModels,
