@@ -33,7 +33,7 @@ export interface ErasureMethods {
   orderScopeErasure(order: { readonly id: string; readonly scope: DataScope }, device: string, at: number): Promise<void>;
   /** The orders that these devices have not confirmed: at most `limit` for each, the oldest first. */
   openErasures(devices: readonly string[], limit: number): Promise<ReadonlyMap<string, readonly EraseOrder[]>>;
-  /** Ignores ids that do not concern the device, or that it has confirmed before. */
+  /** Ignores ids that do not concern the device, or that it has confirmed before. An erasure's last confirmation is an audit event. */
   confirmErasures(device: string, ids: readonly string[], at: number): Promise<void>;
   /** Newest first. */
   listErasures(filter: ErasureFilter): Promise<readonly ErasureRow[]>;

@@ -70,7 +70,7 @@ export interface AuditEvent {
   /** The name of that key, or of the user who signed in. */
   readonly actor: string | null;
   readonly role: Role | null;
-  /** The route, as in `POST /api/jobs/:id/cancel`, or `socket` and the event. */
+  /** The route, as in `POST /api/jobs/:id/cancel`, `socket` and the event, or what the grid did by itself. */
   readonly action: string;
   /** The id or name of what was changed or created. */
   readonly target: string | null;

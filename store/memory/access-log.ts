@@ -1,18 +1,22 @@
-import type { AccessLogMethods } from '../access-log.ts';
+import type { AccessLogMethods, NewAuditEvent } from '../access-log.ts';
 import { storableText } from '../storable-text.ts';
 import type { Tables } from './tables.ts';
-import type { Connection } from './transaction.ts';
+import type { Connection, Transaction } from './transaction.ts';
+
+export function insertAuditEvents(tx: Transaction, tables: Tables, events: readonly NewAuditEvent[]): void {
+  for (const { actor, target, ...event } of events) {
+    if (tables.auditEvents.has(event.requestId)) continue;
+    const stored = { ...event, actor: actor && storableText(actor), target: target && storableText(target) };
+    tx.put(tables.auditEvents, event.requestId, { ...stored, id: ++tables.auditEventIds });
+  }
+}
 
 export function accessLogMethods(connection: Connection, tables: Tables): AccessLogMethods {
   return {
     recordAuditEvents: (events) =>
       connection.transaction('recordAuditEvents', async (tx) => {
         await tx.statement();
-        for (const { actor, target, ...event } of events) {
-          if (tables.auditEvents.has(event.requestId)) continue;
-          const stored = { ...event, actor: actor && storableText(actor), target: target && storableText(target) };
-          tx.put(tables.auditEvents, event.requestId, { ...stored, id: ++tables.auditEventIds });
-        }
+        insertAuditEvents(tx, tables, events);
       }),
     auditEvents: ({ from = -Infinity, before = Infinity, action = '', failed = false, limit, ...wanted }) =>
       connection.read('auditEvents', () =>

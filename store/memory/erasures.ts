@@ -1,6 +1,8 @@
 import type { ErasureReason } from '#contract/api/erasures.ts';
 
+import { erasedEvent } from '../erasure-events.ts';
 import { eraseOrderOf, type ErasureMethods, type ErasureRow } from '../erasures.ts';
+import { insertAuditEvents } from './access-log.ts';
 import { attemptsOfShard, type MemoryErasure, type MemoryJob, type Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
@@ -53,10 +55,17 @@ export function erasureMethods(connection: Connection, tables: Tables): ErasureM
         );
       }),
     confirmErasures: (device, ids, at) =>
-      write('confirmErasures', (tx) => {
+      connection.transaction('confirmErasures', async (tx) => {
+        await tx.statement();
+        // One row has the confirmations of all devices.
+        await tx.lock('erasure', ids.toSorted(), 'update');
         for (const id of ids) {
           const one = tables.erasures.get(id);
-          if (one?.devices.get(device) === null) tx.put(tables.erasures, id, { ...one, devices: new Map(one.devices).set(device, at) });
+          if (one?.devices.get(device) !== null) continue;
+          const changed = { ...one, devices: new Map(one.devices).set(device, at) };
+          tx.put(tables.erasures, id, changed);
+          const row = rowOf(changed);
+          if (row.open.length === 0) insertAuditEvents(tx, tables, [erasedEvent(row, at)]);
         }
       }),
     listErasures: ({ id, tenant, device, open, limit }) =>

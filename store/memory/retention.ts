@@ -1,8 +1,10 @@
 import { fenceText } from '#contract/primitives.ts';
 
+import { retentionEvent } from '../erasure-events.ts';
 import { requiredJobsOf } from '../needed-jobs.ts';
 import type { RetentionMethods, InferenceRecords } from '../retention.ts';
 import type { JobRow } from '../rows.ts';
+import { insertAuditEvents } from './access-log.ts';
 import { orderErasure } from './erasures.ts';
 import { FINAL } from './jobs.ts';
 import { attemptsOfShard, type MemoryJob, type Tables } from './tables.ts';
@@ -43,6 +45,7 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
           tx.remove(tables.manifests, job.row.id);
           tx.put(tables.deletedJobs, job.row.id, job);
           orderErasure(tx, tables, job, 'deleted', at);
+          if ('finishedBefore' in which) insertAuditEvents(tx, tables, [retentionEvent(job.row, at)]);
         }
         return gone.map(({ row }) => row.id).sort();
       }),

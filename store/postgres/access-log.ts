@@ -1,33 +1,37 @@
-import { sql } from 'kysely';
+import { type RawBuilder, sql } from 'kysely';
 
 import type { AuditEvent } from '#contract/api/access.ts';
 
-import type { AccessLogMethods, SignInCodeRow } from '../access-log.ts';
+import type { AccessLogMethods, NewAuditEvent, SignInCodeRow } from '../access-log.ts';
 import { storableText } from '../storable-text.ts';
 import type { Database } from './transaction.ts';
 
 type StoredEvent = Omit<AuditEvent, 'details'> & { readonly details: string };
 
+export function insertAuditEvents(events: readonly NewAuditEvent[]): RawBuilder<unknown> {
+  const rows = events.map(({ actor, target, details, ...event }, n) => ({
+    ...event,
+    n,
+    actor: actor && storableText(actor),
+    target: target && storableText(target),
+    details: JSON.stringify(details),
+  }));
+  return sql`
+    insert into audit_events (at, tenant, key_id, actor, role, action, target, status, address, request_id, details)
+    select at, tenant, "keyId", actor, role, action, target, status, address, "requestId", details
+    from json_to_recordset(${JSON.stringify(rows)}::json) as given (
+      n int, at bigint, tenant text, "keyId" text, actor text, role text, action text, target text, status int, address text,
+      "requestId" text, details text
+    )
+    order by n
+    on conflict (request_id) do nothing
+  `;
+}
+
 export function accessLogMethods(db: Database): AccessLogMethods {
   return {
     async recordAuditEvents(events) {
-      const rows = events.map(({ actor, target, details, ...event }, n) => ({
-        ...event,
-        n,
-        actor: actor && storableText(actor),
-        target: target && storableText(target),
-        details: JSON.stringify(details),
-      }));
-      await sql`
-        insert into audit_events (at, tenant, key_id, actor, role, action, target, status, address, request_id, details)
-        select at, tenant, "keyId", actor, role, action, target, status, address, "requestId", details
-        from json_to_recordset(${JSON.stringify(rows)}::json) as given (
-          n int, at bigint, tenant text, "keyId" text, actor text, role text, action text, target text, status int, address text,
-          "requestId" text, details text
-        )
-        order by n
-        on conflict (request_id) do nothing
-      `.execute(db);
+      await insertAuditEvents(events).execute(db);
     },
     async auditEvents({ tenant, keyId, target, action, failed, from, before, limit }) {
       const conditions = [

@@ -3,8 +3,10 @@ import { type RawBuilder, sql } from 'kysely';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { ErasureReason } from '#contract/api/erasures.ts';
 
+import { erasedEvent } from '../erasure-events.ts';
 import { eraseOrderOf, type ErasureFilter, type ErasureMethods, type ErasureRow } from '../erasures.ts';
 import { storableText } from '../storable-text.ts';
+import { insertAuditEvents } from './access-log.ts';
 import { isJobId } from './rows.ts';
 import type { Database } from './transaction.ts';
 
@@ -68,10 +70,17 @@ export function erasureMethods(db: Database): ErasureMethods {
       return new Map(Array.from(byDevice, ([device, own]) => [device, own.map(({ id, scope }) => eraseOrderOf(id, scope))]));
     },
     async confirmErasures(device, ids, at) {
-      await sql`
+      const { rows: changed } = await sql<{ erasure: string }>`
         update erasure_devices set confirmed_at = ${at}
-        where device = ${device} and erasure = any(${ids.map(storableText)}::text[]) and confirmed_at is null
+        where device = ${device} and erasure = any(${ids.map(storableText)}::text[]) and confirmed_at is null returning erasure
       `.execute(db);
+      // After the commit, so that of two devices that confirm at the same time at least one sees both confirmations.
+      const { rows: complete } = await sql<Omit<ErasureRow, 'open'>>`
+        select id, tenant, reason, ordered_at as "orderedAt", (select count(*)::int from erasure_devices where erasure = e.id) as confirmed
+        from erasures e where id = any(${changed.map(({ erasure }) => erasure)}::text[])
+          and not exists (select from erasure_devices where erasure = e.id and confirmed_at is null)
+      `.execute(db);
+      if (complete.length > 0) await insertAuditEvents(complete.map((one) => erasedEvent(one, at))).execute(db);
     },
     listErasures: (filter) => listErasures(db, filter),
     async erasureConfirmations(id) {

@@ -1,6 +1,8 @@
 import { sql, type RawBuilder } from 'kysely';
 
+import { retentionEvent } from '../erasure-events.ts';
 import type { FinishedJobs, RetentionMethods, InferenceRecords } from '../retention.ts';
+import { insertAuditEvents } from './access-log.ts';
 import { orderErasures } from './erasures.ts';
 import { isJobId } from './rows.ts';
 import { type Database, inTransaction } from './transaction.ts';
@@ -75,6 +77,7 @@ function deleteJobs(db: Database, which: FinishedJobs, at: number): Promise<read
     `.execute(tx);
     const gone = sql`select * from json_to_recordset(${JSON.stringify(rows)}::json) as gone (id uuid, tenant text, submitted_at bigint)`;
     tx.send(orderErasures(gone, 'deleted', at));
+    if ('finishedBefore' in which) tx.send(insertAuditEvents(rows.map((job) => retentionEvent(job, at))));
     return rows.map(({ id }) => id);
   });
 }

@@ -45,6 +45,25 @@ export function storeErasuresContract(open: OpenStore): void {
       expect([...(await store.openErasures(['a', 'b'], 9)).keys()]).toEqual(['b']);
     });
 
+    it('records a deletion by retention and the last confirmation in the audit log, once each', async () => {
+      const { store } = await cancelled(open);
+      const of = { tenant: (await store.findJob(A))?.tenant, target: A, keyId: null };
+      await store.deleteJobs({ finishedBefore: LATER, limit: 9 }, LATER);
+      await store.confirmErasures('a', [A], LATER + 1);
+      const deleted = { ...of, action: 'retention deleted job', at: LATER };
+      expect(await store.auditEvents({ limit: 9 })).toMatchObject([deleted]);
+      for (const at of [LATER + 2, LATER + 3]) await store.confirmErasures('b', [A], at);
+      const confirmed = { ...of, action: 'erasure confirmed', at: LATER + 2, details: { reason: 'deleted', machines: 2 } };
+      expect(await store.auditEvents({ limit: 9 })).toMatchObject([confirmed, deleted]);
+    });
+
+    it('records one event when two devices confirm at the same time, and none for the deletion that a request has asked for', async () => {
+      const { store } = await cancelled(open);
+      await store.deleteJobs({ ids: [A] }, LATER);
+      await Promise.all(['a', 'b'].map((device) => store.confirmErasures(device, [A], LATER + 1)));
+      expect(await store.auditEvents({ limit: 9 })).toMatchObject([{ action: 'erasure confirmed' }]);
+    });
+
     it('orders none for an open or unknown job', async () => {
       const scene = await Scene.open(open);
       await scene.runningJob({}, { id: A });
