@@ -4,14 +4,17 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { DataTerms, DEFAULT_CACHE_SECONDS, scopeText, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
+import { DataTerms, DEFAULT_CACHE_SECONDS, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 
 export const UNKNOWN_TERMS: DataTerms = { scope: UNKNOWN_SCOPE, cacheSeconds: DEFAULT_CACHE_SECONDS };
 
+/** The start of an environment's entry. */
+export const ENVIRONMENT = 'environments/';
+
 const Saved = z.object({
-  /** `job`: its cache entries and votes. `environment`: one environment, which does not expire. `unknown`: an entry of no known job. */
-  kind: z.enum(['job', 'environment', 'unknown']),
+  /** `job`: its cache entries and votes. `unknown`: an entry of no known job. */
+  kind: z.enum(['job', 'unknown']),
   terms: DataTerms,
   /** Wall clock, ms. */
   usedAt: z.number(),
@@ -79,18 +82,16 @@ export class Holdings {
   use({ job, terms = UNKNOWN_TERMS, module, process }: AttemptSpec): EndUse {
     const bundles = (process?.bundles ?? []).map(({ body }) => `bundles/${body.sha256}-${body.size}`);
     const entries = process?.argv === undefined ? [...bundles, `modules/${module.sha256}`] : bundles;
-    const held = [this.#hold(job, 'job', terms, entries)];
-    if (process?.environment !== undefined) {
-      const key = cacheKeyOf(process.environment.tenant, process.environment.id);
-      held.push(this.#hold(cacheKeyOf(scopeText(terms.scope), key), 'environment', terms, [`environments/${key}`]));
-    }
+    const environment = process?.environment;
+    if (environment !== undefined) entries.push(`${ENVIRONMENT}${cacheKeyOf(environment.tenant, environment.id)}`);
+    const holding = this.#hold(job, terms, entries);
     const { promise, resolve } = Promise.withResolvers<void>();
-    for (const { uses } of held) uses.add(promise);
+    holding.uses.add(promise);
     return (cleanUp) =>
       void cleanUp()
-        .catch(() => held[0]?.leftovers.add(cleanUp))
+        .catch(() => holding.leftovers.add(cleanUp))
         .then(() => {
-          for (const holding of held) this.#touch(holding).uses.delete(promise);
+          this.#touch(holding).uses.delete(promise);
           resolve();
         });
   }
@@ -118,9 +119,9 @@ export class Holdings {
     return holding.kind === 'unknown' ? Promise.resolve() : this.#inTurn(() => rm(path.join(this.#folder, holding.id), { force: true }));
   }
 
-  #hold(id: string, kind: Saved['kind'], terms: DataTerms, entries: readonly string[]): Holding {
+  #hold(id: string, terms: DataTerms, entries: readonly string[]): Holding {
     const isNew = !this.#all.has(id);
-    const holding = this.#touch(this.add(id, { kind, terms, usedAt: 0, entries: [] }));
+    const holding = this.#touch(this.add(id, { kind: 'job', terms, usedAt: 0, entries: [] }));
     const added = entries.filter((entry) => !holding.entries.includes(entry));
     holding.entries.push(...added);
     holding.terms = terms;

@@ -3,7 +3,7 @@ import type { Journal } from '#agent/session/journal.ts';
 import { type DataScope, type EraseOrder, scopeText } from '#contract/agent/erasure-link.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
-import { type Holding, Holdings, UNKNOWN_TERMS } from './holdings.ts';
+import { ENVIRONMENT, type Holding, Holdings, UNKNOWN_TERMS } from './holdings.ts';
 
 export interface JobDataOptions {
   /** For the records of the holdings. */
@@ -53,12 +53,8 @@ export class JobData {
     const held = new Set(holdings.all().flatMap(({ id, entries }) => [id, ...entries]));
     for (const job of options.journal.jobs())
       if (!held.has(job)) holdings.add(job, { kind: 'job', terms: UNKNOWN_TERMS, usedAt: options.now(), entries: [] });
-    for (const { name, usedAt } of await data.#entries()) {
-      if (held.has(name)) continue;
-      const [cache, key = ''] = name.split('/');
-      const [id, kind] = cache === 'environments' ? ([key, 'environment'] as const) : ([name, 'unknown'] as const);
-      holdings.add(id, { kind, terms: UNKNOWN_TERMS, usedAt, entries: [name] });
-    }
+    for (const { name, usedAt } of await data.#entries())
+      if (!held.has(name)) holdings.add(name, { kind: 'unknown', terms: UNKNOWN_TERMS, usedAt, entries: [name] });
     return data;
   }
 
@@ -74,7 +70,8 @@ export class JobData {
 
   /**
    * Call it when the attempts of these orders were told to stop. A cache entry stays only if an attempt of other work has it in use, because
-   * it is the data of that work too. It may be called again after it has rejected.
+   * it is the data of that work too. An environment is slow to download, so it stays until the last job that holds it is erased or expires.
+   * It may be called again after it has rejected.
    */
   erase(orders: readonly EraseOrder[]): Promise<void> {
     const [chosen, jobs] = [this.#chosenBy(orders), this.jobsOf(orders)];
@@ -82,7 +79,8 @@ export class JobData {
     return this.#inTurn(async () => {
       await ended;
       if (chosen.length > 0) await this.#options.cool();
-      await this.#remove(chosen, jobs, ({ uses }) => uses.size > 0);
+      const erased = new Set(chosen);
+      await this.#remove(chosen, jobs, (one, name) => one.uses.size > 0 || (name.startsWith(ENVIRONMENT) && !erased.has(one)));
     });
   }
 
@@ -94,10 +92,10 @@ export class JobData {
       const inUse = new Set(this.holdings.all().flatMap(({ uses, entries }) => (uses.size > 0 ? entries : [])));
       const voting = new Set(journal.pending().map(({ job }) => job));
       const isOver = ({ id, kind, terms, usedAt, entries }: Holding): boolean => {
-        // An environment that another scope has in use is not listed.
-        if (kind !== 'job' && !entries.some((name) => inUse.has(name)) && !entries.some((name) => stored.has(name))) return true;
+        // An environment that is in use is not listed.
+        if (kind === 'unknown' && !entries.some((name) => inUse.has(name)) && !entries.some((name) => stored.has(name))) return true;
         // The clock may have been set back.
-        return kind !== 'environment' && !voting.has(id) && Math.abs(now() - usedAt) >= terms.cacheSeconds * 1_000;
+        return !voting.has(id) && Math.abs(now() - usedAt) >= terms.cacheSeconds * 1_000;
       };
       const over = new Set(this.holdings.all().filter((holding) => holding.uses.size === 0 && isOver(holding)));
       const jobs = new Set([...over].flatMap(({ id, kind }) => (kind === 'job' ? [id] : [])));
@@ -118,12 +116,12 @@ export class JobData {
     return this.holdings.all().filter(({ id, kind, terms }) => kind === 'unknown' || concerns(id, terms.scope));
   }
 
-  /** @param keeps whether a holding keeps its cache entries, even if a chosen one has them too */
-  async #remove(chosen: readonly Holding[], jobs: ReadonlySet<string>, keeps: (holding: Holding) => boolean): Promise<void> {
+  /** @param keeps whether a holding keeps this cache entry, even if a chosen one has it too */
+  async #remove(chosen: readonly Holding[], jobs: ReadonlySet<string>, keeps: (holding: Holding, name: string) => boolean): Promise<void> {
     const lastUses = chosen.map(({ usedAt }) => usedAt);
     const names = new Set(chosen.flatMap(({ entries }) => entries));
     const mustGo = ({ name }: NamedEntry): boolean =>
-      names.has(name) && !this.holdings.all().some((one) => keeps(one) && one.entries.includes(name));
+      names.has(name) && !this.holdings.all().some((one) => keeps(one, name) && one.entries.includes(name));
     // The caches go first, because replacing the journal needs free space.
     for (const entry of await this.#entries()) if (mustGo(entry)) await entry.evict();
     await this.#options.journal.erase(jobs);

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
-import { CAUSE_WORDS, type ErasureDetail, REASON_WORDS, STATE_WORDS } from '#contract/api/erasures.ts';
+import { CAUSE_WORDS, type ErasureDetail, reasonWords, STATE_WORDS } from '#contract/api/erasures.ts';
 import { GridError } from '#runtime/errors.ts';
 import { awaitErasure } from '#sdk/client/await-erasure.ts';
 import { findDevice, findErasure, findJob } from '#sdk/client/find-one.ts';
@@ -67,17 +67,17 @@ async function list(client: GridClient, { tenant, open, json, ...options }: Eras
   if (erasures.length === 0) return print(open ? 'no open erasures' : 'no erasures');
   printTable(
     ['ID', 'ORDERED', 'TENANT', 'REASON', 'CONFIRMED', 'WAITING', 'UNABLE'],
-    erasures.map((e) => [e.id, timeText(e.orderedAt), e.tenant, REASON_WORDS[e.reason], e.confirmed, e.waiting, e.unable]),
+    erasures.map((e) => [e.id, timeText(e.orderedAt), e.tenant, reasonWords(e), e.confirmed, e.waiting, e.unable]),
   );
 }
 
 async function show(client: GridClient, id: string, { wait, json }: ErasuresOptions): Promise<ErasureDetail> {
   const erasure = await (wait ? awaitErasure(client, id) : client.erasure(id));
-  const { reason, confirmed, machines } = erasure;
+  const { confirmed, machines } = erasure;
   if (wait && confirmed < machines.length) process.exitCode = EXIT.failed;
   if (json) return erasure;
   const progress = machines.length === 0 ? 'no machine had its data' : `confirmed by ${confirmed} of ${machines.length} machines`;
-  print(`erasure ${id} (${REASON_WORDS[reason]}): ${progress}`);
+  print(`erasure ${id} (${reasonWords(erasure)}): ${progress}`);
   const rows = machines.map(({ device, name, state, cause, confirmedAt }) => {
     return [device, name, STATE_WORDS[state], confirmedAt === null ? cause && CAUSE_WORDS[cause] : timeText(confirmedAt)];
   });

@@ -52,12 +52,17 @@ export const ErasureQuery = z.strictObject({
   limit: z.coerce.number().int().min(1).max(1_000).default(100),
 });
 
-export const REASON_WORDS: Readonly<Record<ErasureReason, string>> = {
+const REASON_WORDS: Readonly<Record<ErasureReason, string>> = {
   deleted: 'job deleted',
   'job-ended': 'job ended',
   requested: 'requested',
   'left-pool': 'machine left a pool',
 };
+
+/** A machine also erases data whose tenant it does not know, without having left a pool. */
+export function reasonWords({ reason, tenant }: Pick<ErasureSummary, 'reason' | 'tenant'>): string {
+  return tenant === '' ? 'data of unknown origin' : REASON_WORDS[reason];
+}
 
 export const CAUSE_WORDS: Readonly<Record<NonNullable<ErasureMachine['cause']>, string>> = {
   offline: 'offline; it erases when it returns',

@@ -8,6 +8,7 @@ import { JobData } from '#agent/erasure/job-data.ts';
 import { openJournal } from '#agent/session/journal.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
+import { reasonWords } from '#contract/api/erasures.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -15,6 +16,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { fence, run, vote } from '../session/scene.ts';
 
 const [A, B] = ['6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90', '7b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90'];
+const C = '8b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90';
 const DAY_MS = 86_400_000;
 const FINANCE = { tenant: 'finance' };
 const ofJob = (job: string) => [{ id: job, job }];
@@ -125,34 +127,44 @@ describe('job data', () => {
     expect([[...state.modules], journal.pending().length]).toEqual([['running', 'voted'], 1]);
   });
 
-  it('removes environments with their scope, but not with a job or with time', async () => {
+  it.each([
+    ['is erased', (data: JobData) => data.erase(ofJob(B))],
+    ['expires', (data: JobData) => data.expire()],
+    ['is of a tenant that the machine may no longer serve', (data: JobData) => data.erase([{ id: 'left', scope: FINANCE }])],
+  ])('removes an environment when the last job that has used it %s', async (_how, end) => {
     const { state, start } = await machine();
-    const { data, use } = await start();
-    for (const [job, tenant] of [
-      [A, 'finance'],
-      [B, 'sales'],
+    const first = await start();
+    for (const [job, tenant, cacheSeconds] of [
+      [A, 'finance', 60],
+      [B, 'finance', 60],
+      [C, 'sales', 600],
     ] as const) {
       state.environments.add(cacheKeyOf(tenant, 'python'));
       const process = { bundles: [], environment: { tenant, id: 'python' } } as never;
-      use(job, job, { process, terms: { scope: { tenant }, cacheSeconds: 60 } })(done);
+      first.use(job, job, { process, terms: { scope: { tenant }, cacheSeconds } })(done);
     }
-    await data.erase(ofJob(A));
-    state.now += 2 * DAY_MS;
-    await data.expire();
-    expect([state.environments.size, data.scopes()]).toEqual([2, [FINANCE, { tenant: 'sales' }]]);
-    await data.erase([{ id: 'left', scope: FINANCE }]);
+    await first.data.erase(ofJob(A));
+    await first.data.close();
+    expect(state.environments.size).toBe(2);
+    const { data } = await start();
+    state.now += 60_000;
+    await end(data);
     expect([[...state.environments], data.scopes()]).toEqual([[cacheKeyOf('sales', 'python')], [{ tenant: 'sales' }]]);
   });
 
-  it('removes the files that an older agent has cached with any erasure', async () => {
+  it('removes the files and environments that an older agent has cached with any erasure', async () => {
     const { state, start } = await machine();
     state.modules.add('earlier');
     state.environments.add('python');
     const { data } = await start();
+    expect(data.scopes()).toEqual([UNKNOWN_SCOPE]);
     await data.erase(ofJob(A));
-    expect([[...state.modules], [...state.environments], data.scopes()]).toEqual([[], ['python'], [UNKNOWN_SCOPE]]);
-    await data.erase([{ id: 'left', scope: UNKNOWN_SCOPE }]);
-    expect([...state.environments]).toEqual([]);
+    expect([[...state.modules], [...state.environments], data.scopes()]).toEqual([[], [], []]);
+  });
+
+  it('does not say that a machine has left a pool when it erases data of an unknown tenant', () => {
+    const words = [UNKNOWN_SCOPE, FINANCE].map(({ tenant }) => reasonWords({ reason: 'left-pool', tenant }));
+    expect(words).toEqual(['data of unknown origin', 'machine left a pool']);
   });
 
   it('logs of an error only its class, its code and its frames', () => {

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { CAUSE_WORDS, REASON_WORDS, STATE_WORDS } from '#contract/api/erasures.ts';
+  import { CAUSE_WORDS, reasonWords, STATE_WORDS } from '#contract/api/erasures.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { deviceHref } from '../../app/links.ts';
@@ -26,8 +26,8 @@
   {:else if polled.value === null}
     <Skeleton label="The erasure is loading" />
   {:else}
-    {@const { reason, orderedAt, confirmed, machines } = polled.value}
-    <p class="quiet"><span class="mono">{id}</span>: {REASON_WORDS[reason]}, {clock(orderedAt, now.current, 'seconds')}</p>
+    {@const { orderedAt, confirmed, machines } = polled.value}
+    <p class="quiet"><span class="mono">{id}</span>: {reasonWords(polled.value)}, {clock(orderedAt, now.current, 'seconds')}</p>
     <p role="status">{machines.length === 0 ? 'No machine had its data.' : `Confirmed by ${count(confirmed)} of ${counted(machines.length, 'machine')}.`}</p>
     {#if machines.length > 0}
       <table class="data-table stacked">

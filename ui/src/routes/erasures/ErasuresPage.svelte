@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { REASON_WORDS } from '#contract/api/erasures.ts';
+  import { reasonWords } from '#contract/api/erasures.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { erasureHref } from '../../app/links.ts';
@@ -50,7 +50,7 @@
             <th scope="row"><a class="mono" href={erasureHref(erasure.id)}>{erasure.id}</a></th>
             <td data-label="Ordered">{clock(erasure.orderedAt, now.current, 'seconds')}</td>
             <td data-label="Tenant">{erasure.tenant || DASH}</td>
-            <td data-label="Reason">{REASON_WORDS[erasure.reason]}</td>
+            <td data-label="Reason">{reasonWords(erasure)}</td>
             <td data-label="Confirmed" class="n">{count(erasure.confirmed)}</td>
             <td data-label="Waiting" class="n">{count(erasure.waiting)}</td>
             <td data-label="Unable" class="n">{count(erasure.unable)}</td>
