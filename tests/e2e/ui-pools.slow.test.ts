@@ -46,4 +46,26 @@ describeRealGridUi('device pools', (ui) => {
     await page.getByText('There is no pool.').waitFor();
     expect((await client.tenants()).find(({ name }) => name === 'default')?.pools).toEqual(['finance']);
   });
+
+  it('sets and removes the limits of a pool, and refuses bad hours with an example', { timeout: 120_000 }, async () => {
+    const { client } = ui.grid;
+    await client.createPool({ name: 'office', tenants: ['*'] });
+    await client.changePool('office', { limits: { diskMiB: 1024 } });
+    const limits = async (): Promise<unknown> => (await client.pools()).find(({ name }) => name === 'office')?.limits;
+    const page = await ui.open('/settings');
+    const dialog = page.getByRole('dialog');
+    await page.getByRole('tab', { name: 'Pool limits' }).click();
+    await click(page, 'Edit the limits of office');
+    await dialog.getByLabel('Memory in GiB').fill('1.5');
+    await dialog.getByLabel('Disk in GiB').fill('');
+    await dialog.getByLabel('Hours').fill('evenings');
+    await click(page, 'Save');
+    await dialog.getByText('write hours like').first().waitFor();
+    expect(await limits()).toEqual({ diskMiB: 1024 });
+    await dialog.getByLabel('Hours').fill('Sat-Sun');
+    await click(page, 'Save');
+    await page.getByRole('row', { name: /office 1.5 GiB of memory/ }).waitFor();
+    expect(await limits()).toEqual({ memoryMiB: 1536, hours: 'Sat-Sun' });
+    expect(await accessibilityViolations(page)).toEqual([]);
+  });
 });
