@@ -122,8 +122,10 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     if (confinement !== undefined) logSandbox(confinement, log);
     const offered = plan.gpus.map((gpu, at) => ({ ...gpu, isWithheld: usableGpus[at]?.withheld }));
     const offersNoGpu = options.gpu === 'off' || (offered.length > 0 && offered.every(({ isWithheld }) => isWithheld === true));
+    const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, log });
     const drivers = createDrivers({
       host,
+      isOverDiskLimit: control.isOverDiskLimit,
       sandbox: confinement?.sandbox ?? bareProcess,
       gpus: confinement === undefined || offersNoGpu ? null : gpuAccess(process.env, offered, options.systemRoot),
       nativeKernels: options.nativeKernels,
@@ -175,7 +177,6 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     };
     // On a Mac these readings start two programs, so they are cached while it runs on battery.
     const machine = holdReading(host.clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
-    const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, log });
     const { caches } = control;
     const environments = await new EnvironmentCache({
       folder: path.join(folder.root, CACHE_FOLDERS.environments),

@@ -48,6 +48,8 @@ const RECENT_MS = 120_000;
 /** Keeps all caches together within the machine's disk limit, and shrinks them when the disk gets full. Each also has a size of its own. */
 export class Caches {
   limitBytes = Infinity;
+  /** The files of running shards, which count towards the limit. */
+  workBytes = 0;
   readonly #options: CachesOptions;
   readonly #caches = new Map<CacheName, SharedCache>();
   /** Evictions run one at a time. */
@@ -82,7 +84,9 @@ export class Caches {
   /** Evicts until `bytes` more fit the limit and the disk. Returns false if the entries in use leave too little of the limit. */
   async shrink(bytes = 0): Promise<boolean> {
     const { readDisk, now, isBusy } = this.#options;
-    const fits = await this.#evict(async () => this.limitBytes === Infinity || (await this.bytes()) + bytes <= this.limitBytes);
+    const fits = await this.#evict(
+      async () => this.limitBytes === Infinity || (await this.bytes()) + this.workBytes + bytes <= this.limitBytes,
+    );
     const leavesRoom = async (): Promise<boolean> => {
       const disk = await readDisk().catch(() => null);
       return disk === null || disk.free - bytes >= Math.max(MIN_FREE_BYTES, reserveOf(disk));

@@ -4,6 +4,8 @@ import path from 'node:path';
 import { writeDurably } from '#agent/session/durable-file.ts';
 import { limitsAfter, type LimitsChange, MachineLimits } from '#contract/agent/machine-limits.ts';
 
+export const UNREADABLE_LIMITS = 'its file limits.json cannot be read; set the limits again with `corpgrid agent set`';
+
 const fileIn = (folder: string): string => path.join(folder, 'limits.json');
 
 /** The limits of the machine's user; null if their file cannot be read. Never rejects. */

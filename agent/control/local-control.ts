@@ -16,18 +16,21 @@ import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { type AgentStatus, isWorking, stateOf } from './agent-status.ts';
 import { type Contribute, openContribution } from './contribution.ts';
+import { CoreLimit } from './core-limit.ts';
 import { folderBytes } from './folder-bytes.ts';
 import { inhibitorOf } from './inhibitors.ts';
 import { KeepAwake } from './keep-awake.ts';
-import { readLimits } from './limits-file.ts';
+import { readLimits, UNREADABLE_LIMITS } from './limits-file.ts';
 import { LimitsWatch } from './limits-watch.ts';
 import { openRequests, takeRequests } from './requests.ts';
 
 const POLL_MS = 500;
 const SHRINK_MS = 2_000;
+/** The time between two measurements of running shards' files, as a multiple of the last one's duration. */
+const WALK_REST = 20;
 const SAVE_MS = 60_000;
 /** `clean` waits this long for idle models to unload. */
-const UNLOAD_MS = 5_000;
+const UNLOAD_MS = 15_000;
 const ASK = { timeoutMs: 10_000 };
 
 export interface LocalControlOptions {
@@ -54,9 +57,13 @@ export class LocalControl {
   readonly #options: LocalControlOptions;
   readonly #contribution: Awaited<ReturnType<typeof openContribution>>;
   readonly #awake: KeepAwake;
+  readonly #cores: CoreLimit;
   readonly #polls: (() => void)[] = [];
   readonly #tasks = new Set<Promise<void>>();
   #isBusy = false;
+  #walkAt = -Infinity;
+  /** The disk limit that the last measurement has exceeded. */
+  #exceededBytes: number | null = null;
 
   static async open(options: LocalControlOptions): Promise<LocalControl> {
     await openRequests(options.folder).catch((error: unknown) => options.log.warn({ error }, 'the folder of requests cannot be made'));
@@ -70,8 +77,12 @@ export class LocalControl {
     this.#contribution = contribution;
     this.contribute = contribution.add;
     this.caches = new Caches({ readDisk: () => diskOf(folder), now: () => host.clock.wall(), isBusy: () => this.#isBusy });
+    this.#cores = new CoreLimit(process.pid, log);
     this.#awake = new KeepAwake({ inhibit: inhibitorOf(platform, systemRoot), platform, now: () => host.clock.now(), log });
   }
+
+  /** Whether running work takes more disk space than the machine's limit allows, although nothing else is cached. */
+  readonly isOverDiskLimit = (): boolean => this.#exceededBytes === this.caches.limitBytes;
 
   /** @param sensed the vitals without limits */
   async readLimits(sensed: Vitals): Promise<LimitsWatch> {
@@ -97,7 +108,7 @@ export class LocalControl {
         ),
       );
     every(POLL_MS, () => this.#tick(session, limits));
-    every(SHRINK_MS, async () => void (await this.caches.shrink()));
+    every(SHRINK_MS, async () => void (await this.#shrink()));
     every(SAVE_MS, async () => {
       // Node reads the system's time zone again when this variable is deleted, so the hours follow a laptop that travels.
       if (process.env['TZ'] === undefined) delete process.env['TZ'];
@@ -132,10 +143,12 @@ export class LocalControl {
     // The requests are taken first, so that a reply reflects the limits that were set before its request.
     const requests = await takeRequests(folder);
     limits.setOwn(await readLimits(folder));
-    const limitBytes = ceilingsOf(limits.sets).diskMiB * MIB;
+    const { cores, diskMiB } = ceilingsOf(limits.sets);
+    this.#cores.apply(cores);
+    const limitBytes = diskMiB * MIB;
     const isLowered = limitBytes < this.caches.limitBytes;
     this.caches.limitBytes = limitBytes;
-    const shrunk = isLowered ? this.#run(async () => void ((await this.caches.shrink()) || session.diskExceeded())) : undefined;
+    const shrunk = isLowered ? this.#run(async () => void ((await this.#shrink()) || session.diskExceeded())) : undefined;
     for (const request of requests) {
       void this.#run(async () => {
         await shrunk;
@@ -147,6 +160,25 @@ export class LocalControl {
     this.#awake.update(isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes), activity.vitals);
   }
 
+  /** Evicts cache entries in favour of running shards. Returns false if that is not enough for the disk limit. */
+  async #shrink(): Promise<boolean> {
+    const { caches } = this;
+    const { clock } = this.#options.host;
+    const since = clock.now();
+    if (caches.limitBytes === Infinity) caches.workBytes = 0;
+    else if (since >= this.#walkAt) {
+      caches.workBytes = await this.#workBytes();
+      this.#walkAt = since + (clock.now() - since) * WALK_REST;
+    }
+    const fits = await caches.shrink();
+    this.#exceededBytes = fits ? null : caches.limitBytes;
+    return fits;
+  }
+
+  #workBytes(): Promise<number> {
+    return folderBytes(path.join(this.#options.folder, 'work'));
+  }
+
   async #look(session: SessionRef): Promise<SessionActivity> {
     const activity = await session.activity(undefined, ASK);
     this.#isBusy = activity.shards.length > 0;
@@ -156,22 +188,24 @@ export class LocalControl {
   async #clean(session: SessionRef): Promise<Cleaned> {
     const { host } = this.#options;
     const before = await this.caches.bytes();
+    // They are noted first, because a model that is unloading counts as busy.
+    const idle = new Set(this.models.loaded().flatMap(({ model, busy }) => (busy ? [] : [model])));
     session.unloadIdleModels();
     const deadline = host.clock.now() + UNLOAD_MS;
-    while (this.models.loaded().some(({ busy }) => !busy) && host.clock.now() < deadline) await pause(host, 100);
+    while (this.models.loaded().some(({ model }) => idle.has(model)) && host.clock.now() < deadline) await pause(host, 100);
     await this.caches.empty();
     const keptBytes = await this.caches.bytes();
     return { freedBytes: Math.max(0, before - keptBytes), keptBytes };
   }
 
   async #status(session: SessionRef, limits: LimitsWatch): Promise<AgentStatus> {
-    const [caches, workBytes] = [await this.caches.usage(), await folderBytes(path.join(this.#options.folder, 'work'))];
+    const [caches, workBytes] = [await this.caches.usage(), await this.#workBytes()];
     const activity = await this.#look(session);
     const models = this.models.loaded();
     const { limitBytes } = this.caches;
     return {
       ...stateOf(activity, models),
-      ...(limits.isUnreadable && { reason: 'its file limits.json cannot be read; set the limits again with `corpgrid agent set`' }),
+      ...(limits.isUnreadable && { reason: UNREADABLE_LIMITS }),
       running: [
         ...activity.shards.map((shard) => ({ kind: 'shard', ...shard }) as const),
         ...models.filter(({ busy }) => busy).map((model) => ({ kind: 'model', ...model }) as const),

@@ -56,6 +56,8 @@ export interface DriverContext extends Place {
   readonly nativeKernels?: boolean | undefined;
   /** An existing private folder for trial runs and sandboxes, on the same file system as the files of attempts. */
   readonly trialFolder: string;
+  /** Whether running work exceeds the disk limit of the machine's user or pool. */
+  readonly isOverDiskLimit?: (() => boolean) | undefined;
 }
 
 /** Runs an attempt of any kind, with the guarantees of `Driver.run`. */

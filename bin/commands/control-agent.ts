@@ -4,7 +4,7 @@ import { CACHE_FOLDERS, type CacheName } from '#agent/bundle/caches.ts';
 import type { AgentStatus } from '#agent/control/agent-status.ts';
 import { readContribution } from '#agent/control/contribution.ts';
 import { folderBytes } from '#agent/control/folder-bytes.ts';
-import { changeLimits, readLimits } from '#agent/control/limits-file.ts';
+import { changeLimits, readLimits, UNREADABLE_LIMITS } from '#agent/control/limits-file.ts';
 import type { Cleaned } from '#agent/control/local-control.ts';
 import { askAgent, type Verb } from '#agent/control/requests.ts';
 import { openStateFolder } from '#agent/session/state-folder.ts';
@@ -34,10 +34,11 @@ async function storedStatus({ folder, paused, isRunning }: LocalAgent): Promise<
   const caches = {} as Record<CacheName, number>;
   for (const [name, place] of Object.entries(CACHE_FOLDERS)) caches[name as CacheName] = await folderBytes(path.join(folder, place));
   const workBytes = await folderBytes(path.join(folder, 'work'));
-  const limits = (await readLimits(folder)) ?? {};
+  const stored = await readLimits(folder);
+  const limits = stored ?? {};
   return {
     state: isRunning && paused !== null ? 'paused' : 'offline',
-    reason: isRunning ? NO_REPLY : 'its agent is not running',
+    reason: (isRunning ? NO_REPLY : 'its agent is not running') + (stored === null ? `; ${UNREADABLE_LIMITS}` : ''),
     until: isRunning ? (paused?.until ?? null) : null,
     running: [],
     models: [],
@@ -68,7 +69,13 @@ export async function setLimits(options: LocalOptions & LimitOptions): Promise<v
   const change = limitChangeOf(options);
   const agent = await findLocalAgent(options.state);
   const { name, device, folder } = agent;
-  const limits = Object.keys(change).length === 0 ? ((await readLimits(folder)) ?? {}) : await changeLimits(folder, change);
+  const before = await readLimits(folder);
+  const limits = Object.keys(change).length === 0 ? before : await changeLimits(folder, change);
+  if (limits === null) {
+    const fix = 'set the limits again, such as `corpgrid agent set --cores 4`, or `--cores none` for no limit';
+    throw new GridError('BAD_CONFIGURATION', `limits.json in ${folder} cannot be read, so the agent takes no work`, { fix });
+  }
+  if (before === null) note('limits.json could not be read, so the limits that it had are lost');
   // The agent reads its limits before it answers, so they are in force when this command ends.
   const status = await ask<AgentStatus>(agent, 'status');
   const pools = status?.limits.filter(({ pool }) => pool !== undefined) ?? [];

@@ -14,7 +14,7 @@ export function withLimitOptions(command: Command): Command {
   return command
     .option('--cores <n>', `cores for shards and models${OR_NONE}`)
     .option('--memory <size>', `main memory for shards and models, such as 8G${OR_NONE}`)
-    .option('--disk <size>', `disk space for all caches together, such as 20G${OR_NONE}`)
+    .option('--disk <size>', `disk space for the caches and the files of running shards, such as 20G${OR_NONE}`)
     .option('--hours <hours>', `when to work, in the machine’s local time, such as '${HOURS_EXAMPLE}'${OR_NONE}`)
     .option('--owner-any <choice>', 'allow or forbid jobs with `constraints.owner: any` to run while the machine is in use');
 }

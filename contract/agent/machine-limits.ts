@@ -19,7 +19,7 @@ export const MachineLimits = z.object({
   cores: z.number(CORES).int(CORES).min(1, CORES).max(MAX_LIMIT_CORES, CORES).optional(),
   /** Main memory. */
   memoryMiB: MiB.optional(),
-  /** The size of the agent's caches, and the disk space that attempts may reserve. */
+  /** The size of the agent's caches and of its attempts' files, and the disk space that attempts may reserve. */
   diskMiB: MiB.optional(),
   /** When the machine works, in its local time, such as `Mon-Fri 19:00-07:00,Sat-Sun`. */
   hours: z

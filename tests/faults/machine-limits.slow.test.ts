@@ -5,6 +5,8 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import type { AgentStatus } from '#agent/control/agent-status.ts';
+import { followJob } from '#sdk/client/follow-job.ts';
+import { submitCommand, untilDone } from '#tests/support/environment-jobs.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import type { Grid } from '#tests/support/grid.ts';
@@ -87,6 +89,40 @@ it('the user of a machine sees what runs, limits it at once and permanently, and
   await until('it is drained', ({ state }) => state === 'drained');
   await grid.coordinator.stop();
   await until('it is offline', ({ state }) => state === 'offline');
+}, 280_000);
+
+it('a running command keeps to the limits on cores and disk, whatever its job has reserved', async () => {
+  const grid = await startTestGrid();
+  await untilPresent(grid, [(await grid.startAgent('desk', { slots: 2 })).device]);
+  const { agent, until } = deskOf(grid);
+  const submit = async (script: string): Promise<string> => (await submitCommand(grid.client, ['sh', '-c', script])).id;
+  const outputOf = async (id: string): Promise<string> => (await grid.client.output((await followJob(grid.client, id)).id, 0)).text();
+  const counting = await submit(`until grep -Eq 'Cpus_allowed_list:\\s+[0-9]+$' /proc/self/status; do sleep 0.1; done; echo one core`);
+  await until('the shard runs', ({ running }) => running.length === 1);
+  await agent('set', '--cores', '1', '--disk', '8M');
+  expect(await outputOf(counting)).toBe('one core\n');
+
+  const writing = await submit('head -c 20000000 /dev/urandom >/tmp/large; sleep 600');
+  const attempt = async () => (await grid.client.shard(writing, 0)).attempts[0];
+  await waitUntil('the attempt has ended', async () => typeof (await attempt())?.endedAt === 'number', 60_000);
+  expect(await attempt()).toMatchObject({ state: 'released', reason: expect.stringContaining('exceed the disk limit') });
+  await grid.corpgrid('cancel', writing);
+  await until('its files are gone', ({ disk }) => disk.usedBytes < 8 * 1024 ** 2);
+}, 280_000);
+
+it('a machine whose limits.json cannot be read takes no work until its user sets the limits again', async () => {
+  const grid = await startTestGrid();
+  const first = await grid.startAgent('desk');
+  const { folder, agent, status } = deskOf(grid);
+  await first.stop();
+  await writeFile(path.join(folder, 'limits.json'), '{"hours":');
+  await grid.startAgent('desk', { more: ['--owner-any', 'allow'] });
+  await untilPresent(grid, [first.device]);
+  const job = await submitCommand(grid.client, ['true']);
+  await waitUntil('--why names the pause', async () => (await grid.client.why(job.id)).reasons[0]?.reason === 'paused');
+  expect(await status()).toMatchObject({ state: 'paused', reason: expect.stringContaining('limits.json cannot be read') });
+  await agent('set', '--cores', 'none');
+  await untilDone(grid.client, job);
 }, 280_000);
 
 it('the limits of a machine apply to its models', async () => {

@@ -6,8 +6,8 @@ import { oneLine } from '../one-line.ts';
 import { causeOf, commandProblem, type Surroundings } from './failure-hints.ts';
 import type { ProgramLimits } from './program-limits.ts';
 
-/** Why the driver ended a program, or rejects its result. Only `disk` is a fault of the machine. */
-export type Cause = 'stopped' | 'time' | 'memory' | 'tasks' | 'scratch' | 'files' | 'output' | 'log' | 'disk';
+/** Why the driver ended a program, or rejects its result. Only `disk` and `diskLimit` are faults of the machine. */
+export type Cause = 'stopped' | 'time' | 'memory' | 'tasks' | 'scratch' | 'files' | 'output' | 'log' | 'disk' | 'diskLimit';
 
 const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
   stopped: () => 'stopped',
@@ -21,6 +21,8 @@ const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
     `the program created more than the ${files} files and folders that its scratch limit of ${scratchMiB} MiB allows: raise it with --scratch or limits.scratchMiB`,
   log: ({ logMiB }) => `the program exceeded its log limit of ${logMiB} MiB: print less, or raise it with --max-output or limits.outputMiB`,
   disk: () => 'the disk of this machine is full',
+  diskLimit: () =>
+    'its files exceed the disk limit that the user or the pool of this machine has set: reserve the space with resources.diskMiB',
 };
 
 export function reasonFor(cause: Cause, limits: ProgramLimits): string {

@@ -156,7 +156,7 @@ class PersistentWorker implements KeptWorker {
     let reading: Promise<void> | undefined;
     let end: CommandEnd;
     try {
-      const scratch = createScratchMeter(this.#host.clock, this.#lease, limits);
+      const scratch = createScratchMeter(this.#host.clock, this.#lease, this.#needs);
       const output = { stdoutPath: undefined, follow: async () => undefined, resultBytes: () => this.#shard?.resultBytes ?? 0 };
       end = await tree.run({
         ...commandOf(request),
@@ -243,7 +243,8 @@ class PersistentWorker implements KeptWorker {
     if (cause === 'start') {
       return { at, cause: `it was not ready within ${process?.worker?.startSeconds} s: send \`ready\`, or raise worker.startSeconds` };
     }
-    if (typeof cause === 'string') return { at, cause: reasonFor(cause, limits), machineFailed: cause === 'disk' || cause === 'stopped' };
+    if (typeof cause === 'string')
+      return { at, cause: reasonFor(cause, limits), machineFailed: ['disk', 'diskLimit', 'stopped'].includes(cause) };
     if (cause !== null) return { at, cause: `it broke the worker protocol: ${cause.protocol}` };
     if (end.kind === 'lost') return { at, cause: `the sandbox ended unexpectedly: ${end.reason}`, machineFailed: true };
     if (end.startError !== null) return { at, cause: startReason(end.startError, commandOf(shard.request).argv[0], process) };

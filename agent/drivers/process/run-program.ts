@@ -68,7 +68,7 @@ async function outcomeOf(ran: Ran, lease: Lease, { request, limits }: SandboxNee
     ...measured,
   });
 
-  if (cause !== null) return failed(reasonFor(cause, limits), cause === 'disk');
+  if (cause !== null) return failed(reasonFor(cause, limits), cause === 'disk' || cause === 'diskLimit');
   if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
   if (end.startError !== null)
     return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], request.process));
@@ -85,7 +85,8 @@ function isSuccess(end: CommandEnd, { process }: PreparedAttempt): boolean {
   return end.kind === 'exit' && end.code !== null && (process?.okExitCodes ?? [0]).includes(end.code);
 }
 
-async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus }: SandboxNeeds, store?: CheckpointStore): Promise<Ran> {
+async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, store?: CheckpointStore): Promise<Ran> {
+  const { request, limits, gpus } = needs;
   const { tree } = lease;
   const { signal, checkpoints: order } = request;
   if (signal.aborted) {
@@ -101,7 +102,7 @@ async function supervise(host: DriverHost, lease: Lease, { request, limits, gpus
   const time = createTimeLimit(host, limits.timeoutSeconds * 1000, () => endFor('time'));
   const suspension = createSuspension(time);
   const output = createProgramOutput(request, limits, endFor);
-  const scratch = createScratchMeter(host.clock, lease, limits, output.stdoutPath);
+  const scratch = createScratchMeter(host.clock, lease, needs, output.stdoutPath);
   const network = request.process?.network;
   let watch: LimitWatch | undefined;
   let taker: CheckpointTaker | undefined;

@@ -17,7 +17,7 @@ const IDLE_MS = 3000;
 /** Enough for two jobs that take turns on every slot. Many short jobs would otherwise leave one sandbox each. */
 const MAX_IDLE = Math.max(8, 2 * availableParallelism());
 
-export interface SandboxNeeds {
+export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'> {
   readonly request: PreparedAttempt;
   readonly limits: ProgramLimits;
   readonly gpus: GpuAccess | undefined;

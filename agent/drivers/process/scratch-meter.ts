@@ -4,8 +4,7 @@ import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 
 import type { Cause } from './failure-reasons.ts';
-import type { ProgramLimits } from './program-limits.ts';
-import type { Lease } from './sandbox-pool.ts';
+import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
 import { walkFolder } from './walk-folder.ts';
 
 /**
@@ -33,7 +32,13 @@ export interface ScratchMeter {
   check(when: 'running' | 'succeeded' | 'failed', outputBytes: number): Promise<Cause | null>;
 }
 
-export function createScratchMeter(clock: Clock, { tree, shared, own }: Lease, limits: ProgramLimits, stdoutPath?: string): ScratchMeter {
+export function createScratchMeter(
+  clock: Clock,
+  { tree, shared, own }: Lease,
+  needs: Omit<SandboxNeeds, 'request'>,
+  stdoutPath?: string,
+): ScratchMeter {
+  const { limits, isOverDiskLimit } = needs;
   const inputs = { bytes: shared.bytes + own.bytes, files: shared.entries.size + own.entries.size };
   const max = { bytes: inputs.bytes + limits.scratchMiB * MIB, files: inputs.files + limits.files };
   const [disk = '/'] = tree.scratchFolders;
@@ -74,6 +79,7 @@ export function createScratchMeter(clock: Clock, { tree, shared, own }: Lease, l
       if (last.used.bytes > max.bytes) return 'scratch';
       if (last.used.files > max.files) return 'files';
       const isWriting = last.used.bytes + outputBytes > inputs.bytes + MIB || last.used.files > inputs.files + MAX_CHEAP_ENTRIES;
+      if (isWriting && when === 'running' && isOverDiskLimit?.() === true) return 'diskLimit';
       // On a full disk even a program that exits with 0 may have lost data.
       return (isLow && isWriting && when === 'running') || free.bytes < MIB || free.files === 0 ? 'disk' : null;
     },

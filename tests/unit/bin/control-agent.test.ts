@@ -45,6 +45,16 @@ it.each([
   expect(await readLimits(state)).toEqual({});
 });
 
+it.each(['', '{"hours":', '{"hours":"evenings"}'])('does not show an unreadable limits.json as no limits: %j', async (text) => {
+  const state = await stoppedAgent();
+  await writeFile(path.join(state, 'limits.json'), text);
+  await expect(showStatus({ state, json: true })).rejects.toMatchObject({ code: 'NOT_FOUND' });
+  expect(printed()).toMatchObject({ reason: expect.stringContaining('limits.json cannot be read') });
+  await expect(setLimits({ state })).rejects.toMatchObject({ code: 'BAD_CONFIGURATION', fix: expect.stringContaining('agent set') });
+  await setLimits({ state, cores: '2', json: true });
+  expect(await readLimits(state)).toEqual({ cores: 2, ownerAny: 'forbid' });
+});
+
 it('shows and empties the caches of an agent that is not running, and keeps its identity', async () => {
   const state = await stoppedAgent();
   await mkdir(path.join(state, 'bundles/one'), { recursive: true });
