@@ -117,9 +117,10 @@ it.each([true, false])('a vote without an upload gives its tenant no object of a
 
 it('an output is uploaded once for the jobs of one tenant with the same pools', () =>
   withSystem(async (stage) => {
-    const { sales, store, close } = await sceneOf(stage);
+    const scene = await sceneOf(stage);
+    const { sales, store } = scene;
     for (const id of [EARLIER, JOB]) await sales.vote(await sales.start(id, 'sales'), true);
     expect(sales.device.permits.map(({ put }) => put !== undefined)).toEqual([true, false]);
     expect((await store.findJob(JOB))?.state).toBe('done');
-    await close();
+    await scene.close();
   }));
