@@ -23,7 +23,7 @@ from corpgrid._batches import Batcher, Call, shard_of
 from corpgrid._console import printable
 from corpgrid._options import Options
 from corpgrid._outcomes import Record, ending_of, read_records
-from corpgrid._pickling import Packed, Packer, may_be_large, pickle_whole
+from corpgrid._pickling import Packed, Packer, pickle_whole
 from corpgrid._worker.messages import INITIALIZER_FILE, RECORD, Outcome
 
 MODEL: Any = None
@@ -46,7 +46,7 @@ class Worker:
         return {"name": name}
 
     def call(self, function: Callable[..., object], *args: object) -> Call:
-        arguments = self.packer.pack((args, {}), "the arguments", filter(may_be_large, args))
+        arguments = self.packer.pack_arguments(args, {})
         return Call(self.packer.pack(function, "the function"), arguments, None, Future())
 
     def _exchange(self, message: bytes) -> bytes:
@@ -132,6 +132,7 @@ LARGE: dict[str, Any] = {
     "array": np.arange(2**18),
     "strided array": np.arange(2**19)[::2],
     "bytes": bytes(2**21),
+    "bytes in a tuple": (bytes(2**21), 1),
     "text": "é" * 2**20,
     "records": [{"id": index, "name": f"name {index}"} for index in range(80_000)],
     "many arrays": [np.full(5000, index) for index in range(40)],
@@ -145,6 +146,16 @@ def test_a_large_argument_is_uploaded_once(worker: Worker, name: str) -> None:
     assert sum(worker.uploads) < 1.1 * len(pickle_whole(large, "it"))
     assert calls[-1].arguments.size < 2**15
     assert worker.run(*calls) == [(index, len(large), repr(large[-1])) for index in range(4)]
+
+
+def test_consecutive_calls_get_large_bytes_without_a_copy(worker: Worker) -> None:
+    def is_known(data: bytes) -> tuple[bool, int]:
+        global MODEL
+        known, MODEL = MODEL is data, data
+        return known, data[0]
+
+    calls = [worker.call(is_known, bytes([value]) * 2**21) for value in (1, 1, 2)]
+    assert worker.run(*calls) == [(False, 1), (True, 1), (False, 2)]
 
 
 def test_a_large_closure_is_uploaded_once_and_again_after_a_change(worker: Worker) -> None:

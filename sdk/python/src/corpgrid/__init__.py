@@ -4,6 +4,8 @@ with corpgrid.Executor() as grid:
     results = list(grid.map(simulate, parameters))
 """
 
+from typing import TYPE_CHECKING
+
 from ._errors import (
     AuthenticationError,
     BusyError,
@@ -22,7 +24,9 @@ from ._errors import (
     UnreachableError,
     WorkerError,
 )
-from ._executor import Executor
+
+if TYPE_CHECKING:
+    from ._executor import Executor
 
 __all__ = [
     "AuthenticationError",
@@ -43,3 +47,16 @@ __all__ = [
     "UnreachableError",
     "WorkerError",
 ]
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name):
+        """Every worker imports this package when it starts, and does not need the client."""
+        if name != "Executor":
+            raise AttributeError(f"module 'corpgrid' has no attribute {name!r}")
+        from ._executor import Executor
+
+        return Executor
+
+    def __dir__():
+        return __all__

@@ -22,7 +22,7 @@ from ._dispatcher import Dispatcher
 from ._errors import TooLargeError, UnpicklableError
 from ._futures import Future, Slot
 from ._options import MAX_RESULT_MIB, Options, mebibytes
-from ._pickling import Packed, may_be_large, pickle_whole
+from ._pickling import Packed, pickle_whole
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -169,8 +169,7 @@ class Executor(concurrent.futures.Executor):
         return packed
 
     def _add(self, function: Packed, kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], receiver: Receiver) -> None:
-        large = [value for value in (*args, *kwargs.values()) if may_be_large(value)]
-        arguments = self._dispatcher.session().packer.pack((args, kwargs), "the arguments", large)
+        arguments = self._dispatcher.session().packer.pack_arguments(args, kwargs)
         self._dispatcher.add(Call(function, arguments, kind, receiver))
 
     def _slots(self, fn: Callable[..., object], rows: Iterator[tuple[Any, ...]]) -> Generator[Slot, None, None]:

@@ -22,7 +22,7 @@ import cloudpickle
 
 from ._errors import UnpicklableError
 from ._worker.messages import MODULE_MARK, Part, Pickled
-from ._worker.unpickling import cached
+from ._worker.unpickling import cached, shared_bytes
 
 MAX_FILES = 16
 """Of one pickled value. A shard has at most 64 bundles."""
@@ -65,6 +65,20 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             if getattr(sys.modules.get(name), "__dict__", None) is value.__globals__:  # type: ignore[arg-type]
                 self.globals_ref[id(value.__globals__)][MODULE_MARK] = name
         return reduced
+
+
+class _LargeBytes:
+    """Travels out of band, so that a worker need not copy it for each call."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return shared_bytes, (pickle.PickleBuffer(self._data),)
+
+
+def _wrapped(value: Any) -> Any:
+    return _LargeBytes(value) if type(value) is bytes and len(value) >= _LARGE_BYTES else value
 
 
 class _Writes(list[Any]):
@@ -115,16 +129,20 @@ class Packer:
         self._copies: dict[str, bytes] = {}
         """Of the pieces that were seen twice. Comparing with a copy is several times as fast as hashing."""
 
+    def pack_arguments(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Packed:
+        args, kwargs = tuple(map(_wrapped, args)), {name: _wrapped(value) for name, value in kwargs.items()}
+        return self.pack((args, kwargs), "the arguments", filter(may_be_large, (*args, *kwargs.values())))
+
     def pack(self, value: object, what: str, first: Iterable[object] = ()) -> Packed:
         """`first` are parts of the value that may be large. Each is pickled before the rest, so its bytes do not depend on the rest."""
         writes = _Writes()
         buffers: list[Piece] = []
 
         def is_in_band(buffer: pickle.PickleBuffer) -> bool:
-            if buffer.raw().nbytes >= _SHARED_BYTES:
-                buffers.append(buffer.raw())
-                return False
-            return True
+            view = buffer.raw()
+            if len(view) >= _SHARED_BYTES:
+                buffers.append(view.obj if type(view.obj) is bytes and len(view.obj) == len(view) else view)
+            return len(view) < _SHARED_BYTES
 
         pickler = _Pickler(writes, 5, is_in_band)
         stream: list[Piece] = []

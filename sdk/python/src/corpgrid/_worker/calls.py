@@ -15,7 +15,7 @@ import cloudpickle
 from .encode import OversizeError, encode
 from .messages import BATCH_BYTES, RECORD, Outcome, Pickled
 from .scientific import UnsupportedError
-from .unpickling import initialize, load
+from .unpickling import initialize, keep_bytes_of, load
 
 BATCH_SECONDS = 0.5
 """A batch that takes longer was sized by faster calls. The worker then returns the rest, so that other workers can share it."""
@@ -55,6 +55,7 @@ class Runner:
 
     def _call(self, function: Pickled, arguments: Pickled, files: Mapping[str, str]) -> Ending:
         try:
+            keep_bytes_of(arguments)
             target = self._function(function, files)
             args, kwargs = load(arguments, files)
             value = target(*args, **kwargs)

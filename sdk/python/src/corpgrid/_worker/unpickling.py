@@ -62,13 +62,35 @@ class _Unpickler(pickle.Unpickler):
         return super().find_class(module, name)
 
 
+class _Mapping(mmap.mmap):
+    part: Part
+
+
+_recent_bytes: dict[Part, bytes] = {}
+"""The large bytes objects among the arguments of the latest call. They are immutable, so the next call can have the same ones."""
+
+
+def shared_bytes(buffer: Any) -> bytes:
+    mapping = memoryview(buffer).obj
+    if not isinstance(mapping, _Mapping):
+        return bytes(buffer)
+    return _recent_bytes.get(mapping.part) or _recent_bytes.setdefault(mapping.part, bytes(buffer))
+
+
+def keep_bytes_of(arguments: Pickled) -> None:
+    for part in [part for part in _recent_bytes if part not in arguments[2]]:
+        del _recent_bytes[part]
+
+
 def _open(part: Part, files: Mapping[str, str]) -> bytearray | memoryview:
     if isinstance(part, bytes):
         return bytearray(part)
     name, offset, size = part
     # A private mapping costs no copy, and a call that writes to its array changes nothing for the next call.
     with open(files[name], "rb") as file:
-        return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))[offset : offset + size]
+        mapping = _Mapping(file.fileno(), 0, access=mmap.ACCESS_COPY)
+    mapping.part = part
+    return memoryview(mapping)[offset : offset + size]
 
 
 def load(pickled: Pickled, files: Mapping[str, str]) -> Any:
