@@ -204,11 +204,11 @@ def test_given_packages_replace_installed_ones(client: Client) -> None:
 
 def test_own_modules_travel_without_data_environments_or_secrets(client: Client) -> None:
     modules = {"app/__init__.py": "from . import _version", "app/_version.py": "", "app/plugin.py": "", "lazy.py": "import space.part"}
-    modules |= {"space/part.py": "", "named.py": ""}
+    modules |= {"space/part.py": "", "named.py": "", "check_passwords.py": "def check(): pass"}
     others = ["space/other.py", "app/data.csv", "app/credentials.py", "app/private.py", "api_keys.py", "unrelated.py", ".env", "venv/x.py"]
     client.write({**modules, **dict.fromkeys(others, ""), ".gitignore": "private.py\n_version.py\n"})
     subprocess.run(["git", "init", "-q"], cwd=client.project, check=True)
-    plan = client.plan("import app, api_keys\ndef f():\n    import lazy\n    __import__('named')")
+    plan = client.plan("import app, api_keys, check_passwords\ndef f():\n    import lazy\n    __import__('named')")
     assert plan["own_files"] == sorted(modules)
     assert list(plan["problems"]) == ["api_keys"]
 

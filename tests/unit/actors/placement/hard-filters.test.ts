@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { buildSpec } from '#actors/environments/build-job.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { charge, readLoad, readVitals, refund } from '#actors/placement/fleet-node.ts';
 import { roomBlock, shardBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
@@ -37,6 +38,18 @@ describe('hard placement filters', () => {
       return reputationBlock({ ...node('a', { kinds: ['process'] }), hasProcessTree: true, takesLongCommands }, demand, undefined, 0);
     };
     expect([block(1024, false), block(1025, false), block(1025, true)]).toEqual([null, 'agentVersion', null]);
+  });
+
+  it('keep a build with pipOverrides from released builders, which would refuse the message', () => {
+    const block = (request: object, takesPipOverrides: boolean) => {
+      const demand = demandOf(
+        buildSpec({ request, platform: 'linux-x64' }, [JobSpec.parse({ version: 1, name: 'j', run: ['true'], shards: { count: 1 } })], []),
+      );
+      const builder = { ...node('a', { kinds: ['process'] }), hasProcessTree: true, isBuilder: true, canBuild: true, takesPipOverrides };
+      return reputationBlock(builder, demand, undefined, 0);
+    };
+    const overridden = { pip: ['a'], pipOverrides: ['b==1'] };
+    expect([block({ pip: ['a'] }, false), block(overridden, false), block(overridden, true)]).toEqual([null, 'agentVersion', null]);
   });
 
   it('allow commands on macOS and Windows only if the job names them, and native modules never', () => {

@@ -65,7 +65,7 @@ def describe(
         warnings.warn(f"the workers will not have:{lines}\n{fix}", NotReproducibleWarning, stacklevel=2)
     sets = [{f"{_PACKAGES}/{path}": file for path, file in plan.package_files.items()}, plan.own_files]
     spec = {
-        "environment": {**plan.request, **({"cuda": "12"} if gpu and len(plan.request["conda"]) > 1 else {})},
+        "environment": {**plan.request, **({"cuda": "12"} if gpu else {})},
         "bundles": [{"object": upload_file_set(connection, files)} for files in sets if files],
         "env": {"PYTHONPATH": f"/work:/work/{_PACKAGES}"},
         "run": ["python", "-m", "corpgrid._worker"],

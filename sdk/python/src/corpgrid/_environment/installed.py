@@ -34,6 +34,8 @@ class Package:
     conda: dict[str, Any] | None = field(default=None, repr=False)
     """The record of the conda package that installed it."""
     conda_needs: list[str] = field(default_factory=list, repr=False)
+    needs_conda_programs: bool = False
+    """It depends on a conda package that is not a Python package, such as a program or a C library."""
 
     def text(self, name: str) -> str:
         return _read(self.info / name)
@@ -141,6 +143,7 @@ def _add_conda_records(packages: dict[str, Package]) -> None:
     for package in by_conda_name.values():
         names = [need.split()[0] for need in (package.conda or {})["depends"] or []]
         package.conda_needs = [by_conda_name[name].name for name in names if name in by_conda_name]
+        package.needs_conda_programs = any(name not in by_conda_name and not re.match(r"_|python(_abi)?$", name) for name in names)
 
 
 @cache

@@ -25,6 +25,7 @@ _TOOLS = re.compile(
     r"__main__|__mp_main__|(site|user)customize|__editable__|_editable_|_virtualenv|_distutils_hack|_?pydev|_?debugpy|apport"
 )
 _SECRET_NAME = re.compile(r"(^|[/_])(secrets?|credentials?|creds|passwords?|api_?keys?|local_settings)(_\w+)?(\.py$|/)", re.I)
+_DEFINITION = re.compile(rb"^(def|class) ", re.M)
 _DOTTED_NAME = re.compile(r"[A-Za-z_]\w*(\.\w+)*")
 
 
@@ -126,8 +127,8 @@ class OwnCode:
             path = name.replace(".", "/") + ("/__init__.py" if is_package else ".py")
             if NATIVE_FILE.search(file.name):
                 self.problems[name] = "it is a compiled module of your project"
-            elif _SECRET_NAME.search(path) and not is_needed:
-                self.problems[name] = "its name suggests secrets, and no other module imports it"
+            elif _SECRET_NAME.search(path) and not is_needed and not _DEFINITION.search(_read_source(file)):
+                self.problems[name] = "its name suggests secrets, it defines no function, and no other module imports it"
                 return
             elif file.suffix == ".py" and file.is_file():
                 self.problems.pop(name, None)
@@ -141,7 +142,11 @@ class OwnCode:
 
 def _locate(module: str) -> list[Path]:
     """The file of a module, or the folders of a package."""
-    loaded = getattr(sys.modules.get(module), "__dict__", {})
+    try:
+        # Any ordinary access would load a lazy module.
+        loaded = object.__getattribute__(sys.modules[module], "__dict__")
+    except (KeyError, AttributeError):
+        loaded = {}
     parent, _, last = module.rpartition(".")
     if isinstance(file := loaded.get("__file__"), str) and os.path.isfile(file):
         place = Path(file).absolute()

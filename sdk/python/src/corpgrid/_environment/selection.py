@@ -55,6 +55,9 @@ class Selector:
             more = self._closure([package])
             named = more.named - self.chosen.named
             to_copy, to_build = sum(each.size for each in more.copied - self.chosen.copied), sum(each.size for each in named)
+            # The builder's channels may lack it.
+            if package.conda is not None and package in named and package.name not in WELL_KNOWN:
+                continue
             is_safe = not more.missing and not more.extra - self.chosen.extra and all(each.is_pure or is_portable(each) for each in named)
             fits = to_copy <= file_room and to_build <= (SPARE_BUILD_BYTES if package.name in preferred else build_room)
             if is_safe and fits:
@@ -108,7 +111,7 @@ class Selector:
     def _place(self, found: Selection, package: Package, is_pulled: bool) -> bool:
         """`is_pulled`: a public package depends on it, so it is public too, and the builder installs it in any case."""
         problem = private_reason(package)
-        if package.is_pure and (problem or not (is_pulled or package.name in WELL_KNOWN)):
+        if package.is_pure and (problem or not (is_pulled or package.name in WELL_KNOWN or package.needs_conda_programs)):
             found.copied.add(package)
             return False
         if is_for_other_system(package):
