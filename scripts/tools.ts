@@ -20,6 +20,7 @@ const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
 const outside = (name: string): string => `tests/integration/outside/${name}.slow.test.ts`;
 const machines = (name: string): string => `tests/integration/machines/${name}.slow.test.ts`;
 const builds = (name: string): string => `tests/integration/builds/${name}.slow.test.ts`;
+const python = (name: string): string => `tests/integration/python/${name}.slow.test.ts`;
 const BUILDS = ['conda', 'packages', 'images', 'pypi'].map(builds);
 const platforms = (name: string): string => `tests/integration/platforms/${name}.slow.test.ts`;
 const HUB_FILE = `${process.env['HF_ENDPOINT'] || 'https://huggingface.co'}/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/config.json`;
@@ -212,7 +213,12 @@ const TOOLS: readonly Tool[] = [
     command: 'curl',
     args: ['--version'],
     without: 'a grid with TLS, and the join line',
-    files: ['tests/integration/security/tls.slow.test.ts', ...['join', 'installed', 'update', 'powershell'].map(machines), ...BUILDS],
+    files: [
+      'tests/integration/security/tls.slow.test.ts',
+      python('install'),
+      ...['join', 'installed', 'update', 'powershell'].map(machines),
+      ...BUILDS,
+    ],
   },
   { name: 'systemd', command: 'systemd-analyze', args: ['--version'], without: 'the check of systemd units', files: [machines('units')] },
   {
@@ -256,7 +262,7 @@ const TOOLS: readonly Tool[] = [
     command: process.env['CORPGRID_GARAGE'] ?? 'garage',
     args: ['--version'],
     without: 'objects on a real Garage, and the credential chain of the AWS SDK',
-    files: ['tests/contract/objects-garage.test.ts', outside('http-proxy')],
+    files: ['tests/contract/objects-garage.test.ts', outside('http-proxy'), python('connection')],
   },
 ];
 

@@ -26,6 +26,7 @@ const KEYLESS = new Set([
   'GET /join/files/:name',
   'POST /join/packages',
   'GET /join/packages/:sha512',
+  'GET /python/:name',
   'GET /api/sign-in',
   'POST /api/sign-in',
   'POST /api/sign-in/oidc/start',

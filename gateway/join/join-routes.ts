@@ -17,6 +17,7 @@ import { PackageCache } from '#runtime/release/package-cache.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
 import { describeJoinFiles } from './join-files.ts';
+import { packPythonWheel } from './python-wheel.ts';
 import { isTokenValid, tokenRefusal } from './token-refusal.ts';
 
 export const ByName = z.object({ name: z.string() });
@@ -49,12 +50,13 @@ async function sendBytes(reply: FastifyReply, source: Buffer | string | null): P
     .send(typeof source === 'string' ? createReadStream(source) : source);
 }
 
-/** Serves the agent and the CLI, so that they install without git or a package registry (docs/machines.md). Nothing is prepared before it is requested. */
+/** Serves the agent, the CLI and the Python client, so that they install without git or a registry. Nothing is prepared before it is requested. */
 export function joinRoutes(app: FastifyInstance, { tenants, services, host, version, packagesFolder, tls }: GatewayArgs): void {
   const { store, key, log } = services;
   const files = lazy(describeJoinFiles);
   const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0, warn: (message) => log.warn({}, message) }));
   const engines = lazy(enginePackages);
+  const wheel = lazy(async () => packPythonWheel());
   const cache = new PackageCache(packagesFolder);
   app.addHook('preClose', () => cache.close());
 
@@ -125,6 +127,13 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
     const waited = Promise.withResolvers<boolean>();
     const timer = host.scheduler.after(PREPARE_WAIT_MS, () => waited.resolve(false));
     return { ready: await Promise.race([fetchPackages(packages).then(() => true), waited.promise]).finally(() => timer.cancel()) };
+  });
+
+  /** Takes no key, because pip would store it with the URL. The wheel holds nothing of this grid. */
+  app.get('/python/:name', async (request, reply) => {
+    const { name, bytes } = await wheel();
+    if (parse(ByName, request.params).name === name) return sendBytes(reply, bytes);
+    throw new GridError('NOT_FOUND', 'this coordinator does not have that file', { fix: `its Python client is /python/${name}` });
   });
 
   /** These are public npm packages, and only cached ones are served. */

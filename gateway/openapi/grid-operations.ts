@@ -168,6 +168,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/cli/files/:name': { id: 'getCliFile', summary: 'Download the CLI, which is the agent’s package, or Node', params: join.ByName, response: [BINARY] },
     'GET /join/files/:name': { id: 'getJoinFile', summary: 'Download the agent or Node, with an enrolment token as the bearer token', params: join.ByName, response: [BINARY] },
     'POST /join/packages': { id: 'preparePackages', summary: 'Have the packages of an engine cached; a device signs the request', body: EngineRequest },
+    'GET /python/:name': { id: 'getPythonWheel', summary: 'Download the wheel of the Python client', params: join.ByName, response: [BINARY] },
     'GET /join/packages/:sha512': { id: 'getPackage', summary: 'Download a cached package', params: join.ByHash, response: [BINARY] },
   },
   Models: {

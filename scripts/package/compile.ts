@@ -14,10 +14,14 @@ const MODULES = ['runtime', 'contract', 'store', 'actors', 'gateway', 'coordinat
  */
 export function compileModules(output: string): void {
   const exclude = (entry: { name: string }): boolean => entry.name === 'node_modules';
+  // The coordinator packs the Python client's wheel from these.
+  const isUnusedPython = (file: string): boolean => /^sdk\/python\/(?!pyproject\.toml$|src\/.*(\.py|\/py\.typed)$)/.test(file);
   for (const entry of globSync(`{${MODULES.join(',')}}/**`, { cwd: ROOT, exclude, withFileTypes: true })) {
     const source = path.join(entry.parentPath, entry.name);
     if (!entry.isFile() || source.endsWith('.d.ts') || source === path.join(ROOT, 'bin', 'corpgrid')) continue;
-    const target = path.join(output, path.relative(ROOT, source));
+    const name = path.relative(ROOT, source);
+    if (isUnusedPython(name.replaceAll(path.sep, '/'))) continue;
+    const target = path.join(output, name);
     mkdirSync(path.dirname(target), { recursive: true });
     if (!source.endsWith('.ts')) cpSync(source, target);
     else writeFileSync(target.replace(/\.ts$/, '.js'), compileSource(readFileSync(source, 'utf8')));

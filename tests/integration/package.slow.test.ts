@@ -6,6 +6,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import type { DeviceSummary } from '#contract/api/live.ts';
+import { packPythonWheel } from '#gateway/join/python-wheel.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { ROOT, version } from '#runtime/programs/locations.js';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
@@ -88,6 +89,9 @@ async function useGrid(installation: string, corpgrid: string): Promise<Record<s
   expect(data).toBe(at('.local/share/corpgrid/data'));
   const env = { CORPGRID_URL: url, CORPGRID_KEY: adminKey, CORPGRID_PIN: pin };
 
+  const wheel = await pinnedFetch(`${url}/python/${packPythonWheel().name}`);
+  expect(Buffer.from(await wheel.arrayBuffer()).equals(packPythonWheel().bytes), 'the wheel is that of the sources').toBe(true);
+
   const page = await (await pinnedFetch(url, { headers: { accept: 'text/html' } })).text();
   expect(
     (await pinnedFetch(new URL(/src="([^"]*assets[^"]+\.js)"/.exec(page)?.[1] ?? 'missing.js', url))).headers.get('content-type'),
@@ -167,7 +171,7 @@ describe('the tarball', () => {
       'bin/corpgrid',
       'package.json',
     ]);
-    expect(files.filter((file) => /(?<!\.d)\.ts$|\.test\.|^dist\/(tests|bench|scripts)\//.test(file))).toEqual([]);
+    expect(files.filter((file) => /(?<!\.d)\.ts$|\.test\.|^dist\/(tests|bench|scripts|sdk\/python\/tests)\//.test(file))).toEqual([]);
   });
 
   it('works in a project', async () => {

@@ -79,6 +79,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/cli/files/:name': { access: 'anyKey', of: () => 'agent' },
   'GET /join/files/:name': { access: 'enrolmentToken', of: () => 'agent' },
   'POST /join/packages': { access: 'public', body: the.engineRequest, status: 404 },
+  'GET /python/:name': { access: 'public', of: () => 'corpgrid-0.1.0-py3-none-any.whl' },
   'GET /join/packages/:sha512': { access: 'public', of: () => 'ab'.repeat(64), status: 404 },
 
   'GET /objects/*': signed,
