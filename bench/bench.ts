@@ -17,6 +17,7 @@ import { fairModels } from './fair-models.ts';
 import { fairness } from './fairness.ts';
 import { failoverStream } from './failover-stream.ts';
 import { fencing } from './fencing.ts';
+import { functions } from './functions.ts';
 import { grammar } from './grammar.ts';
 import { inference } from './inference.ts';
 import { kernels } from './kernels.ts';
@@ -53,6 +54,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   fairness,
   'failover-stream': failoverStream,
   fencing,
+  functions,
   grammar,
   inference,
   kernels,

@@ -1,0 +1,59 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
+import path from 'node:path';
+import { createInterface } from 'node:readline';
+
+import type { Grid } from '#tests/support/grid.ts';
+
+import { PYTHON_CLIENT, pythonWith } from '../../scripts/python.ts';
+
+export const CORES = availableParallelism();
+
+/** A Python process that runs the steps of workloads.py on request. */
+export interface Contender extends AsyncDisposable {
+  step<T = number>(name: string, size: number): Promise<T>;
+}
+
+function start([command = '', ...args]: readonly string[], env: Readonly<Record<string, string>> = {}): Contender {
+  const child = spawn(command, args, { cwd: import.meta.dirname, env: { ...process.env, ...env } });
+  const closed = once(child, 'close');
+  let errors = '';
+  child.stderr.on('data', (chunk: Buffer) => void (errors = `${errors}${chunk.toString()}`.slice(-4000)));
+  // `step` reports a process that has ended.
+  child.stdin.on('error', () => undefined);
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+  return {
+    async step<T>(name: string, size: number) {
+      child.stdin.write(`${name} ${size}\n`);
+      const line = await lines.next();
+      if (line.done !== true) return JSON.parse(line.value) as T;
+      await closed;
+      throw new Error(`the step ${name} failed: ${errors.trim()}`);
+    },
+    async [Symbol.asyncDispose]() {
+      child.stdin.end();
+      await closed;
+    },
+  };
+}
+
+export function startOnGrid({ url, adminKey }: Grid): Contender {
+  const env = { CORPGRID_URL: url, CORPGRID_KEY: adminKey, CORPGRID_PIN: 'none', PYTHONPATH: path.join(PYTHON_CLIENT, 'src') };
+  return start([pythonWith('bench'), 'on_grid.py'], env);
+}
+
+/** Ray and Dask open ports, so a peer gets only loopback. Its processes and files end with it. */
+export function startPeer(name: 'pool' | 'dask' | 'ray' | 'joblib'): Contender {
+  const isolated = ['bwrap', '--dev-bind', '/', '/', '--proc', '/proc', '--unshare-net', '--unshare-pid', '--die-with-parent'];
+  const home = mkdtempSync(path.join(tmpdir(), 'peer-'));
+  const peer = start([...isolated, pythonWith('bench'), 'peers.py', name, String(CORES)], { HOME: home, TMPDIR: home, RAY_TMPDIR: home });
+  return {
+    ...peer,
+    async [Symbol.asyncDispose]() {
+      await peer[Symbol.asyncDispose]();
+      rmSync(home, { recursive: true });
+    },
+  };
+}

@@ -1,0 +1,54 @@
+"""`peers.py NAME CORES`: a peer as a contender. functions.ts starts it in a network namespace that has only loopback."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+from typing import Any
+
+from workloads import empty, rate, results_of, round_trip_ms, search, serve
+
+
+def serve_calls(submit: Callable[[int], Any], gather: Callable[[list[Any]], list[Any]]) -> None:
+    serve({"rate": partial(rate, submit, gather), "roundTrip": partial(round_trip_ms, submit, gather)})
+
+
+def with_pool(cores: int) -> None:
+    with ProcessPoolExecutor(cores) as pool:
+        serve_calls(partial(pool.submit, empty), results_of)
+
+
+def with_dask(cores: int) -> None:
+    from distributed import Client, LocalCluster
+
+    with (
+        LocalCluster(n_workers=cores, threads_per_worker=1, host="127.0.0.1", dashboard_address=None) as cluster,
+        Client(cluster) as client,
+    ):
+        # Without `pure=False`, Dask would reuse the results of equal calls.
+        serve_calls(partial(client.submit, empty, pure=False), client.gather)
+
+
+def with_ray(cores: int) -> None:
+    os.environ.update(RAY_USAGE_STATS_ENABLED="0", RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER="0")
+    import ray
+    from ray._private.accelerators import get_all_accelerator_resource_names
+
+    # Given counts take the place of the detection of accelerators, which may ask a cloud's metadata service.
+    others = dict.fromkeys(set(get_all_accelerator_resource_names()) - {"GPU"}, 0)
+    ray.init("local", num_cpus=cores, include_dashboard=False, log_to_driver=False, object_store_memory=2**28, num_gpus=0, resources=others)
+    try:
+        serve_calls(ray.remote(empty).remote, ray.get)
+    finally:
+        ray.shutdown()
+
+
+def with_joblib(_cores: int) -> None:
+    serve({"search": search})
+
+
+if __name__ == "__main__":
+    {"pool": with_pool, "dask": with_dask, "ray": with_ray, "joblib": with_joblib}[sys.argv[1]](int(sys.argv[2]))

@@ -1,0 +1,51 @@
+"""What each contender of `npm run bench -- functions` computes, and how it is timed."""
+
+from __future__ import annotations
+
+import json
+import statistics
+import sys
+import time
+from collections.abc import Callable
+from typing import Any
+
+
+def empty(_: int) -> None:
+    pass
+
+
+def rate(submit: Callable[[int], Any], gather: Callable[[list[Any]], list[Any]], calls: int) -> float:
+    """Empty calls per second, submitted one by one, until the last result has arrived."""
+    started = time.perf_counter()
+    results = gather([submit(n) for n in range(calls)])
+    seconds = time.perf_counter() - started
+    assert results == [None] * calls
+    return calls / seconds
+
+
+def round_trip_ms(submit: Callable[[int], Any], gather: Callable[[list[Any]], list[Any]], calls: int) -> float:
+    return statistics.median(1000 / rate(submit, gather, 1) for _ in range(calls))
+
+
+def results_of(futures: list[Any]) -> list[Any]:
+    return [future.result() for future in futures]
+
+
+def search(candidates: int) -> dict[str, Any]:
+    """A GridSearchCV with five folds on the current joblib backend."""
+    from sklearn.datasets import load_digits
+    from sklearn.ensemble import RandomForestClassifier
+    from sklearn.model_selection import GridSearchCV
+
+    x, y = load_digits(return_X_y=True)
+    grid = {"random_state": list(range(candidates))}
+    started = time.perf_counter()
+    fitted = GridSearchCV(RandomForestClassifier(n_jobs=1), grid, n_jobs=-1, refit=False).fit(x, y)
+    return {"seconds": time.perf_counter() - started, "scores": fitted.cv_results_["mean_test_score"].tolist()}
+
+
+def serve(steps: dict[str, Callable[[int], object]]) -> None:
+    """Answers each line `STEP NUMBER` of stdin with one line of JSON."""
+    for line in sys.stdin:
+        name, number = line.split()
+        print(json.dumps(steps[name](int(number))), flush=True)
