@@ -2,7 +2,9 @@ import { execFile } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import path from 'node:path';
 
-/** `npm run check`: the static checks, one per core at a time. It needs no network, and exits with 1 if a check fails. */
+import { PYTHON_CLIENT, pythonWith } from './python.ts';
+
+/** `npm run check`: the static checks, one per core at a time. Only the first run needs the network. It exits with 1 if a check fails. */
 
 const ROOT = path.dirname(import.meta.dirname);
 const BIN = path.join(ROOT, 'node_modules', '.bin');
@@ -15,9 +17,9 @@ interface Check {
 }
 
 /** @param proof what the output must contain: some tools exit with 0 when they have found no files */
-function execute(program: string, args: readonly string[], proof?: RegExp): Promise<string | null> {
+function execute(program: string, args: readonly string[], proof?: RegExp, cwd = ROOT): Promise<string | null> {
   return new Promise((resolve) => {
-    execFile(program, args, { cwd: ROOT, maxBuffer: 64 * 1024 * 1024 }, (error, stdout, stderr) => {
+    execFile(program, args, { cwd, maxBuffer: 64 * 1024 * 1024 }, (error, stdout, stderr) => {
       const output = stdout + stderr;
       if (error !== null) resolve(output || error.message);
       else resolve(proof?.test(output) === false ? `${path.basename(program)} did not report any checked files:\n${output}` : null);
@@ -33,6 +35,16 @@ function script(file: string, ...args: string[]): Promise<string | null> {
   return execute(process.execPath, [path.join(ROOT, 'scripts', file), ...args]);
 }
 
+async function python(args: string, proof: RegExp): Promise<string | null> {
+  try {
+    return await execute(pythonWith('dev'), ['-m', ...args.split(' ')], proof, PYTHON_CLIENT);
+  } catch (error) {
+    return String(error);
+  }
+}
+
+const PYTHON_FOLDERS = '--config pyproject.toml . ../../bench/functions ../../examples/parameter-search ../../examples/embeddings';
+
 const CHECKS: readonly Check[] = [
   { name: 'format', run: () => tool('oxfmt', ['--check', '.']) },
   { name: 'lint', run: () => tool('oxlint', ['--type-aware', '--quiet'], /on [1-9]\d* files/) },
@@ -47,6 +59,9 @@ const CHECKS: readonly Check[] = [
     name: 'layers',
     run: () => tool('depcruise', ['--config', '.dependency-cruiser.cjs', ...MODULES.split(' ')], /\([1-9]\d{2,} modules/),
   },
+  { name: 'format of Python', run: () => python(`ruff format --check ${PYTHON_FOLDERS}`, /[1-9]\d* files already formatted/) },
+  { name: 'lint of Python', run: () => python(`ruff check ${PYTHON_FOLDERS}`, /^All checks passed/) },
+  { name: 'types of Python', run: () => python('mypy', /no issues found in [1-9]/) },
   { name: 'unused code', run: () => tool('knip', ['--no-progress']) },
   { name: 'examples built from their sources', run: () => script('build-examples.ts', '--check') },
   { name: 'program of an attempt built from its sources', run: () => script('build-child.ts', '--check') },

@@ -3,11 +3,13 @@ import { existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
+import { type PytestResult, runPytest } from './python.ts';
 import { missingTools, requiredTools } from './tools.ts';
 
 /**
- * `npm test`, and with `--full` `npm run test:full` (docs/testing.md). Other arguments go to Vitest. Tests that need a missing tool are
- * reported, and count as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
+ * `npm test`, and with `--full` `npm run test:full` (docs/testing.md). Other arguments go to Vitest; without any, or with `sdk/python`,
+ * the Python client's quick tests run too. Tests that need a missing tool are reported,
+ * and count as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
  */
 
 interface VitestReport {
@@ -47,6 +49,8 @@ for (const { name, without } of missing) process.stdout.write(`skipped because $
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
 const excluded = [...missing.flatMap(({ files = [] }) => files), ...(isFull ? [] : [SLOW])];
 
+const given = process.argv.slice(2).filter((arg) => arg !== '--full');
+const isPython = (arg: string): boolean => /^sdk\/python\/?$/.test(arg);
 const args = [
   vitest,
   'run',
@@ -54,11 +58,19 @@ const args = [
   '--reporter=json',
   `--outputFile.json=${reportFile}`,
   ...excluded.map((pattern) => `--exclude=${pattern}`),
-  ...process.argv.slice(2).filter((arg) => arg !== '--full'),
+  ...given.filter((arg) => !isPython(arg)),
 ];
 const env = { CORPGRID_FRESH_SEEDS: isFull ? '1' : '0', ...process.env };
-const child = spawn(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' });
-const code = await new Promise<number>((resolve) => child.once('exit', (exit) => resolve(exit ?? 1)));
+const exited = new Promise<number>((resolve) => {
+  if (given.length > 0 && given.every(isPython)) resolve(0);
+  else spawn(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' }).once('exit', (exit) => resolve(exit ?? 1));
+});
+const notRun = (output = ''): PytestResult => ({ passed: 0, failed: output === '' ? 0 : 1, skipped: 0, output });
+// Beside Vitest, whose tests spend much of their time waiting.
+const pytest =
+  given.length === 0 || given.some(isPython) ? await runPytest().catch((error: unknown) => notRun(`${String(error)}\n`)) : notRun();
+const code = await exited;
+if (pytest.output !== '') process.stdout.write(`pytest in sdk/python:\n${pytest.output}`);
 
 let passed = 0;
 let failed = unmet.length;
@@ -73,6 +85,9 @@ if (existsSync(reportFile)) {
 }
 rmSync(folder, { recursive: true, force: true });
 if (code !== 0 && failed === 0) failed = 1;
+passed += pytest.passed;
+failed += pytest.failed;
+skipped += pytest.skipped;
 if (!isFull)
   process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
 for (const { name } of unmet) process.stdout.write(`FAILED: ${name} is required here (CORPGRID_REQUIRE) and not installed\n`);
