@@ -1,0 +1,30 @@
+"""These tests need a grid, which the files in tests/integration/python of the repository start."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from corpgrid._connection import Connection
+
+
+@pytest.fixture
+def api() -> Iterator[Connection]:
+    with Connection() as connection:
+        yield connection
+
+
+@pytest.fixture
+def trust_devices(api: Connection) -> Iterator[Callable[[], None]]:
+    """Returns a function that marks the grid's untrusted devices as trusted, until the test ends."""
+    with contextlib.ExitStack() as stack:
+
+        def trust() -> None:
+            for device in api.request("GET", "/api/devices"):
+                if not device["trusted"]:
+                    api.request("PUT", f"/api/devices/{device['id']}", {"trusted": True})
+                    stack.callback(api.request, "PUT", f"/api/devices/{device['id']}", {"trusted": False})
+
+        yield trust
