@@ -52,7 +52,13 @@ export async function startInstantAgent({ url, token, name, slots }: InstantAgen
   const refused: string[] = [];
   const opened = Promise.withResolvers<void>();
   const made: VoteMessage[] = [];
-  const signer = createVoteSigner({ key, slots, hasQueue: () => false, after: (ms, run) => host.scheduler.after(ms, run) });
+  const signer = createVoteSigner({
+    key,
+    slots,
+    hasQueue: () => false,
+    attemptsOf: () => slots,
+    after: (ms, run) => host.scheduler.after(ms, run),
+  });
 
   const link = createLinkClient<ToAgent, FromAgent>({
     host,

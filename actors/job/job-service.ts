@@ -295,6 +295,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     async receipts(id, index, tenant) {
       const job = await rowOf(id, tenant);
       const manifest = await store.findManifest(id);
+      if (manifest === null && job.state === 'done') throw new GridError('NOT_FOUND', `job ${id} has no shards, and so no receipts`);
       if (manifest === null) throw new GridError('NOT_FOUND', `job ${id} is ${job.state}: receipts exist once it is done`);
       return receipts.of(job, manifest, index);
     },

@@ -37,6 +37,7 @@ export async function receiveSources({ store, objects }: Places, { spec, tenant 
   const sources: SealedSource[] = [];
   for (const id of ids) {
     const [job, manifest] = await Promise.all([store.findJob(id), store.findManifest(id)]);
+    if (job?.state === 'done' && manifest === null) return { type: 'broken', reason: `its source ${id} was closed with no shards` };
     if (job === null || manifest === null) throw new Error(`job ${id} is gone, or not sealed`);
     jobs.push(job);
     sources.push({ job: id, manifest: sha256Hex(Buffer.from(manifest.body)) });

@@ -46,7 +46,7 @@ export class ClaimLoop {
   #meanwhile: 'nothing' | 'capacity' | 'anything' | null = null;
   #gatherUntil = Number.NEGATIVE_INFINITY;
   #isGathering = false;
-  /** Lost attempts need replacing, so the next claim does not wait to be batched. */
+  /** Lost attempts need replacing, or a client waits, so the next claim does not wait to be batched. */
   #isUrgent = false;
   #isSweepPlanned = false;
 
@@ -80,9 +80,9 @@ export class ClaimLoop {
     else if (this.#meanwhile === 'nothing') this.#meanwhile = 'capacity';
   }
 
-  /** The claim comes after the queued messages, so that attempts that were lost together are replaced together. */
-  attemptLost(): void {
-    // The claim in flight may have read the job before this loss, and would set it aside.
+  /** Claims without the wait for a batch, but after the queued messages, so that attempts that were lost together are replaced together. */
+  hurry(): void {
+    // The claim in flight may have read the job before this change, and would set it aside.
     if (this.isClaiming) this.#meanwhile = 'anything';
     if (!this.#isUrgent) this.#context.self.turnEnded();
     this.#isUrgent = true;

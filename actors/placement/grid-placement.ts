@@ -47,6 +47,7 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
     closed: (job) => tell((placement) => placement.closed(job)),
     wake: (job) => tell((placement) => placement.wake(job)),
     lost: (job) => tell((placement) => placement.lost(job)),
+    appended: (job) => tell((placement) => placement.appended(job)),
     pardoned: (pardon) => tell((placement) => placement.pardoned(pardon)),
     // Other coordinators poll the policies.
     policiesChanged: () => local.policiesChanged(),

@@ -95,7 +95,12 @@ export const placementActor = defineActor({
       },
       lost(job) {
         placement.wanting(job);
-        loop.attemptLost();
+        loop.hurry();
+      },
+      appended(job) {
+        placement.wanting(job);
+        if (placement.freeSlots(1) > 0) loop.hurry();
+        else loop.claim();
       },
       turnEnded: loop.claim,
       policiesChanged: () => reads.policies(),

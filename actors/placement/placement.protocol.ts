@@ -86,6 +86,8 @@ export const PlacementProtocol = protocol('placement', {
   wake: tell<string>(),
   /** Like `wake`, for an attempt that was lost with its device or handed back: the claim does not wait to be batched. */
   lost: tell<string>(),
+  /** Like `wake`, for new shards of an open job, whose client waits: if a slot is free, the claim does not wait to be batched. */
+  appended: tell<string>(),
   /** Sent to itself, behind the queued messages, so that attempts that were lost together are replaced in one claim. */
   turnEnded: tell(),
   /** Weights or quotas of tenants were changed, or which devices are builders. */
@@ -112,6 +114,7 @@ export type GridPlacement = Pick<
   | 'closed'
   | 'wake'
   | 'lost'
+  | 'appended'
   | 'policiesChanged'
   | 'pardoned'
   | 'pauses'

@@ -104,7 +104,8 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   const provisional: { index: number; output: ObjectRef }[] = [];
 
   function submitAll(changes: readonly Change[], committed: (outcomes: readonly Outcome[]) => void): void {
-    context.pipe(services.ledger.submitOwed(changes), (result) => {
+    // The client of an open job waits for each result.
+    context.pipe(services.ledger.submitOwed(changes, { soon: job.spec.open !== undefined }), (result) => {
       if (!result.ok) {
         // Another coordinator owns the job, so this actor's state is obsolete.
         if (isHandedOver(result.error)) return context.stop();

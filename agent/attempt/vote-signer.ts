@@ -25,6 +25,8 @@ export interface VoteSignerOptions {
   /** The number of concurrent attempts. With one, there are no other votes to wait for. */
   readonly slots: number;
   readonly hasQueue: (job: string) => boolean;
+  /** The job's attempts on this machine whose votes are not in the journal yet. */
+  readonly attemptsOf: (job: string) => number;
   readonly after: (ms: number, run: () => void) => Timer;
 }
 
@@ -34,7 +36,7 @@ interface Batch {
   timer?: Timer;
 }
 
-export function createVoteSigner({ key, slots, hasQueue, after }: VoteSignerOptions): VoteSigner {
+export function createVoteSigner({ key, slots, hasQueue, attemptsOf, after }: VoteSignerOptions): VoteSigner {
   const batches = new Map<string, Batch>();
   const signatureOf = (bytes: Uint8Array): string => Buffer.from(key.sign(bytes)).toString('hex');
 
@@ -60,7 +62,8 @@ export function createVoteSigner({ key, slots, hasQueue, after }: VoteSignerOpti
       const batch = batches.get(job) ?? { votes: [], waitMs: Number.POSITIVE_INFINITY };
       batches.set(job, batch);
       const isFull = batch.votes.push({ vote, signed }) >= MAX_VOTES;
-      const waitMs = isFull ? 0 : hasQueue(job) ? QUEUED_GATHER_MS : slots <= 1 ? 0 : GATHER_MS;
+      const mayGrow = (): boolean => slots > 1 && attemptsOf(job) > batch.votes.length;
+      const waitMs = isFull ? 0 : hasQueue(job) ? QUEUED_GATHER_MS : mayGrow() ? GATHER_MS : 0;
       if (waitMs < batch.waitMs) {
         batch.waitMs = waitMs;
         batch.timer?.cancel();

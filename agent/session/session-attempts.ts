@@ -64,6 +64,7 @@ export class SessionAttempts {
       key: args.key,
       slots: args.capabilities.slots,
       hasQueue: (job) => this.#queue.hasWaiting(job),
+      attemptsOf: (job) => this.commands().filter((command) => command.job === job).length,
       after: (ms, run) => context.after(ms, run),
     });
     this.seats = new WorkerSeats({

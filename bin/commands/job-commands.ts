@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { printJob } from '#bin/terminal/job-summary.ts';
 import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
-import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
 import { CONTROLLED, findJob, newest } from '#sdk/client/find-one.ts';
@@ -65,7 +65,7 @@ export function jobCommands(program: Command): void {
           j.name,
           jobStatus(j),
           j.counts.sealed + j.counts.provisional,
-          j.shards,
+          isGrowing(j) ? `${j.shards}+` : j.shards,
           j.quorum,
           j.submittedBy,
           isOver(j) ? null : jobStatusNote(j),

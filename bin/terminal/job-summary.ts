@@ -1,3 +1,4 @@
+import { isGrowing, soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
@@ -23,8 +24,9 @@ export function jobLines(job: JobSummary, waiting: string | null = null): string
   const details = [
     job.shardsUnknown === true
       ? `${job.state}: no shards have been made from the files of its sources`
-      : `${job.waiting?.status ?? job.state}: ${accepted} of ${job.shards} shards accepted, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
+      : `${job.waiting?.status ?? job.state}: ${accepted} of ${job.shards} shards${soFar(job)} accepted, ${counted(job.votes, 'vote')}, ${rule}${unverified}`,
     job.from === undefined ? [] : `from: ${job.from.join(', ')}`,
+    isGrowing(job) ? 'open: its client may append more shards' : [],
     progressNote(job) ?? [],
     job.inherited === undefined
       ? []

@@ -16,7 +16,20 @@ export function isOver(job: JobSummary): boolean {
   return job.state === 'done' || job.state === 'failed' || job.state === 'cancelled';
 }
 
+/** Whether the job is an open job that may get further shards, so that `shards` is no total. */
+export function isGrowing({ open, finishedAt }: Pick<JobSummary, 'open' | 'finishedAt'>): boolean {
+  return open?.closed === false && finishedAt === null;
+}
+
+/** Follows the number of a job's shards in a text. */
+export function soFar(job: Pick<JobSummary, 'open' | 'finishedAt'>): string {
+  return isGrowing(job) ? ' so far' : '';
+}
+
 /** Why the job does not run, or why it failed; null if there is nothing to say. */
-export function jobStatusNote({ waiting, reasons }: Pick<JobSummary, 'waiting' | 'reasons'>): string | null {
+export function jobStatusNote(job: JobSummary): string | null {
+  const { state, waiting, reasons, counts, shards } = job;
+  if (state === 'running' && isGrowing(job) && counts.provisional + counts.failed === shards)
+    return 'open: waits for shards from its client';
   return waiting?.text ?? reasons[0]?.reason ?? null;
 }

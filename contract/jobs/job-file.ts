@@ -6,10 +6,11 @@ import { Label, MAX_SHARDS, OBJECT_LIMIT } from '../primitives.ts';
 import { KernelSettings } from './gpu-kernel.ts';
 import { IndexRanges } from './index-ranges.ts';
 import { ACCESS_FIELDS } from './job-access.ts';
-import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, STDIN_TAKEN, Trust, View } from './job-spec.ts';
+import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, STDIN_TAKEN, Trust } from './job-spec.ts';
 import { ParameterGrid } from './parameter-grid.ts';
 import { Env, MAX_BUNDLES, OkExitCodes, OnFailure, OutputPatterns, Run, withRunDefaults } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
+import { View } from './view.ts';
 import { WorkerSettings } from './worker.ts';
 
 /**

@@ -27,6 +27,7 @@ import {
 } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
 import { ShardTable } from './shard-table.ts';
+import { View } from './view.ts';
 import { fitsWorker, type WorkerFields, WorkerSettings } from './worker.ts';
 
 /**
@@ -124,16 +125,6 @@ export const Merge = z.strictObject({
   /** The launch of a kernel job's merge shard. Its module has the languages of the job's. */
   kernel: KernelSettings.optional(),
 });
-
-/** How the web UI previews the outputs while the job runs. */
-export const View = z.strictObject({
-  kind: z.literal('tiles'),
-  /** Picture size in pixels; shard i renders tile (i % columns, floor(i / columns)) as 8-bit RGB rows. */
-  width: z.number().int().min(1).max(16384),
-  height: z.number().int().min(1).max(16384),
-  tile: z.number().int().min(1).max(4096),
-});
-export type View = z.infer<typeof View>;
 
 /**
  * When a shard's result is accepted.

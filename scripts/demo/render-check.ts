@@ -1,4 +1,4 @@
-import type { View } from '#contract/jobs/job-spec.ts';
+import type { View } from '#contract/jobs/view.ts';
 import { readPng } from '#tests/support/png-reader.ts';
 
 /** Compares the merged picture with the tiles pixel by pixel, without using the job's merge step. Returns the difference, or null. */

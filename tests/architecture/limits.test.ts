@@ -7,6 +7,7 @@ import { MAX_TENANT_SECRETS } from '#actors/secrets/secret-vault.ts';
 import { MAX_CONNECTIONS } from '#agent/network/proxy.ts';
 import { MAX_SHARED_FOLDERS } from '#contract/agent/access-order.ts';
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
+import { MAX_APPENDED_SHARDS, MAX_INLINE_INPUT_BYTES, MAX_UNFINISHED_SHARDS } from '#contract/api/open-jobs.ts';
 import { MAX_SECRET_BYTES } from '#contract/api/secrets.ts';
 import { MAX_CHANNELS } from '#contract/environments/environment-request.ts';
 import { MAX_LOCK_LENGTH, MAX_NPM_DEPTH, MAX_NPM_MEMBERS, MAX_NPM_VALUES, MAX_PACKAGES } from '#contract/environments/packages.ts';
@@ -57,6 +58,9 @@ const LIMITS = {
   'jobs in a job file': MAX_JOBS,
   'line of a CSV or JSONL file': MAX_LINE_BYTES,
   'shards of a job': MAX_SHARDS,
+  'shards in one append to an open job': MAX_APPENDED_SHARDS,
+  'inline input of an appended shard': MAX_INLINE_INPUT_BYTES,
+  'unfinished shards of an open job': MAX_UNFINISHED_SHARDS,
   'input objects listed in a spec': MAX_INLINE_SHARDS,
   'jobs that one job needs': MAX_NEEDS,
   "files of a job's sources": MAX_SOURCE_FILES,

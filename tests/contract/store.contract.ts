@@ -3,6 +3,7 @@ import { storeAccessLogContract } from './store-access-log.contract.ts';
 import { storeAccessContract } from './store-access.contract.ts';
 import { storeCheckpointsContract } from './store-checkpoints.contract.ts';
 import { storeClaimContract } from './store-claim.contract.ts';
+import { storeOpenJobsContract } from './store-open-jobs.contract.ts';
 import { storeCommandsContract } from './store-commands.contract.ts';
 import { storeCommitContract } from './store-commit.contract.ts';
 import { storeEnvironmentsContract } from './store-environments.contract.ts';
@@ -34,6 +35,7 @@ export function storeContract(open: OpenStore): void {
   storeModelsContract(open);
   storeCheckpointsContract(open);
   storeCommandsContract(open);
+  storeOpenJobsContract(open);
   storeObjectsContract(open);
   storeHistoryContract(open);
   storeGridHistoryContract(open);

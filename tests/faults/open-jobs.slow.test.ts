@@ -16,8 +16,8 @@ const inline = (text: string): NewShard => ({ inputBase64: Buffer.from(text).toS
 const decoded = (base64 = ''): string => Buffer.from(base64, 'base64').toString();
 const outputOf = (result: FinishedShard | undefined): string => (result?.state === 'done' ? decoded(result.outputBase64) : 'no output');
 
-async function submit({ client }: Grid, run: string): Promise<string> {
-  const spec = JobSpec.parse({ version: 1, name: 'open', run, open: {}, limits: { memoryMiB: 128 } });
+async function submit({ client }: Grid, run: string, fields: object = {}): Promise<string> {
+  const spec = JobSpec.parse({ version: 1, name: 'open', run, open: {}, limits: { memoryMiB: 128 }, ...fields });
   return (await client.submit({ id: randomUUID(), spec })).id;
 }
 
@@ -52,6 +52,11 @@ it('an open job explains its wait, takes inputs of every kind, and outlives a fa
   let page = await client.nextResults(id, {});
   expect(page).toMatchObject({ results: [], waiting: { text: expect.stringContaining('no device is enrolled') } });
 
+  const unbuilt = await submit(grid, 'true', { environment: { conda: ['zlib'] } });
+  const { waiting } = await client.nextResults(unbuilt, {});
+  expect(waiting).toMatchObject({ reason: 'environment', build: { job: (await client.job(unbuilt)).environment?.build, line: null } });
+  await client.control(unbuilt, 'cancel');
+
   await grid.startAgent('a');
   const results: FinishedShard[] = [];
   while (page.unfinished > 0 || results.length < shards.length) {
@@ -66,7 +71,7 @@ it('an open job explains its wait, takes inputs of every kind, and outlives a fa
   expect(results[5]).toMatchObject({ output: { size: 300_000 } });
   expect(results[5]).not.toHaveProperty('outputBase64');
   expect((await (await client.output(id, 5)).arrayBuffer()).byteLength).toBe(300_000);
-  expect(await client.jobs()).toMatchObject([{ state: 'running', shards: 8, open: { closed: false } }]);
+  expect((await grid.corpgrid('jobs')).stdout).toMatch(/running +7 +8\+ .*open: waits for shards from its client/);
 
   await client.closeJob(id, shards.length);
   while (!page.ended) page = await client.nextResults(id, { cursor: page.cursor });

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 
 import type { AttemptDetail, DeviceSummary, JobSummary, ShardCounts, ShardDetail, VoteDetail } from '#contract/api/live.ts';
-import type { View } from '#contract/jobs/job-spec.ts';
+import type { View } from '#contract/jobs/view.ts';
 import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
 import { merkleRoot, treeOf } from '#contract/receipts/merkle.ts';
 import {

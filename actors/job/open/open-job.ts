@@ -37,6 +37,10 @@ export class OpenJob {
     this.#lifecycle = lifecycle;
     this.#heardAt = parts.context.clock.now();
     this.#watchClient();
+    // An ask that was put off would otherwise end only at its deadline.
+    parts.context.onStop(() => {
+      for (const waiter of this.#waiters) this.#offer(waiter, true);
+    });
   }
 
   /** The actor handles nothing else meanwhile, so it knows the new shards before their leases. */
@@ -56,7 +60,7 @@ export class OpenJob {
     job.shards.grow(total);
     inputs.keep(fresh);
     quorum.appended({ first: count, digests: fresh.map(({ digest }) => digest) });
-    placement.wake(id);
+    placement.appended(id);
     job.publish();
     return this.#counts();
   }
@@ -74,7 +78,7 @@ export class OpenJob {
     this.#lifecycle.advance();
   }
 
-  /** Answers as soon as a shard that was not delivered has finished. If the job ends first, the actor stops and the ask fails. */
+  /** Answers as soon as a shard that was not delivered has finished, the job has ended, or the actor stops. */
   finished({ tenant, delivered, waitMs }: FinishedQuery, answer: Waiter['answer']): void {
     this.#hear(tenant);
     const waiter: Waiter = { delivered, answer, timer: this.#parts.context.after(waitMs, () => this.#offer(waiter, true)) };

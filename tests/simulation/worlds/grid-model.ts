@@ -62,3 +62,9 @@ export interface Grid {
   /** Starts what listens at this address, unless it runs. */
   startCoordinator(address: string): void;
 }
+
+/** The coordinator that a client reaches. */
+export function anyOf({ coordinators, host }: Grid): SimulatedCoordinator | undefined {
+  const all = [...coordinators.values()];
+  return all[Math.floor(host.random() * all.length)];
+}

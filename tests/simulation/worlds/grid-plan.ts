@@ -49,6 +49,10 @@ export function rightOutput(jobs: readonly PlannedJob[], id: string, index: numb
   return new TextEncoder().encode(`the result of shard ${index} of ${id}`.padEnd(large ? 5_000 : 10));
 }
 
+export function appendedInput(index: number): string {
+  return `the input of shard ${index}`;
+}
+
 /** The output of an honest machine for a command. The merge shard needs the outputs of all other shards. */
 export function compute(jobs: readonly PlannedJob[], command: AttemptSpec): Uint8Array | { fails: string } {
   const job = jobs.find(({ id }) => id === command.job);
@@ -57,6 +61,8 @@ export function compute(jobs: readonly PlannedJob[], command: AttemptSpec): Uint
   if (command.shard === maps && command.input.length !== maps) return { fails: 'the merge shard lacks some of its inputs' };
   if (command.input.some((part) => part.bytes === undefined && part.get === undefined))
     return { fails: 'an input has neither inline data nor a URL' };
+  if (job.spec.open !== undefined && Buffer.from(command.input[0]?.bytes ?? []).toString() !== appendedInput(command.shard))
+    return new TextEncoder().encode('the result of another input');
   return rightOutput(jobs, command.job, command.shard);
 }
 

@@ -1,5 +1,6 @@
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { maxErrorOf } from '#contract/jobs/job-spec.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 import { pause } from '#runtime/actor/pause.ts';
@@ -34,12 +35,13 @@ import {
 } from './grid-chain.ts';
 import { scheduleFaults } from './grid-faults.ts';
 import { GridPromises } from './grid-invariants.ts';
-import type { Grid, Weather } from './grid-model.ts';
+import { anyOf, type Grid, type Weather } from './grid-model.ts';
 import { paceFor } from './grid-pace.ts';
 import { compute, planJobs, rightOutput, type PlannedJob } from './grid-plan.ts';
 import { SealPromises } from './grid-seals.ts';
 import { VotePromises } from './grid-votes.ts';
-import { Violations, type Outcome, type World } from './world.ts';
+import { asOpenJob, OpenJobClient } from './open-job-client.ts';
+import { Violations, type Outcome, type World, type WorldOptions } from './world.ts';
 
 /** After the faults stop, everything must finish within this time. */
 const TIMEOUT_MS = 240_000;
@@ -52,12 +54,18 @@ const READ_MS = 2;
 const MODULE = buildModule();
 
 /** A few jobs, some with dependencies, on a few machines, with random faults for a while. */
-export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
+export const gridWorld: World = (seed, options) => play(seed, false, options);
+
+/** The same machines and faults with open jobs, whose clients append shards and receive results meanwhile. */
+export const openJobsWorld: World = (seed, options) => play(seed, true, options);
+
+async function play(seed: number, isOpen: boolean, { keep = 0 }: WorldOptions = {}): Promise<Outcome> {
   const host = virtualHost(seed, { isolated: true });
   const chance = seededRandom(seed ^ 0x5eed);
   const violations = new Violations();
   const trace = createTrace(() => host.clock.now(), keep);
-  const { grid, jobs } = await raise(host, { seed, chance, violations, trace });
+  const { grid, jobs } = await raise(host, { seed, isOpen, chance, violations, trace });
+  const clients = isOpen ? jobs.map((job) => new OpenJobClient(grid, job, violations)) : [];
   const faultsMs = 2_000 + chance() * 8_000;
   scheduleFaults(grid, faultsMs);
   scheduleAbsence(grid, seed, faultsMs);
@@ -68,7 +76,10 @@ export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
   const start = host.clock.now();
   const jobOf = (id: string) => grid.database.tables.jobs.get(id);
   const isOver = (): boolean =>
-    grid.healed && jobs.every((job) => grid.seals.isAtEnd(job)) && grid.agents.every(({ disk }) => disk.votes.size === 0);
+    grid.healed &&
+    jobs.every((job) => grid.seals.isAtEnd(job)) &&
+    clients.every(({ hasEnded }) => hasEnded) &&
+    grid.agents.every(({ disk }) => disk.votes.size === 0);
   const untilOver = async (): Promise<void> => {
     while (!violations.any && !isOver() && host.clock.now() - start < faultsMs + TIMEOUT_MS) await host.advance(STEP_MS);
   };
@@ -96,6 +107,7 @@ export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
     if (grid.failedOverAt < since) grid.seals.receipts(last.id, receipts);
     else await comeToEnd();
   }
+  for (const client of clients) client.end();
   grid.promises.end();
   grid.votes.end();
   grid.over = true;
@@ -112,7 +124,7 @@ export const gridWorld: World = async (seed, { keep = 0 } = {}) => {
     recent: trace.recent,
   };
   return outcome;
-};
+}
 
 /** As a client reads them, or none after a timeout. A late failover may roll back the job's end, which is then reached again. */
 async function receiptsOf(grid: Grid, id: string, untilOver: () => Promise<void>): Promise<readonly Receipt[]> {
@@ -134,13 +146,17 @@ async function receiptsOf(grid: Grid, id: string, untilOver: () => Promise<void>
 
 interface Stage {
   readonly seed: number;
+  readonly isOpen: boolean;
   readonly chance: () => number;
   readonly violations: Violations;
   readonly trace: Trace;
 }
 
 /** Everything is set up, and the run starts. */
-async function raise(host: VirtualHost, { seed, chance, violations, trace }: Stage): Promise<{ grid: Grid; jobs: readonly PlannedJob[] }> {
+async function raise(
+  host: VirtualHost,
+  { seed, isOpen, chance, violations, trace }: Stage,
+): Promise<{ grid: Grid; jobs: readonly PlannedJob[] }> {
   const random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(host.random() * 256));
   const database = createMemoryDatabase({ randomBytes: random, history: 60 });
   const network = new SimulatedNetwork(host);
@@ -151,7 +167,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
   const machines = lies ? 4 : 2 + Math.floor(chance() * 3);
   const planned = planJobs(seed, chance, { module: objects.keep(MODULE), maxQuorum: 2, minQuorum: lies ? 2 : 1 });
   const work = queueing(seed, planned);
-  const jobs = believing(seed, chained(seed, work.jobs));
+  const jobs = isOpen ? work.jobs.map(asOpenJob) : believing(seed, chained(seed, work.jobs));
   const { epochs } = database.tables;
   const partitions = partitionsFor(seed, jobs, epochs.keys());
   for (const partition of epochs.keys()) if (!partitions.has(partition)) epochs.delete(partition);
@@ -174,7 +190,9 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
     const onRecord = database.tables.jobs.get(vote.job)?.votes ?? [];
     const counts = onRecord.some((one) => one.refusal === null && one.signature === vote.signature);
     const refused = onRecord.some((one) => one.refusal !== null && one.signature === vote.signature);
-    trace.note(`${agent.id} forgets ${fenceText(vote.fence)}${counts ? '' : ', refused'}`);
+    trace.note(
+      `${agent.id} forgets ${fenceText(vote.fence)}${counts ? '' : `, refused: ${onRecord.findLast((one) => one.signature === vote.signature)?.refusal}`}`,
+    );
     const forgotten = grid.forgottenVotes.has(vote.signature);
     const ofFormerLife = grid.forgottenJobs.has(vote.job) && !database.tables.attempts.has(fenceText(vote.fence));
     if (!counts && !refused && !forgotten && !ofFormerLife && database.tables.jobs.has(vote.job))
@@ -190,6 +208,7 @@ async function raise(host: VirtualHost, { seed, chance, violations, trace }: Sta
       random,
       drift,
       serverKey: key.publicKey,
+      ...(isOpen && { capabilities: { kinds: ['process'], features: [PROCESS_TREE] } }),
       // Like a DNS name that resolves to all coordinators.
       address: () => addresses[Math.floor(host.random() * addresses.length)] ?? 'nowhere',
       attempt: {
@@ -301,11 +320,6 @@ function cancel(grid: Grid, { id }: PlannedJob): void {
   coordinator?.process.enter(() => void coordinator.jobService?.control(id, 'cancel', null).catch(() => undefined));
 }
 
-function anyOf({ coordinators, host }: Grid): SimulatedCoordinator | undefined {
-  const all = [...coordinators.values()];
-  return all[Math.floor(host.random() * all.length)];
-}
-
 /** A client that resubmits its job, with the same id, for as long as the grid does not have it. */
 async function submitUntilThere(grid: Grid, { id, spec }: PlannedJob): Promise<void> {
   while (!grid.over) {
@@ -316,7 +330,10 @@ async function submitUntilThere(grid: Grid, { id, spec }: PlannedJob): Promise<v
       coordinator?.process.enter(
         () =>
           void coordinator.jobService
-            ?.submit({ id, spec }, { tenant: 'default', name: 'client', role: 'submitter' })
+            ?.submit(
+              { id, spec: spec.open === undefined ? spec : { ...spec, shards: { appended: true } } },
+              { tenant: 'default', name: 'client', role: 'submitter' },
+            )
             .catch(() => undefined),
       );
     }

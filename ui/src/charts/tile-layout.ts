@@ -1,4 +1,4 @@
-import type { View } from '#contract/jobs/job-spec.ts';
+import type { View } from '#contract/jobs/view.ts';
 
 /** The position of one shard's tile, in the picture's pixels. Tiles at the right and bottom edges may be smaller. */
 export interface Tile {

@@ -1,4 +1,5 @@
 import { JobDelta, JobSnapshot, JobSummary, type ProblemJson } from '#contract/api/live.ts';
+import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 
 import type { GridSocket } from './grid-socket.ts';
 import { RETRY_MS, asProblem, isTransient, unsupportedFormat, UNREACHABLE } from './problem.ts';
@@ -51,10 +52,15 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
   }
 
   function apply(delta: JobDelta): void {
-    const { states } = view.get();
+    let { states } = view.get();
+    if (delta.summary.open !== undefined && delta.summary.shards > states.length) {
+      const before = states;
+      states = new Uint8Array(delta.summary.shards).fill(SHARD_STATES.indexOf('pending'));
+      states.set(before);
+    }
     for (const [index, state] of delta.changes) if (index < states.length) states[index] = state;
     seq = delta.seq;
-    show({ summary: delta.summary });
+    show({ summary: delta.summary, states });
   }
 
   /** True if the delta was the next one or an old one of the same incarnation. */

@@ -10,7 +10,7 @@ const key = generateKeyPair();
 const vote = (n: number): Uint8Array => new TextEncoder().encode(`vote ${n}`);
 
 /** A signer with a manual clock, and how often it signed. */
-function signer(slots: number, hasQueue = () => false) {
+function signer(slots: number, hasQueue = () => false, attempts = Infinity) {
   const timers: (() => void)[] = [];
   const waits: number[] = [];
   const signed: Uint8Array[] = [];
@@ -23,6 +23,7 @@ function signer(slots: number, hasQueue = () => false) {
     },
     slots,
     hasQueue,
+    attemptsOf: () => attempts,
     after(ms, run) {
       waits.push(ms);
       timers.push(run);
@@ -64,6 +65,14 @@ describe('the signer of votes', () => {
     const answer = retrying.sign(7);
     retrying.pass();
     expect(await answer).toEqual({ signature: Buffer.from(key.sign(vote(7))).toString('hex') });
+  });
+
+  it('does not wait once every attempt of the job has voted', () => {
+    const { sign, signed, timers } = signer(8, () => false, 2);
+    void sign(0);
+    expect([timers.length, signed.length]).toEqual([1, 0]);
+    void sign(1);
+    expect([timers.length, signed.length]).toEqual([0, 1]);
   });
 
   it('waits longer while attempts are queued, and no longer once the queue is empty', () => {

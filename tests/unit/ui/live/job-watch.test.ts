@@ -55,6 +55,13 @@ describe('watchJob', () => {
     expect(watch.view.get()).toMatchObject({ phase: 'live', summary: { name: 'watched' } });
   });
 
+  it('gets cells for the shards that are appended to an open job', async () => {
+    await first().answer(snapshot(7, ['provisional']));
+    const appended = delta(8, [2, 'leased']);
+    socket.emit('job', { ...appended, summary: { ...appended.summary, shards: 3, open: { closed: false } } });
+    expect(states()).toEqual(['provisional', 'pending', 'leased']);
+  });
+
   it('reads the states when they come as an ArrayBuffer, as browsers get them', async () => {
     await first().answer({ ...snapshot(7, ['sealed', 'failed', 'leased', 'voting']), states: Uint8Array.from([4, 5, 1, 2]).buffer });
     expect(states()).toEqual(['sealed', 'failed', 'leased', 'voting']);

@@ -70,7 +70,7 @@
     <Button busy={action.busy} onclick={() => action.run(() => http.control(summary.id, toggle))}>{toggle === 'resume' ? 'Resume' : 'Pause'}</Button>
   {/if}
   {#if isOpen && may('POST /api/jobs/:id/cancel')}<Button onclick={() => cancelDialog.open()}>Cancel</Button>{/if}
-  {#if stopped && may('POST /api/jobs/:id/retry')}
+  {#if stopped && summary.open === undefined && may('POST /api/jobs/:id/retry')}
     {#if accepted > 0 && remaining > 0}
       <Button busy={action.busy} title="A new job runs only the shards without a result." onclick={() => action.run(() => retry(true))}>Retry failed shards</Button>
     {/if}

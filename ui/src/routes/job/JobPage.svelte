@@ -90,6 +90,8 @@
   {/if}
   {#if summary?.shardsUnknown}
     <p class="quiet">This job has no shards{summary.finishedAt === null ? ' yet' : ''}: it gets one for each matching file of its sources.</p>
+  {:else if summary?.shards === 0}
+    <p class="quiet">Its client has appended no shards{summary.finishedAt === null ? ' yet' : ''}.</p>
   {:else if summary}
     <div class="columns">
       <div class="left">

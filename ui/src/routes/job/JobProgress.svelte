@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { isGrowing, soFar } from '#contract/api/job-status.ts';
   import type { JobSummary } from '#contract/api/live.ts';
   import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 
@@ -46,9 +47,10 @@
 
 <div class="progress">
   {#if !summary.shardsUnknown}
-    <SegmentBar {segments} label={segmentsText(segments, labels)} />
+    <!-- A full bar would suggest that an open job is done. -->
+    {#if !isGrowing(summary)}<SegmentBar {segments} label={segmentsText(segments, labels)} />{/if}
     <p class="figures">
-      <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} accepted</span>
+      <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)}{soFar(summary)} accepted</span>
       {#each figures as figure (figure.label)}<span class:bad={figure.label === 'failed'}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
       <span><b>{count(summary.votes)}</b> {summary.votes === 1 ? 'vote' : 'votes'}</span>
       <span>{summary.finishedAt === null ? `${took} so far` : `took ${took}`}</span>
@@ -66,6 +68,7 @@
   {/if}
   {#if summary.warning}<Notice tone="warn"><p><Sentence text={summary.warning} /></p></Notice>{/if}
   {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
+  {#if isGrowing(summary)}<p class="quiet">This job is open: its client appends shards until it closes the job.</p>{/if}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}
   {#if waiting > 0 || summary.waiting}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
   <!-- For a queued job, WhyWaiting shows the same reasons. -->

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import type { View } from '#contract/jobs/job-spec.ts';
+  import type { View } from '#contract/jobs/view.ts';
   import type { ProblemJson } from '#contract/api/live.ts';
 
   import { useSession } from '../../app/context.ts';

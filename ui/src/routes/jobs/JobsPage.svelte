@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+  import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 
   import { useMay, useNow, useRouter, useSession } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
@@ -115,7 +115,7 @@
               <td class="progress">
                 {#if note === null}<SegmentBar slim {segments} label={segmentsText(segments, labelsOf(job.state))} />{:else}<p class="note">{note}</p>{/if}
               </td>
-              <td class="n accepted">{count(acceptedOf(job.counts))} <span>of {count(job.shards)}<i>&nbsp;{job.shards === 1 ? 'shard' : 'shards'}</i></span></td>
+              <td class="n accepted">{count(acceptedOf(job.counts))} <span>of {count(job.shards)}{isGrowing(job) ? '+' : ''}<i>&nbsp;{job.shards === 1 ? 'shard' : 'shards'}</i></span></td>
               <td class="quorum">{#if job.maxError !== undefined}error ≤ {job.maxError}{:else if job.verified}{job.quorum} votes{:else}<Badge>unverified</Badge>{/if}</td>
               <td class="who">{job.submittedBy}</td>
               <td class="n when">{ago(job.submittedAt, now.current)}</td>

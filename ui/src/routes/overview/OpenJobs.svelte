@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
 
-  import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+  import { isGrowing, jobStatus, jobStatusNote, soFar } from '#contract/api/job-status.ts';
   import type { JobSummary } from '#contract/api/live.ts';
 
   import { jobHref } from '../../app/links.ts';
@@ -24,8 +24,8 @@
         <a href={jobHref(job.id)}>{job.name}</a>
         {#if status === 'running' || status === 'sealing'}
           {@const segments = segmentsOf(job.counts, job.verified)}
-          <span>{count(acceptedOf(job.counts))} of {counted(job.shards, 'shard')}{secondsLeft === null ? '' : `, ${duration(secondsLeft * 1_000)} left`}</span>
-          <div><SegmentBar slim {segments} label={segmentsText(segments)} /></div>
+          <span>{count(acceptedOf(job.counts))} of {counted(job.shards, 'shard')}{soFar(job)}{secondsLeft === null ? '' : `, ${duration(secondsLeft * 1_000)} left`}</span>
+          {#if !isGrowing(job)}<div><SegmentBar slim {segments} label={segmentsText(segments)} /></div>{/if}
         {:else}
           <span>{status}</span>
           {#if jobStatusNote(job) !== null}<p>{jobStatusNote(job)}</p>{/if}
