@@ -243,7 +243,7 @@ class Dispatcher:
             if job is not None and job.exists:
                 try:
                     self._receive(job)
-                except BaseException as error:  # A callback of a future may raise SystemExit.
+                except Exception as error:
                     self.abort(error.with_traceback(None), job)
         if job is not None:
             with contextlib.suppress(GridError):
@@ -381,7 +381,7 @@ class Dispatcher:
             self._fail(batch, failure)
             return
         marked = _FAILED_ITEM.match(reason)
-        fix = 'If it exceeded a limit, raise it, as in Executor(memory="8G", time_limit=3600).'
+        fix = 'The executor sets the limits, as in Executor(memory="8G", time_limit=3600).' if " limit" in reason else None
         error = WorkerError("WORKER_FAILED", f"The call ended its worker on {device}: {reason[marked.end() if marked else 0 :]}", fix=fix)
         if marked and int(marked[1]) < len(batch):
             culprit = batch.pop(int(marked[1]))

@@ -17,6 +17,16 @@ class Future(concurrent.futures.Future[T]):
         super().__init__()
         self._interrupt = interrupt
 
+    def add_done_callback(self, fn: Callable[[concurrent.futures.Future[T]], object]) -> None:
+        def call(future: concurrent.futures.Future[T]) -> None:
+            try:
+                fn(future)
+            except SystemExit as error:
+                # A Future logs only an Exception. Anything else would stop the delivery of the other results of the batch.
+                raise RuntimeError("a callback of a future cannot exit the program") from error
+
+        super().add_done_callback(call)
+
     def result(self, timeout: float | None = None) -> T:
         try:
             return super().result(timeout)

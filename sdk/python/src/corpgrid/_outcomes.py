@@ -68,7 +68,7 @@ def ending_of(record: Record, options: Options, device: str) -> tuple[Any, BaseE
 def _unpickled(payload: bytes) -> Any:
     try:
         return pickle.loads(payload)
-    except Exception as error:
+    except BaseException as error:
         raise ResultError("RESULT_MALFORMED", f"The client cannot unpickle the result: {error!r}") from error
 
 

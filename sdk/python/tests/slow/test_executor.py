@@ -92,6 +92,14 @@ def test_bad_calls_raise_clear_errors_and_the_executor_stays_usable(grid: corpgr
     assert list(grid.map(bytes, [2**20 + 1] * 12)) == [bytes(2**20 + 1)] * 12
 
 
+def test_a_callback_that_exits_does_not_stop_the_other_results(grid: corpgrid.Executor) -> None:
+    ended = threading.Semaphore(0)
+    for future in [grid.submit(time.sleep, 0.01) for _ in range(20)]:
+        future.add_done_callback(lambda _: sys.exit())
+        future.add_done_callback(lambda _: ended.release())
+    assert all(ended.acquire(timeout=120) for _ in range(20))
+
+
 def test_a_wrong_key_raises_and_the_executor_works_once_it_is_right(monkeypatch: pytest.MonkeyPatch) -> None:
     with corpgrid.Executor(1, **SMALL) as executor:
         with monkeypatch.context() as patch:
