@@ -4,6 +4,7 @@ import { enrol, readMembership, writeMembership, type Membership } from '#agent/
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';
+import { trustAuthoritiesOf } from '#runtime/net/system-authorities.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 
@@ -43,6 +44,7 @@ export async function join(folder: string, key: KeyPair, options: AgentOptions):
   if (known !== null) {
     const current = { ...known, ...(url !== undefined && { url, more: more.length > 0 ? [...more] : undefined }), pin };
     pinOrigins([current.url, ...(current.more ?? [])], pin);
+    trustAuthoritiesOf(current);
     if (options.checkOnly !== true) await saveAddress(folder, current);
     return current;
   }
@@ -58,5 +60,6 @@ export async function join(folder: string, key: KeyPair, options: AgentOptions):
     });
   }
   pinOrigins([url, ...more], pin);
+  trustAuthoritiesOf({ url, pin });
   return enrol({ url, more, pin, token, name: name ?? hostname(), key, folder });
 }

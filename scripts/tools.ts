@@ -216,9 +216,16 @@ const TOOLS: readonly Tool[] = [
     files: [
       'tests/integration/security/tls.slow.test.ts',
       python('install'),
-      ...['join', 'installed', 'update', 'powershell'].map(machines),
+      ...['join', 'installed', 'update', 'powershell', 'login-line'].map(machines),
       ...BUILDS,
     ],
+  },
+  {
+    name: 'keycloak',
+    command: '/bin/sh',
+    args: ['-c', 'command -v java && command -v curl && test -x "$CORPGRID_KEYCLOAK/bin/kc.sh"'],
+    without: 'sign-in through the Keycloak that CORPGRID_KEYCLOAK names',
+    files: ['tests/e2e/keycloak.slow.test.ts'],
   },
   { name: 'systemd', command: 'systemd-analyze', args: ['--version'], without: 'the check of systemd units', files: [machines('units')] },
   {

@@ -40,6 +40,9 @@ export interface AccessLogMethods {
   createSignInCode(code: SignInCodeRow): Promise<void>;
   /** Deletes the code and returns it, to one caller only. Null if it is unknown or had expired at `at`. */
   takeSignInCode(hash: string, at: number): Promise<SignInCodeRow | null>;
-  /** Deletes the codes and session keys that had expired at `at`, except keys that usage records or batches refer to. */
+  /**
+   * Deletes the codes and browser sessions that had expired at `at`, except keys that usage records or batches refer to. The CLI's sessions
+   * stay, so that a user who returns weeks later is told that the key has expired.
+   */
   pruneSignIns(at: number): Promise<void>;
 }

@@ -1,5 +1,6 @@
 import { AuditedCompletions } from './migrations/2026-12-26-audited-completions.ts';
 import { EnvironmentBuilders } from './migrations/2026-12-27-environment-builders.ts';
+import { CliSessions } from './migrations/2026-12-28-cli-sessions.ts';
 import { DevicePools } from './migrations/2026-12-28-device-pools.ts';
 import { FailedFiles } from './migrations/2026-12-28-failed-files.ts';
 import { OpenJobs } from './migrations/2026-12-28-open-jobs.ts';
@@ -91,4 +92,5 @@ export const migrations = [
   { name: '2026-12-28-pool-limits', class: PoolLimits },
   { name: '2026-12-28-erasures', class: Erasures },
   { name: '2026-12-28-open-jobs', class: OpenJobs },
+  { name: '2026-12-28-cli-sessions', class: CliSessions },
 ];

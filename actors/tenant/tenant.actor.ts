@@ -114,7 +114,7 @@ export const tenantActor = defineActor({
     return {
       authenticate: (key) => knownKeys.find(key, context.clock.now()) ?? reauthenticate(key),
       reauthenticate,
-      async createKey({ tenant, name, role, models, ttlSeconds, session, issuedBy }) {
+      async createKey({ tenant, name, role, models, ttlSeconds, session, cli, issuedBy }) {
         const { id, key, hash } = makeApiKey(randomBytes, sha256);
         const createdAt = context.clock.wall();
         const row = {
@@ -127,6 +127,7 @@ export const tenantActor = defineActor({
           ...(ttlSeconds !== undefined && { expiresAt: createdAt + ttlSeconds * 1_000 }),
           ...(models !== undefined && { models }),
           ...(session === true && { session }),
+          ...(cli === true && { cli }),
           ...(issuedBy !== undefined && { issuedBy }),
         };
         await refuseWhileUnavailable(() => store.createApiKey(row, hash));
@@ -176,6 +177,8 @@ function principalOf(row: ApiKeyRow | undefined): Principal | null {
 
 function expired(row: ApiKeyRow | undefined): GridError {
   const at = new Date(row?.expiresAt ?? 0).toISOString();
+  if (row?.cli === true)
+    return new GridError('UNAUTHENTICATED', `the login expired at ${at}`, { fix: 'sign in again with `corpgrid login --sso`' });
   return row?.session === true
     ? new GridError('UNAUTHENTICATED', `the session expired at ${at}`, { fix: 'sign in again' })
     : new GridError('UNAUTHENTICATED', `the key expired at ${at}`, { fix: 'create a new one with `corpgrid keys create`' });

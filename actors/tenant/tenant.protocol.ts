@@ -21,6 +21,7 @@ export interface NewKey extends Omit<Principal, 'keyId' | 'job' | 'pools'> {
   /** Absent: the key does not expire. */
   readonly ttlSeconds?: number | undefined;
   readonly session?: true;
+  readonly cli?: true;
   readonly issuedBy?: string;
 }
 

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { isEnrolmentToken, secretHash, tokenIdOf } from '#actors/tenant/key.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
-import { keyState } from '#contract/api/key-state.ts';
+import { keyState, signInOf } from '#contract/api/key-state.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { findKey } from '#sdk/client/find-one.ts';
 
@@ -38,23 +38,26 @@ export function adminCommands(program: Command): void {
       if (options.json) return printJson(list);
       const shown = list.filter((k) => k.session !== true || keyState(k, Date.now()) === 'valid');
       printTable(
-        ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE', 'EXPIRES', 'MODELS'],
+        ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE', 'EXPIRES', 'MODELS', 'SIGN-IN'],
         shown.map((k) => {
           const expires = k.expiresAt === undefined ? null : `${new Date(k.expiresAt).toISOString().slice(0, 16)}Z`;
-          return [k.id, k.name, k.tenant, k.role, keyState(k, Date.now()), expires, k.models?.join()];
+          return [k.id, k.name, k.tenant, k.role, keyState(k, Date.now()), expires, k.models?.join(), signInOf(k)];
         }),
       );
     },
   );
-  withGrid(keys.command('revoke').argument('<id>', 'the id or name of the key').description('revoke an API key')).action(
-    async (given: string, options: GridOptions) => {
+  withGrid(keys.command('revoke').argument('<id>', 'the id or name of the key').description('revoke an API key'))
+    .option('--all', 'revoke every valid key of that name, such as all sessions of a user who leaves')
+    .action(async (given: string, options: GridOptions & { readonly all?: true }) => {
       const client = clientOf(options);
-      const id = await findKey(client, given);
-      const answer = await client.revokeKey(id);
-      if (options.json) printJson(answer);
-      else print(`revoked ${id}`);
-    },
-  );
+      const named = options.all ? (await client.keys()).filter((k) => k.name === given && keyState(k, Date.now()) === 'valid') : [];
+      const answers: unknown[] = [];
+      for (const id of named.length > 0 ? named.map((k) => k.id) : [await findKey(client, given)]) {
+        answers.push(await client.revokeKey(id));
+        if (!options.json) print(`revoked ${id}`);
+      }
+      if (options.json) printJson(options.all ? answers : answers[0]);
+    });
   limitCommand(keys);
   withGrid(
     keys.command('link').description('print a link that signs a browser in to the web UI as an admin, once, within 10 minutes'),

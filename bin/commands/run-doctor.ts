@@ -11,6 +11,7 @@ import { checkSecretsKey } from '#bin/doctor/secrets-key.ts';
 import { runSelfTest } from '#bin/doctor/self-test.ts';
 import { checkDatabase, checkDatabaseClock, checkObjects, checkRedis } from '#bin/doctor/servers.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';
+import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
 import { connectionOf } from '#sdk/client/credentials.ts';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
@@ -35,6 +36,7 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
   const connection = connectionOf(options);
   const urls = checkGridUrls(connection.url);
   pinOrigins(urls, connection.pin);
+  trustSystemAuthorities();
   const env = process.env;
   const findings = await Promise.all([
     runCheck('node', () => rateNode(process.version)),

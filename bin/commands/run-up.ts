@@ -8,6 +8,7 @@ import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts'
 import { oidcSettingsOf } from '#gateway/access/oidc-settings.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
+import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
 import { IS_CLONE } from '#runtime/programs/locations.js';
@@ -52,6 +53,8 @@ export async function runUp(options: UpOptions): Promise<void> {
   const keepEventsMs = msOf(EVENT_DAYS, options.keepEvents);
   const oidc = oidcSettingsOf(process.env);
   const access = accessArguments(options);
+  // The identity provider, the model hub behind an inspecting proxy, S3 and PostgreSQL may have certificates of a company's own authority.
+  trustSystemAuthorities();
   const stopping = untilStopped();
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);

@@ -1,4 +1,5 @@
 import { GridError } from '#runtime/errors.ts';
+import { trustAuthoritiesOf } from '#runtime/net/system-authorities.ts';
 import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log-levels.ts';
 import { connectionOf } from '#sdk/client/credentials.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
@@ -17,7 +18,9 @@ export interface GridOptions {
 }
 
 export function clientOf(options: GridOptions): GridClient {
-  return createGridClient({ ...connectionOf(options), jsonWith: nodeRequest });
+  const connection = connectionOf(options);
+  trustAuthoritiesOf(connection);
+  return createGridClient({ ...connection, jsonWith: nodeRequest });
 }
 
 export function pinOption(options: Pick<GridOptions, 'pin'>): string | undefined {

@@ -24,6 +24,8 @@ export interface CliSource {
   readonly gridKey: string;
   /** Null unless the grid's certificate is self-signed. */
   readonly pin: string | null;
+  /** The grid has an identity provider. */
+  readonly hasSso: boolean;
 }
 
 export interface LoginSettings extends CliSource {

@@ -23,8 +23,10 @@ export interface KeySummary {
   readonly expiresAt?: number;
   /** The models that the key may use. Absent: all. */
   readonly models?: readonly string[];
-  /** The key was made by a sign-in to the web UI. */
+  /** The key was made by a sign-in. Signing out revokes it. */
   readonly session?: true;
+  /** That sign-in was `corpgrid login --sso`, and not one to the web UI. */
+  readonly cli?: true;
   /** The key that asked for this session's sign-in link. Revoking it ends the session. */
   readonly issuedBy?: string;
 }
@@ -44,10 +46,12 @@ export interface TokenSummary {
 }
 
 /** The response of `GET /api/whoami`. */
-export interface Identity extends Pick<KeySummary, 'name' | 'tenant' | 'role' | 'models' | 'expiresAt'> {
+export interface Identity extends Pick<KeySummary, 'name' | 'tenant' | 'role' | 'models' | 'expiresAt' | 'session' | 'cli'> {
   readonly keyId: string;
   /** The grid's public key. */
   readonly gridKey: string;
+  /** The pin that clients need; absent unless the grid's certificate is self-signed. */
+  readonly pin?: string;
   /** The routes that the key's role may use, as in `POST /api/jobs/:id/cancel`. */
   readonly actions: readonly string[];
 }
@@ -85,6 +89,6 @@ export interface AuditEvent {
 
 /** The ways to sign in besides an API key. */
 export interface SignInMethods {
-  /** The host of the OpenID provider; null without one. */
-  readonly oidc: { readonly provider: string } | null;
+  /** Null without an OpenID provider. `provider` is its host, and `origin` that of the web UI as the provider knows it. */
+  readonly oidc: { readonly provider: string; readonly origin?: string } | null;
 }

@@ -10,17 +10,24 @@ export interface RoleRule {
   readonly tenant: string;
 }
 
+export const AUTH_METHODS = ['client_secret_post', 'client_secret_basic'] as const;
+export type AuthMethod = (typeof AUTH_METHODS)[number];
+
 export interface OidcSettings {
   readonly issuer: URL;
   readonly clientId: string;
   /** Undefined: a public client. */
   readonly clientSecret: string | undefined;
+  /** How the secret is sent. Undefined: as the provider accepts it. */
+  readonly authMethod: AuthMethod | undefined;
   /** The `/sign-in` page of the web UI, as registered with the provider. */
   readonly redirectUrl: string;
   readonly scope: string;
   /** The claim that `rules` are matched against. */
   readonly claim: string;
   readonly rules: readonly RoleRule[];
+  /** How long a key from `login --sso` is valid. */
+  readonly keySeconds: number;
 }
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -37,7 +44,7 @@ export function oidcSettingsOf(env: Environment): OidcSettings | undefined {
   const required = (variable: string): string => {
     const value = env[variable]?.trim();
     if (value) return value;
-    throw invalid(variable, 'sign-in through OpenID Connect needs this variable', 'docs/security.md lists the variables');
+    throw invalid(variable, 'sign-in through OpenID Connect needs this variable', 'docs/login.md lists the variables');
   };
   const secureUrl = (variable: string): URL => {
     const url = URL.parse(required(variable));
@@ -54,11 +61,24 @@ export function oidcSettingsOf(env: Environment): OidcSettings | undefined {
     issuer,
     clientId,
     clientSecret: env['CORPGRID_OIDC_CLIENT_SECRET'] || undefined,
+    authMethod: parseAuthMethod(env['CORPGRID_OIDC_AUTH_METHOD']),
     redirectUrl,
     scope: [...new Set(['openid', ...(env['CORPGRID_OIDC_SCOPES'] || 'email profile').trim().split(/[\s,]+/)])].join(' '),
     claim: env['CORPGRID_OIDC_CLAIM'] || 'groups',
     rules: required('CORPGRID_OIDC_ROLES').split(',').map(parseRule),
+    keySeconds: parseKeyHours(env['CORPGRID_OIDC_KEY_HOURS'] || '168') * 3_600,
   };
+}
+
+function parseAuthMethod(text: string | undefined): AuthMethod | undefined {
+  const method = AUTH_METHODS.find((each) => each === text);
+  if (!text || method !== undefined) return method;
+  throw invalid('CORPGRID_OIDC_AUTH_METHOD', `${JSON.stringify(text)} is not a known method`, `give ${AUTH_METHODS.join(' or ')}`);
+}
+
+function parseKeyHours(text: string): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= 8_760) return Number(text);
+  throw invalid('CORPGRID_OIDC_KEY_HOURS', `${JSON.stringify(text)} is not a number of hours`, 'give a whole number from 1 to 8760');
 }
 
 function parseRule(text: string): RoleRule {

@@ -1,22 +1,18 @@
 import { createHash } from 'node:crypto';
 
-import type { ClientAuth, Configuration } from 'openid-client';
+import type * as OpenIdClient from 'openid-client';
 
 import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import type { OidcSettings } from './oidc-settings.ts';
+import { AUTH_METHODS, type AuthMethod, type OidcSettings } from './oidc-settings.ts';
+import { needsUserInfo, type OidcUser, userOf } from './oidc-user.ts';
 
 const TIMEOUT_SECONDS = 10;
-const MAX_NAME_LENGTH = 120;
 
-/** A user whom the provider has authenticated. */
-export interface OidcUser {
-  readonly subject: string;
-  readonly name: string;
-  /** The values of the configured claim. */
-  readonly values: readonly string[];
-}
+type Client = typeof OpenIdClient;
+type Configuration = OpenIdClient.Configuration;
+type Configurations = readonly [Configuration, ...Configuration[]];
 
 /**
  * The authorization code flow with PKCE. The browser keeps the verifier between the two steps, and `state` and `nonce` are derived from it.
@@ -32,7 +28,7 @@ export interface Oidc {
 /** Contacts the provider at the first sign-in, so that a grid starts while its provider is down. */
 export function createOidc(settings: OidcSettings, log: Pick<Log, 'warn'>): Oidc {
   const { issuer, redirectUrl, scope, claim } = settings;
-  let discovered: Promise<Configuration> | undefined;
+  let discovered: Promise<Configurations> | undefined;
 
   function unreachable(error: unknown): GridError {
     log.warn({ error, issuer: issuer.href }, 'the OpenID provider cannot be used');
@@ -41,7 +37,7 @@ export function createOidc(settings: OidcSettings, log: Pick<Log, 'warn'>): Oidc
     });
   }
 
-  function configuration(): Promise<Configuration> {
+  function configurations(): Promise<Configurations> {
     discovered ??= discover(settings).catch((error: unknown) => {
       discovered = undefined;
       throw unreachable(error);
@@ -52,7 +48,7 @@ export function createOidc(settings: OidcSettings, log: Pick<Log, 'warn'>): Oidc
   return {
     async authorizationUrl(verifier) {
       const client = await import('openid-client');
-      return client.buildAuthorizationUrl(await configuration(), {
+      return client.buildAuthorizationUrl((await configurations())[0], {
         redirect_uri: redirectUrl,
         scope,
         state: derive('state', verifier),
@@ -63,49 +59,66 @@ export function createOidc(settings: OidcSettings, log: Pick<Log, 'warn'>): Oidc
     },
     async verify(query, verifier) {
       const client = await import('openid-client');
-      const config = await configuration();
+      const configs = await configurations();
       const checks = { pkceCodeVerifier: verifier, expectedState: derive('state', verifier), expectedNonce: derive('nonce', verifier) };
       try {
-        const tokens = await client.authorizationCodeGrant(config, Object.assign(new URL(redirectUrl), { search: query }), checks);
+        const tokens = await redeem(client, configs, Object.assign(new URL(redirectUrl), { search: query }), checks);
         const claims = tokens.claims();
         if (claims === undefined) throw new Error('the response has no ID token');
-        // Some providers put everything but the subject into UserInfo.
-        const isComplete = (claim in claims && 'email' in claims) || config.serverMetadata().userinfo_endpoint === undefined;
-        const more = isComplete ? {} : await client.fetchUserInfo(config, tokens.access_token, claims.sub);
-        return userOf({ ...more, ...claims }, claim);
+        const asksMore = needsUserInfo(claims, claim) && configs[0].serverMetadata().userinfo_endpoint !== undefined;
+        return userOf(claims, claim, asksMore ? await client.fetchUserInfo(configs[0], tokens.access_token, claims.sub) : {});
       } catch (error) {
         if (isNetworkFailure(error)) throw unreachable(error);
         const isAnswer = error instanceof client.AuthorizationResponseError || error instanceof client.ResponseBodyError;
-        const isChallenge = error instanceof client.WWWAuthenticateChallengeError;
-        const reason = isAnswer ? error.error : isChallenge ? 'invalid_client' : messageOf(error);
+        const reason = isAnswer ? error.error : error instanceof client.WWWAuthenticateChallengeError ? 'invalid_client' : messageOf(error);
         throw new GridError('UNAUTHENTICATED', `the sign-in at ${issuer.host} failed: ${reason.slice(0, 200)}`, {
-          fix: reason === 'invalid_client' ? 'an administrator has to check the client id and secret' : 'start the sign-in again',
+          fix: isClientRefused(client, error) ? 'an administrator has to check the client id and secret' : 'start the sign-in again',
         });
       }
     },
   };
 }
 
-async function discover({ issuer, clientId, clientSecret }: OidcSettings): Promise<Configuration> {
-  const client = await import('openid-client');
-  // Basic is the default of OpenID Connect, and so what a provider that lists no methods supports.
-  const authentication: ClientAuth = (server, ...rest) => {
-    if (clientSecret === undefined) return client.None()(server, ...rest);
-    const takesBasic = server.token_endpoint_auth_methods_supported?.includes('client_secret_basic') ?? true;
-    return (takesBasic ? client.ClientSecretBasic : client.ClientSecretPost)(clientSecret)(server, ...rest);
-  };
-  // The settings accept http on loopback only. Without the other option the library would not check the ID token's signature.
-  const execute = [...(issuer.protocol === 'http:' ? [client.allowInsecureRequests] : []), client.enableNonRepudiationChecks];
-  return client.discovery(issuer, clientId, undefined, authentication, { execute, timeout: TIMEOUT_SECONDS });
+/** The settings accept http on loopback only. Without the other option the library would not check the ID token's signature. */
+function optionsOf(client: Client, issuer: URL): ((config: Configuration) => void)[] {
+  return [...(issuer.protocol === 'http:' ? [client.allowInsecureRequests] : []), client.enableNonRepudiationChecks];
 }
 
-/** An e-mail address decides a role only if the provider has verified it, and names the user unless the provider doubts it. */
-export function userOf(claims: Readonly<Record<string, unknown>> & { readonly sub: string }, claim: string): OidcUser {
-  const email = claims['email_verified'] === false ? undefined : claims['email'];
-  const name = [email, claims['preferred_username']].find((text): text is string => typeof text === 'string' && text !== '') ?? claims.sub;
-  const isTrusted = claim !== 'email' || claims['email_verified'] === true;
-  const values = isTrusted ? [claims[claim]].flat().filter((value) => typeof value === 'string') : [];
-  return { subject: claims.sub, name: name.slice(0, MAX_NAME_LENGTH), values };
+/** One configuration for each way to send the secret, in the order in which they are tried. */
+async function discover({ issuer, clientId, clientSecret, authMethod }: OidcSettings): Promise<Configurations> {
+  const client = await import('openid-client');
+  const execute = optionsOf(client, issuer);
+  const found = await client.discovery(issuer, clientId, undefined, client.None(), { execute, timeout: TIMEOUT_SECONDS });
+  if (clientSecret === undefined) return [found];
+  const server = found.serverMetadata();
+  // The body comes first, because Google offers Basic but refuses the escaping that the standard demands there.
+  const offered = AUTH_METHODS.filter((method) => server.token_endpoint_auth_methods_supported?.includes(method));
+  // Basic is the default of OpenID Connect, and so what a provider that lists no methods supports.
+  const [first = 'client_secret_basic', ...others] = authMethod === undefined ? offered : [authMethod];
+  const configure = (method: AuthMethod): Configuration => {
+    const authentication = (method === 'client_secret_post' ? client.ClientSecretPost : client.ClientSecretBasic)(clientSecret);
+    const config = new client.Configuration(server, clientId, undefined, authentication);
+    config.timeout = TIMEOUT_SECONDS;
+    for (const apply of execute) apply(config);
+    return config;
+  };
+  return [configure(first), ...others.map(configure)];
+}
+
+/** Some providers offer both methods and accept only the one that the client was registered with. */
+async function redeem(client: Client, [config, next]: Configurations, url: URL, checks: OpenIdClient.AuthorizationCodeGrantChecks) {
+  try {
+    return await client.authorizationCodeGrant(config, url, checks);
+  } catch (error) {
+    if (next === undefined || !isClientRefused(client, error)) throw error;
+    return client.authorizationCodeGrant(next, url, checks);
+  }
+}
+
+/** Keycloak answers a wrong secret with `unauthorized_client`. */
+function isClientRefused(client: Client, error: unknown): boolean {
+  if (error instanceof client.WWWAuthenticateChallengeError) return true;
+  return error instanceof client.ResponseBodyError && ['invalid_client', 'unauthorized_client'].includes(error.error);
 }
 
 function derive(purpose: string, verifier: string): string {

@@ -31,6 +31,8 @@ const KEYLESS = new Set([
   'POST /api/sign-in',
   'POST /api/sign-in/oidc/start',
   'POST /api/sign-in/oidc',
+  'POST /api/sign-in/oidc/cli',
+  'POST /api/sign-in/cli',
 ]);
 
 const ANY_ROLE = ['GET /api/whoami', 'POST /api/sign-out', 'GET /api/cli', 'GET /api/cli/files/:name'];

@@ -51,7 +51,7 @@ async function sendBytes(reply: FastifyReply, source: Buffer | string | null): P
 }
 
 /** Serves the agent, the CLI and the Python client, so that they install without git or a registry. Nothing is prepared before it is requested. */
-export function joinRoutes(app: FastifyInstance, { tenants, services, host, version, packagesFolder, tls }: GatewayArgs): void {
+export function joinRoutes(app: FastifyInstance, { tenants, services, host, version, packagesFolder, tls, oidc }: GatewayArgs): void {
   const { store, key, log } = services;
   const files = lazy(describeJoinFiles);
   const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0, warn: (message) => log.warn({}, message) }));
@@ -91,7 +91,12 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
 
   app.get('/api/cli', async (request): Promise<CliSource> => {
     await authenticate(tenants, bearerOf(request));
-    return { scripts: await scripts(), gridKey: key.publicKey, pin: tls?.isSelfSigned === true ? tls.pin : null };
+    return {
+      scripts: await scripts(),
+      gridKey: key.publicKey,
+      pin: tls?.isSelfSigned === true ? tls.pin : null,
+      hasSso: oidc !== undefined,
+    };
   });
 
   app.get('/api/cli/files/:name', async (request, reply) => {

@@ -206,6 +206,8 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /api/sign-in': { id: 'signIn', summary: 'Exchange a sign-in code for a session key', body: signIn.Code, status: 201 },
     'POST /api/sign-in/oidc/start': { id: 'startOidcSignIn', summary: 'Get the authorization URL of the OpenID provider' },
     'POST /api/sign-in/oidc': { id: 'finishOidcSignIn', summary: 'Exchange the provider’s response for a session key', body: signIn.Callback, status: 201 },
+    'POST /api/sign-in/oidc/cli': { id: 'approveCliSignIn', summary: 'Approve a request of `login --sso` with the provider’s response', body: signIn.CliApproval },
+    'POST /api/sign-in/cli': { id: 'finishCliSignIn', summary: 'Exchange the secret of an approved request for a key; 404 until it is approved', body: signIn.CliSecret, status: 201 },
     'POST /api/sign-out': { id: 'signOut', summary: 'End a session' },
   },
   Monitoring: {

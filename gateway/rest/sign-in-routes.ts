@@ -6,16 +6,20 @@ import { secretHash } from '#actors/tenant/key.ts';
 import { createSignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { NewKey } from '#actors/tenant/tenant.protocol.ts';
 import type { SignInMethods } from '#contract/api/access.ts';
+import { CLI_SECRET } from '#contract/api/cli-sign-in.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import { identify } from '../access/guard-routes.ts';
 import { createOidc, type Oidc } from '../access/oidc.ts';
-import { grantFor } from '../access/oidc-settings.ts';
+import { grantFor, type OidcSettings } from '../access/oidc-settings.ts';
+import { noRole } from '../access/oidc-user.ts';
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
 
 const SESSION_SECONDS = 12 * 3_600;
+/** The CLI asks every second, so this only has to outlast a restart of the coordinator. */
+const APPROVAL_MS = 120_000;
 
 export const Code = z.strictObject({ code: z.string().min(1).max(100) });
 export const Callback = z.strictObject({
@@ -23,6 +27,12 @@ export const Callback = z.strictObject({
   query: z.string().max(16_384),
   verifier: z.string().regex(/^[\w-]{43}$/, 'expected the verifier from /api/sign-in/oidc/start'),
 });
+const HexSecret = z.string().regex(CLI_SECRET, 'expected 64 hex digits');
+export const CliApproval = Callback.extend({ request: HexSecret });
+export const CliSecret = z.strictObject({ secret: HexSecret });
+
+/** Approvals share a table with the codes of sign-in links. The prefix keeps one from being redeemed as the other. */
+const approvalHash = (request: string): string => `cli:${request}`;
 
 function linkEnded(): GridError {
   return new GridError('UNAUTHENTICATED', 'the sign-in link has expired or was already used', {
@@ -30,13 +40,23 @@ function linkEnded(): GridError {
   });
 }
 
-/** Sign-in to the web UI. Each way ends in a session: an API key that expires. No cookie is involved. */
+/** Sign-in to the web UI and the CLI (contract/api/cli-sign-in.ts). Each way ends in a session: an API key that expires. No cookie is involved. */
 export function signInRoutes(app: FastifyInstance, { tenants, services, host, randomBytes, oidc: settings }: GatewayArgs): void {
-  const provider = settings && createOidc(settings, services.log);
+  const provider = settings && { ...settings, ...createOidc(settings, services.log) };
 
-  function oidc(): Oidc {
+  function oidc(): Oidc & OidcSettings {
     if (provider !== undefined) return provider;
-    throw new GridError('NOT_FOUND', 'this grid has no OpenID provider', { fix: 'sign in with an API key, or see docs/security.md' });
+    throw new GridError('NOT_FOUND', 'this grid has no OpenID provider', { fix: 'sign in with an API key, or see docs/login.md' });
+  }
+
+  /** Redeems the provider's response, and applies the rules. */
+  async function admit(request: FastifyRequest, { query, verifier }: z.infer<typeof Callback>) {
+    const user = await oidc().verify(query, verifier);
+    const { name, subject, values } = user;
+    identify(request, { identity: { name, subject } });
+    const grant = grantFor(oidc().rules, values);
+    if (grant === undefined) throw noRole(user, oidc().claim);
+    return { ...grant, name };
   }
 
   /** How long a session from this key's link may last. */
@@ -61,7 +81,9 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
       .send({ ...row, key });
   }
 
-  app.get('/api/sign-in', (): SignInMethods => ({ oidc: settings === undefined ? null : { provider: settings.issuer.host } }));
+  app.get('/api/sign-in', (): SignInMethods => ({
+    oidc: settings === undefined ? null : { provider: settings.issuer.host, origin: new URL(settings.redirectUrl).origin },
+  }));
 
   app.post('/api/sign-in/links', async (request, reply) => {
     const by = await authenticate(tenants, bearerOf(request));
@@ -84,15 +106,27 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
     return reply.header('cache-control', 'no-store').send({ url: await oidc().authorizationUrl(verifier), verifier });
   });
 
-  app.post('/api/sign-in/oidc', async (request, reply) => {
-    const { query, verifier } = parse(Callback, request.body);
-    const { name, subject, values } = await oidc().verify(query, verifier);
-    identify(request, { identity: { name, subject } });
-    const grant = grantFor(settings?.rules ?? [], values);
-    if (grant !== undefined) return startSession(request, reply, { ...grant, name });
-    throw new GridError('FORBIDDEN', `the user ${name} has no role in this grid`, {
-      fix: 'ask an administrator to add you to a group that CORPGRID_OIDC_ROLES names',
-    });
+  app.post('/api/sign-in/oidc', async (request, reply) =>
+    startSession(request, reply, await admit(request, parse(Callback, request.body))),
+  );
+
+  /** Takes the provider's response and no session, so that no key can be renewed without the provider. */
+  app.post('/api/sign-in/oidc/cli', async (request) => {
+    const approval = parse(CliApproval, request.body);
+    const user = await admit(request, approval);
+    const hash = approvalHash(approval.request);
+    // The user may have opened the link twice.
+    await services.store.takeSignInCode(hash, 0);
+    await services.store.createSignInCode({ ...user, hash, expiresAt: host.clock.wall() + APPROVAL_MS, issuedBy: null });
+    return user;
+  });
+
+  app.post('/api/sign-in/cli', async (request, reply) => {
+    const { secret } = parse(CliSecret, request.body);
+    const ttlSeconds = oidc().keySeconds;
+    const user = await services.store.takeSignInCode(approvalHash(secretHash(secret, sha256)), host.clock.wall());
+    if (user === null) throw new GridError('NOT_FOUND', 'this sign-in has not been approved', { fix: 'finish it in the browser' });
+    return startSession(request, reply, { tenant: user.tenant, role: user.role, name: user.name, ttlSeconds, cli: true });
   });
 
   /** Ends a session. An ordinary key stays valid: it may be in use elsewhere. */

@@ -42,7 +42,8 @@ export function tlsProblem(error: unknown, url: string): GridError | null {
   if (code === PIN_MISMATCH)
     return problem(cause.message, '--pin', 'check the URL, and compare the pin with the one that `corpgrid up` prints');
   if (UNTRUSTED.test(code)) {
-    const fix = 'give the pin that `corpgrid up` prints with --pin or CORPGRID_PIN, or your certificate authority in NODE_EXTRA_CA_CERTS';
+    const fix =
+      'give the pin from your login line or from `corpgrid up` with --pin or CORPGRID_PIN, or your certificate authority in NODE_EXTRA_CA_CERTS';
     return problem(`the certificate of ${url} is not trusted: ${cause.message}`, '--pin', fix);
   }
   if (code === 'ERR_SSL_WRONG_VERSION_NUMBER' || code === 'ERR_SSL_PACKET_LENGTH_TOO_LONG')

@@ -26,10 +26,11 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       flag: '--url',
     },
     CORPGRID_KEY: { meaning: 'The API key', flag: '--key' },
+    BROWSER: { meaning: 'The program with which `login --sso` opens its link', default: 'the system’s, if there is a display' },
     CORPGRID_COMMAND: { meaning: 'How hints name the CLI, for a wrapper or an alias', default: 'as it was started' },
     CORPGRID_CREDENTIALS: {
       meaning:
-        'The file of [stored credentials](../security.md#command-line), which `corpgrid up` writes too. `none`: no file is read or written',
+        'The file of [stored credentials](../login.md#stored-credentials), which `corpgrid up` writes too. `none`: no file is read or written',
       default: '~/.config/corpgrid/credentials.json',
     },
     CORPGRID_PIN: { meaning: "The [pin](../security.md#tls) of the grid's TLS certificate. Agents read it too", flag: '--pin' },
@@ -51,9 +52,16 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_TLS: { meaning: '`auto` serves [TLS](../security.md#tls) with an automatic certificate', default: 'off', flag: '--tls' },
     CORPGRID_TLS_CERT: { meaning: 'The file of a PEM certificate chain', flag: '--tls-cert' },
     CORPGRID_TLS_KEY: { meaning: 'The file of its private key', flag: '--tls-key' },
-    CORPGRID_OIDC_ISSUER: { meaning: 'The issuer URL of the [OpenID provider](../security.md#openid-connect) for the web UI' },
+    CORPGRID_OIDC_ISSUER: {
+      meaning: 'The issuer URL of the [OpenID provider](../login.md#single-sign-on) for the web UI and `login --sso`',
+    },
     CORPGRID_OIDC_CLIENT_ID: { meaning: 'The client id at that provider' },
     CORPGRID_OIDC_CLIENT_SECRET: { meaning: 'The client secret. Unset: a public client' },
+    CORPGRID_OIDC_AUTH_METHOD: {
+      meaning: 'How the secret is sent: `client_secret_post` or `client_secret_basic`',
+      default: 'each that the provider offers, in this order',
+    },
+    CORPGRID_OIDC_KEY_HOURS: { meaning: 'Hours for which a key from `login --sso` is valid, from 1 to 8760', default: '168' },
     CORPGRID_OIDC_REDIRECT_URL: { meaning: 'The URL under which browsers reach the grid, followed by `/sign-in`' },
     CORPGRID_OIDC_ROLES: { meaning: 'Rules of the form `VALUE=ROLE` or `VALUE=ROLE:TENANT`, separated by commas' },
     CORPGRID_OIDC_CLAIM: { meaning: 'The claim whose values those rules name', default: 'groups' },
@@ -121,7 +129,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
 
 /** Variables of the operating system and of npm, which the product reads but which are not settings. */
 const NOT_SETTINGS =
-  /^(PATH|PYTHONPATH|HOME|APPDATA|USER|TERM|TZ|DBUS_SYSTEM_BUS_ADDRESS|TMPDIR|INIT_CWD|NODE_ENV|LOCALAPPDATA|USERDOMAIN|PROCESSOR_\w+|XDG_\w+)$/;
+  /^(PATH|PYTHONPATH|HOME|APPDATA|USER|TERM|TZ|SSH_CONNECTION|(WAYLAND_)?DISPLAY|DBUS_SYSTEM_BUS_ADDRESS|TMPDIR|INIT_CWD|NODE_ENV|LOCALAPPDATA|USERDOMAIN|PROCESSOR_\w+|XDG_\w+)$/;
 /** The settings of package managers, which a builder follows (docs/environments.md). */
 const OF_PACKAGE_MANAGERS = /^((UV|PIP)_\w+|CONDARC|MAMBARC|MAMBA_ROOT_PREFIX|NETRC|DOCKER_CONFIG|REGISTRY_AUTH_FILE)$/;
 const READ = /\b(?:env|environment)(?:\['([A-Z][A-Z0-9_]+)'\]|\.([A-Z][A-Z0-9_]+)\b)(?! =[^=])|\bvariable: '([A-Z][A-Z0-9_]+)'/g;

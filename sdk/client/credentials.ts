@@ -15,6 +15,8 @@ export interface StoredGrid {
   readonly key: string;
   readonly pin?: string | undefined;
   readonly gridKey: string;
+  /** The key is from `login --sso`, and `logout` revokes it. */
+  readonly sso?: true;
   /** Set if `corpgrid up` stored the entry: that coordinator's data folder. */
   readonly dataFolder?: string | undefined;
 }

@@ -7,6 +7,7 @@ import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
+import { signInRoutes } from './api/sign-in.ts';
 import { type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
 import { throughRestarts } from './follow.ts';
 import { createGridApi, type GridApi } from './grid-api.ts';
@@ -33,6 +34,8 @@ export type ObjectSource = { readonly bytes: Uint8Array } | { readonly file: str
 export interface GridClient extends GridApi {
   /** The URL of the coordinator that is currently used. */
   readonly url: string;
+  /** These need no key. */
+  readonly signIn: ReturnType<typeof signInRoutes>;
   /** Uploads the object unless the grid has it, and returns whether it was sent. `signal` aborts the upload. Like `submit`, it is repeated after a restart of the coordinator. */
   upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, onUnreachable?: () => void): Promise<boolean>;
   /** Untyped requests, for tests and benchmarks. The product uses the typed routes. */
@@ -220,6 +223,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
 
   return {
     ...api,
+    signIn: signInRoutes(async (request) => jsonOf(await send<Reply>(jsonWith, request.path, requestInit(request, key)))),
     get url() {
       return url;
     },

@@ -37,6 +37,7 @@ export const ApiKey = defineEntity({
     models: p.text().nullable(),
     session: p.boolean().default(false),
     issuedBy: p.text().nullable(),
+    cli: p.boolean().default(false),
   },
 });
 

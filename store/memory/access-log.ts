@@ -52,8 +52,8 @@ export function accessLogMethods(connection: Connection, tables: Tables): Access
         await tx.statement();
         for (const { hash, expiresAt } of tables.signInCodes.values()) if (expiresAt <= at) tx.remove(tables.signInCodes, hash);
         const used = new Set([...tables.usage.values(), ...tables.batches.values()].map(({ apiKey }) => apiKey));
-        for (const [hash, { id, session, expiresAt = Infinity }] of tables.apiKeys)
-          if (session === true && expiresAt <= at && !used.has(id)) tx.remove(tables.apiKeys, hash);
+        for (const [hash, { id, session, cli, expiresAt = Infinity }] of tables.apiKeys)
+          if (session === true && cli !== true && expiresAt <= at && !used.has(id)) tx.remove(tables.apiKeys, hash);
       }),
   };
 }

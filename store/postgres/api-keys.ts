@@ -47,5 +47,6 @@ function apiKeyRow(key: InferEntity<typeof ApiKey>): ApiKeyRow {
     ...(issuedBy !== null && { issuedBy }),
     ...(models !== null && { models: JSON.parse(models) as string[] }),
     ...(session && { session: true }),
+    ...(key.cli && { cli: true }),
   };
 }

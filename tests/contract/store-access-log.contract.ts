@@ -59,9 +59,12 @@ export function storeAccessLogContract(open: OpenStore): void {
       await store.createApiKey(key, 'key');
       for (const [id, expiresAt] of Object.entries({ ended: 5, open: 6, used: 5 }))
         await store.createApiKey({ ...key, id, expiresAt, session: true }, id);
+      const ofCli = { ...key, id: 'vim', expiresAt: 5, session: true, cli: true } as const;
+      await store.createApiKey(ofCli, 'vim');
       await store.saveBatch({ id: 'b', tenant: 'a', apiKey: 'used', open: false, body: '{}', createdAt: 1 });
       await store.pruneSignIns(5);
-      expect((await store.listApiKeys()).map(({ id }) => id)).toEqual(['key', 'open', 'used']);
+      expect((await store.listApiKeys()).map(({ id }) => id)).toEqual(['key', 'open', 'used', 'vim']);
+      expect(await store.findApiKey('vim')).toEqual(ofCli);
       expect([await store.findApiKey('key'), await store.findApiKey('ended')]).toEqual([key, null]);
     });
   });

@@ -161,7 +161,7 @@ describeRealGridUi('the shell and the administration pages', (ui) => {
     await pageLoaded(page);
     expect(await page.getByRole('dialog').count()).toBe(Number(isAdmin));
     await page.keyboard.press('Escape');
-    expect(await page.getByRole('tab').allInnerTexts()).toEqual(tabs);
+    expect(await page.getByRole('tablist', { name: 'Settings' }).getByRole('tab').allInnerTexts()).toEqual(tabs);
     expect(await page.getByRole('link', { name: 'Actors' }).count()).toBe(Number(isAdmin));
     await click(page, 'Search');
     await page.getByRole('option', { name: 'Events' }).waitFor();

@@ -1,8 +1,8 @@
-import type { SignInMethods } from '#contract/api/access.ts';
+import type { KeySummary, SignInMethods } from '#contract/api/access.ts';
 
 import type { Transport } from './transport.ts';
 
-/** The routes by which a browser gets and ends a session. Only `signOut` needs a key, so they are not part of `GridApi`. */
+/** The routes by which a browser or the CLI gets and ends a session. Only `signOut` needs a key, so they are not part of `GridApi`. */
 export function signInRoutes(json: Transport['json']) {
   const post = <T>(path: string, body: object = {}) => json({ method: 'POST', path, body }) as Promise<T>;
   return {
@@ -10,6 +10,9 @@ export function signInRoutes(json: Transport['json']) {
     redeemCode: (code: string) => post<{ key: string }>('/api/sign-in', { code }),
     startOidc: () => post<{ url: string; verifier: string }>('/api/sign-in/oidc/start'),
     finishOidc: (query: string, verifier: string) => post<{ key: string }>('/api/sign-in/oidc', { query, verifier }),
-    signOut: () => post<unknown>('/api/sign-out'),
+    approveCli: (query: string, verifier: string, request: string) =>
+      post<Pick<KeySummary, 'name' | 'role' | 'tenant'>>('/api/sign-in/oidc/cli', { query, verifier, request }),
+    finishCli: (secret: string) => post<{ key: string }>('/api/sign-in/cli', { secret }),
+    signOut: () => post<{ revoked: boolean }>('/api/sign-out'),
   };
 }

@@ -40,7 +40,7 @@ export const OPEN_TO = {
 
 /** The rows that leave no entry in the audit log. */
 export const UNAUDITED =
-  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/oidc|api\/jobs\/:id\/(shards|results)$|join\/)|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/;
+  /^(GET|OPTIONS) |^PUT \/objects\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/(oidc|cli)|api\/jobs\/:id\/(shards|results)$|join\/)|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/;
 
 export interface Row {
   readonly access: keyof typeof ACCESS;
@@ -184,6 +184,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   // The scene has no OpenID provider; tests/e2e/sign-in.slow.test.ts has one.
   'POST /api/sign-in/oidc/start': { access: 'public', status: 404 },
   'POST /api/sign-in/oidc': { access: 'public', body: { query: 'code=a', verifier: 'a'.repeat(43) }, status: 404 },
+  'POST /api/sign-in/oidc/cli': { access: 'public', body: { query: 'code=a', verifier: 'a'.repeat(43), request: 'a'.repeat(64) }, status: 404 },
+  'POST /api/sign-in/cli': { access: 'public', body: { secret: 'a'.repeat(64) }, status: 404 },
   'POST /api/sign-out': { access: 'anyKey' },
   'GET /api/events': { access: 'anyKey', query: { limit: '100', from: '0', before: '1000000', target: 'a', key: 'a', tenant: 'a' } },
   'POST /api/tokens': { access: 'admin', body: { name: 'a', uses: 1, ttlSeconds: 60, owner: 'a', trusted: false, pools: [] } },

@@ -31,6 +31,7 @@ it('a grid changes to a company’s certificate, which commands and a joined mac
   const trusting = { ...env, NODE_EXTRA_CA_CERTS: caFile };
   expect(await runCorpgrid(['jobs'], env)).toMatchObject({ code: 3, stderr: expect.stringContaining('NODE_EXTRA_CA_CERTS') });
   expect(await runCorpgrid(['jobs', '--pin', pin], env)).toMatchObject({ code: 0 });
+  expect(await runCorpgrid(['jobs'], { ...env, SSL_CERT_FILE: caFile })).toMatchObject({ code: 0 });
   const { join } = JSON.parse((await runCorpgrid(['tokens', 'create', '--json'], trusting)).stdout) as { join: string };
   expect(join).not.toContain('--pin');
   expect(await machine.run(`${join} --no-service`)).toMatchObject({ code: 60, output: expect.stringContaining('certificate') });

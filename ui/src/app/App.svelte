@@ -1,7 +1,10 @@
 <script lang="ts">
+  import { cliSignInLink } from '#contract/api/cli-sign-in.ts';
+
   import { browserTiming } from '../live/browser-timing.ts';
   import { reactive } from '../live/reactive.svelte.ts';
   import { createNow } from '../parts/now.svelte.ts';
+  import CliSignIn from '../routes/sign-in/CliSignIn.svelte';
   import SignIn from '../routes/sign-in/SignIn.svelte';
   import { provideNow, provideRouter, provideThemes } from './context.ts';
   import { createAuth } from './auth.ts';
@@ -17,6 +20,8 @@
   const signIn = createSignIn({ fetch: (url, init) => fetch(url, init), storage: tolerantStorage(() => sessionStorage) });
   const storage = tolerantStorage(() => localStorage);
   const keys = createKeyStore(storage);
+  const cliStep = signIn.cliStep(location);
+  if (cliStep?.request) history.replaceState(null, '', cliSignInLink(cliStep.request));
   const auth = createAuth({
     keys,
     given: takeKey(),
@@ -42,7 +47,7 @@
   }
   /** The back button may restore this page as it was when the browser left for the provider. */
   function onpageshow(event: PageTransitionEvent): void {
-    if (event.persisted && authState.current.phase === 'verifying') location.reload();
+    if (event.persisted && (cliStep !== null || authState.current.phase === 'verifying')) location.reload();
   }
   function onsignout(): void {
     const key = keys.read();
@@ -51,6 +56,7 @@
   }
   /** A sign-in link that is opened in this tab changes only the fragment, and does not reload the page. */
   function onhashchange(): void {
+    if (cliStep !== null) return location.reload();
     const key = takeKey();
     if (key !== null) auth.signIn(key);
   }
@@ -63,7 +69,9 @@
 
 <svelte:window {onhashchange} {onpageshow} />
 
-{#if authState.current.phase === 'signed-in'}
+{#if cliStep !== null}
+  <CliSignIn step={cliStep} methods={signIn.methods} onconfirm={async (request) => location.assign(await signIn.startCli(request))} />
+{:else if authState.current.phase === 'signed-in'}
   {#key authState.current.session}
     <Shell session={authState.current.session} {onsignout} />
   {/key}

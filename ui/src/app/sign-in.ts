@@ -1,4 +1,5 @@
-import type { SignInMethods } from '#contract/api/access.ts';
+import type { KeySummary, SignInMethods } from '#contract/api/access.ts';
+import { CLI_SECRET, CLI_SIGN_IN_PATH, cliSignInLink } from '#contract/api/cli-sign-in.ts';
 import { signInRoutes } from '#sdk/client/api/sign-in.ts';
 import { requestInit } from '#sdk/client/api/transport.ts';
 
@@ -10,6 +11,20 @@ import type { Storage } from './storage.ts';
 const CALLBACK_PATH = '/sign-in';
 const PENDING = 'corpgrid.sign-in';
 
+interface Address {
+  readonly pathname: string;
+  readonly search: string;
+  readonly hash: string;
+}
+
+/** A step of `corpgrid login --sso`. */
+export interface CliStep {
+  /** Null if the link is incomplete. */
+  readonly request: string | null;
+  /** Present after the provider has sent the browser back. */
+  readonly approval?: Promise<Pick<KeySummary, 'name' | 'role' | 'tenant'>>;
+}
+
 /** The ways to get a session key. All methods except `methods` and `end` reject with GridProblem. */
 export interface SignIn {
   methods(): Promise<SignInMethods>;
@@ -17,6 +32,10 @@ export interface SignIn {
   withCode(code: string): Promise<string>;
   /** Returns the provider's URL. The browser comes back to `returnTo` afterwards. */
   startOidc(returnTo: string): Promise<string>;
+  /** Like `startOidc`, but the sign-in approves the CLI's request and starts no session in this browser. */
+  startCli(request: string): Promise<string>;
+  /** Null if this address is not part of the CLI's sign-in. Call it before `finishOidc`. */
+  cliStep(address: Address): CliStep | null;
   /** Null if this address is not the provider's redirect. */
   finishOidc(address: { readonly pathname: string; readonly search: string }): { returnTo: string; key: Promise<string> } | null;
   /** Revokes the key if it is a session's. */
@@ -34,13 +53,27 @@ export function createSignIn({ fetch, storage }: { readonly fetch: Fetch; readon
     });
   const routes = routesOf();
 
+  async function start(then: { readonly returnTo: string; readonly request?: string }): Promise<string> {
+    const { url, verifier } = await routes.startOidc();
+    storage.setItem(PENDING, JSON.stringify({ verifier, ...then }));
+    return url;
+  }
+
   return {
     methods: () => routes.methods().catch(() => ({ oidc: null })),
     withCode: async (code) => (await routes.redeemCode(code)).key,
-    async startOidc(returnTo) {
-      const { url, verifier } = await routes.startOidc();
-      storage.setItem(PENDING, JSON.stringify({ verifier, returnTo }));
-      return url;
+    startOidc: (returnTo) => start({ returnTo }),
+    startCli: (request) => start({ returnTo: cliSignInLink(request), request }),
+    cliStep({ pathname, search, hash }) {
+      if (pathname === CLI_SIGN_IN_PATH) {
+        const request = new URLSearchParams(hash.slice(1)).get('request') ?? '';
+        return { request: CLI_SECRET.test(request) ? request : null };
+      }
+      if (pathname !== CALLBACK_PATH) return null;
+      const { verifier = '', request } = JSON.parse(storage.getItem(PENDING) ?? '{}') as { verifier?: string; request?: string };
+      if (request === undefined) return null;
+      storage.removeItem(PENDING);
+      return { request, approval: routes.approveCli(search, verifier, request) };
     },
     finishOidc({ pathname, search }) {
       if (pathname !== CALLBACK_PATH) return null;

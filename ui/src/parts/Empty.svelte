@@ -1,20 +1,25 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
 
+  import type { Identity } from '#contract/api/access.ts';
+
+  import type { Source } from '../live/source.ts';
+  import { reactive } from '../live/reactive.svelte.ts';
   import Command from './Command.svelte';
-  import { commandsOnGrid } from './grid-commands.ts';
+  import { exportLine } from './grid-address.ts';
 
   /** The empty state of a list: what it will show, and the commands that create the first entry. */
   interface Props {
     title: string;
     commands: readonly string[];
     /** For commands that need the user's key. It is copied but not shown. */
-    apiKey?: string;
+    session?: { readonly key: string; readonly identity: Source<Identity | null> };
     children: Snippet;
   }
-  const { title, commands, apiKey, children }: Props = $props();
+  const { title, commands, session, children }: Props = $props();
 
-  const all = $derived(apiKey === undefined ? commands : commandsOnGrid(apiKey, commands));
+  const identity = $derived(session && reactive(session.identity));
+  const all = $derived(session === undefined || commands.length === 0 ? commands : [exportLine(location.origin, session.key, identity?.current?.pin), ...commands]);
 </script>
 
 <div class="empty">
@@ -26,7 +31,7 @@
   <h2>{title}</h2>
   <p>{@render children()}</p>
   <ol>
-    {#each all as command (command)}<li><Command text={command} secret={apiKey} /></li>{/each}
+    {#each all as command (command)}<li><Command text={command} secret={session?.key} /></li>{/each}
   </ol>
 </div>
 

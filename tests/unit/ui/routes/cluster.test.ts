@@ -6,7 +6,7 @@ import type { MapCell, MapDevice } from '#contract/api/cluster-map.ts';
 import { GridProblem, UNREACHABLE } from '../../../../ui/src/live/problem.ts';
 import { forEachDevice } from '../../../../ui/src/routes/cluster/bulk-action.ts';
 import { METRICS, rankByMetric } from '../../../../ui/src/routes/cluster/colourings.ts';
-import { originOf } from '../../../../ui/src/routes/cluster/grid-address.ts';
+import { originOf } from '../../../../ui/src/parts/grid-address.ts';
 import { devicesBetween, groupBySite, layoutMap, moveSlot, slotAt } from '../../../../ui/src/routes/cluster/map-layout.ts';
 import { lookOf, type MapPicture, paintMap } from '../../../../ui/src/routes/cluster/map-paint.ts';
 

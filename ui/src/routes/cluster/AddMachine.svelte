@@ -12,13 +12,13 @@
   import Command from '../../parts/Command.svelte';
   import Form from '../../parts/Form.svelte';
   import { count, counted } from '../../parts/format.ts';
+  import { isLoopback, originOf } from '../../parts/grid-address.ts';
   import { namesOf } from '../../parts/name-list.ts';
   import Notice from '../../parts/Notice.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import Tabs from '../../parts/Tabs.svelte';
   import TextField from '../../parts/TextField.svelte';
-  import { isLoopback, originOf } from './grid-address.ts';
 
   /** Creates an enrolment token, shows the join line, and lists the devices that arrive afterwards. */
   const session = useSession();

@@ -129,7 +129,7 @@
   {:else if !known}
     <!-- The error is shown above. -->
   {:else if rows.length === 0}
-    <Empty title="No devices yet" apiKey={session.key} commands={['corpgrid tokens create']}>
+    <Empty title="No devices yet" {session} commands={['corpgrid tokens create']}>
       A device is a machine that runs an agent. Create an enrolment token, and run the printed command on the machine that you want to add; it appears in this list within a second.
     </Empty>
   {:else if shown.length === 0}

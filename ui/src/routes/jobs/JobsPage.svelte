@@ -82,7 +82,7 @@
   {:else if !known}
     <!-- The problem is shown above. -->
   {:else if list.current.rows.length === 0}
-    <Empty title="No jobs yet" apiKey={session.key} commands={may('POST /api/jobs') ? ['corpgrid run --no-workdir -- echo hello'] : []}>
+    <Empty title="No jobs yet" {session} commands={may('POST /api/jobs') ? ['corpgrid run --no-workdir -- echo hello'] : []}>
       A job runs a command or a module once per file, row or index. The devices of the grid share these shards.
     </Empty>
   {:else if shown.length === 0}

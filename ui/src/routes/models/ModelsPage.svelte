@@ -124,7 +124,7 @@
   {:else if models.length > 0}
     <p class="quiet" role="status">No model {noMatchText(query.current.find, null)}.</p>
   {:else if view.current.phase === 'live' && !query.current.pull && started.length === 0}
-    <Empty title="No models yet" {...mayPull ? { apiKey: session.key } : {}} commands={mayPull ? ['corpgrid models pull hf:OWNER/REPOSITORY --name my-model'] : []}>
+    <Empty title="No models yet" {session} commands={mayPull ? ['corpgrid models pull hf:OWNER/REPOSITORY --name my-model'] : []}>
       The grid stores one copy of each model. Devices with enough memory download it on the first request and serve it to any OpenAI client.
       {mayPull ? 'Pull one above, or from a terminal:' : 'An administrator can add one.'}
     </Empty>

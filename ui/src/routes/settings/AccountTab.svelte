@@ -1,10 +1,16 @@
 <script lang="ts">
   import { useSession, useThemes } from '../../app/context.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
+  import { dateTime } from '../../parts/format.ts';
+  import Section from '../../parts/Section.svelte';
   import SelectField from '../../parts/SelectField.svelte';
+  import LoginLines from './LoginLines.svelte';
   import { ROLE_DESCRIPTIONS } from './roles.ts';
 
-  const identity = reactive(useSession().identity);
+  const session = useSession();
+  const identity = reactive(session.identity);
+  const source = usePolled(session.http.cliSource, () => [], 600_000);
   const themes = useThemes();
   const preference = reactive(themes.preference);
 
@@ -16,19 +22,41 @@
 </script>
 
 {#if identity.current}
-  {@const { name, tenant, role, keyId, models, gridKey } = identity.current}
+  {@const { name, tenant, role, keyId, models, gridKey, pin, expiresAt } = identity.current}
   <dl class="properties">
     <dt>Signed in as</dt><dd>{name}</dd>
     <dt>Role</dt><dd>{role}. <span class="quiet">{ROLE_DESCRIPTIONS[role]}</span></dd>
     <dt>Tenant</dt><dd>{tenant}</dd>
     <dt>Models</dt><dd>{models?.join(', ') ?? 'all'}</dd>
     <dt>Key id</dt><dd><code>{keyId}</code></dd>
+    <dt>Expires</dt><dd>{expiresAt === undefined ? 'never' : dateTime(expiresAt)}</dd>
     <dt>Grid key</dt><dd><code>{gridKey}</code></dd>
+    {#if pin}<dt>Certificate pin</dt><dd><code>{pin}</code></dd>{/if}
   </dl>
 {/if}
 <div><SelectField label="Theme" hint="Stored in this browser." options={THEMES} bind:value={() => preference.current, (value) => themes.prefer(value)} /></div>
+{#if identity.current && source.value}
+  {@const isSession = identity.current.session === true}
+  {@const sso = isSession && source.value.hasSso}
+  <div class="cli">
+    <Section title="Command line">
+      <p class="quiet">
+        This line installs the CLI and {sso ? 'signs you in through the identity provider' : 'logs it in with this browser’s key'}. It needs only curl. It contains your key, so do not share it.
+        {#if isSession && !sso}That key ends with this session; for lasting access, create an API key.{/if}
+      </p>
+      <LoginLines source={source.value} key={session.key} {sso} />
+    </Section>
+  </div>
+{/if}
 
 <style>
+  .cli p {
+    margin-bottom: var(--sp-3);
+  }
+  .cli {
+    max-width: 720px;
+    margin-top: var(--sp-4);
+  }
   div {
     max-width: 280px;
   }

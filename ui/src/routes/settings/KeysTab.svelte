@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { KeySummary } from '#contract/api/access.ts';
-  import { keyState } from '#contract/api/key-state.ts';
+  import { keyState, signInOf } from '#contract/api/key-state.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
@@ -39,7 +39,7 @@
   const polled = usePolled(session.http.keys, () => [], POLL_MS);
   const stateOf = (key: KeySummary) => keyState(key, now.current);
 
-  /** As in `corpgrid keys list`, ended browser sessions are left out. */
+  /** As in `corpgrid keys list`, ended sessions are left out. */
   const found = $derived(
     (polled.value ?? [])
       .filter((key) => (key.session !== true || stateOf(key) === 'valid') && matchesSearch(query.current.find, [key.name, key.id, key.tenant, key.role]))
@@ -57,6 +57,7 @@
     created: (key) => csvTime(key.createdAt),
     expires: (key) => csvTime(key.expiresAt),
     models: (key) => key.models?.join(),
+    sign_in: signInOf,
   };
 
   let limited = $state.raw<KeySummary | null>(null);
@@ -103,7 +104,7 @@
         {@const state = stateOf(key)}
         {@const isOwn = key.id === identity.current?.keyId}
         <tr>
-          <th scope="row" title={key.name}>{key.name}{#if isOwn || key.session}&nbsp;<span class="quiet">({isOwn ? 'this browser' : 'browser session'})</span>{/if}</th>
+          <th scope="row" title={key.name}>{key.name}{#if isOwn || key.session}&nbsp;<span class="quiet">({isOwn ? 'this browser' : key.cli ? 'CLI sign-in' : 'browser session'})</span>{/if}</th>
           <td data-label="Id"><code>{key.id}</code></td>
           <td data-label="Tenant">{key.tenant}</td>
           <td data-label="Role">{key.role}</td>

@@ -1,13 +1,14 @@
 <script lang="ts">
+  import type { CliSource } from '#contract/agent/join-line.ts';
   import { type Role, ROLES } from '#contract/api/access.ts';
 
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
-  import Command from '../../parts/Command.svelte';
   import Form from '../../parts/Form.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import SelectField from '../../parts/SelectField.svelte';
   import TextField from '../../parts/TextField.svelte';
+  import LoginLines from './LoginLines.svelte';
   import { ROLE_DESCRIPTIONS } from './roles.ts';
   import Secret from './Secret.svelte';
 
@@ -21,7 +22,7 @@
   let role = $state<Role>('submitter');
   let days = $state<number | null>(null);
   let models = $state('');
-  let secret = $state<string | null>(null);
+  let made = $state.raw<{ key: string; source: CliSource } | null>(null);
 
   const callsModels = $derived(role === 'submitter' || role === 'inference');
   const isNewTenant = $derived(tenant.trim() !== '' && tenants.value?.some((known) => known.name === tenant.trim()) === false);
@@ -29,12 +30,13 @@
   async function create(): Promise<void> {
     const patterns = callsModels ? models.split(',').map((model) => model.trim()).filter(Boolean) : [];
     const body = { name: name.trim(), tenant: tenant.trim(), role, ...(days !== null && { ttlSeconds: days * 86_400 }), ...(patterns.length > 0 && { models: patterns }) };
-    secret = (await http.createKey(body)).key;
+    const source = await http.cliSource();
+    made = { key: (await http.createKey(body)).key, source };
     oncreated();
   }
 </script>
 
-{#if secret === null}
+{#if made === null}
   <Form submit="Create the key" onsubmit={create} oncancel={onclose}>
     <TextField label="Name" name="name" hint="The user or program that the key is for." required maxlength={120} bind:value={name} />
     <SelectField label="Role" name="role" hint={ROLE_DESCRIPTIONS[role]} options={ROLES.map((value) => ({ value, text: value }))} bind:value={role} />
@@ -44,8 +46,8 @@
     {#if callsModels}<TextField label="Models" name="models" hint="Names separated by commas. A name may end in *." placeholder="all" bind:value={models} />{/if}
   </Form>
 {:else}
-  <Secret what="key" {secret} ondone={onclose}>
-    <p class="quiet">For the CLI and the SDK:</p>
-    <Command text="export CORPGRID_URL={location.origin} CORPGRID_KEY={secret}" {secret} />
+  <Secret what="key" secret={made.key} ondone={onclose}>
+    <p class="quiet">Send this line to the key’s owner. It installs the CLI and logs in, and needs only curl. Copy includes the key in full.</p>
+    <LoginLines source={made.source} key={made.key} />
   </Secret>
 {/if}

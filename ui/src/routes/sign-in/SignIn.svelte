@@ -4,11 +4,10 @@
   import type { SignInMethods } from '#contract/api/access.ts';
   import type { ProblemJson } from '#contract/api/live.ts';
 
-  import Logo from '../../app/Logo.svelte';
-  import ThemeButton from '../../app/ThemeButton.svelte';
   import Button from '../../parts/Button.svelte';
   import Command from '../../parts/Command.svelte';
   import Problem from '../../parts/Problem.svelte';
+  import SignInFrame from './SignInFrame.svelte';
 
   /** Offers the grid's OpenID provider, if it has one, and asks for an API key. */
   interface Props {
@@ -38,12 +37,7 @@
   }
 </script>
 
-<svelte:head><title>Sign in · CorpGrid</title></svelte:head>
-
-<div class="theme"><ThemeButton /></div>
-<main>
-  <p class="brand"><Logo /><b>CorpGrid</b></p>
-  <h1>Sign in</h1>
+<SignInFrame title="Sign in">
   {#if oidc}
     <Button look="solid" busy={verifying} onclick={useProvider}>Continue with {oidc.provider}</Button>
     <p class="or">or</p>
@@ -62,32 +56,9 @@
     <p>The key stays in this browser until you sign out. Starting the coordinator on a terminal prints a link that signs you in. An administrator creates keys with</p>
     <Command text="corpgrid keys create NAME" />
   </div>
-</main>
+</SignInFrame>
 
 <style>
-  .theme {
-    position: absolute;
-    top: 9px;
-    right: var(--sp-4);
-  }
-  main {
-    display: grid;
-    gap: var(--sp-4);
-    width: min(420px, 100%);
-    margin: 0 auto;
-    padding: max(72px, 16vh) var(--sp-4) var(--sp-6);
-  }
-  .brand {
-    display: flex;
-    align-items: center;
-    gap: 10px;
-    font-size: var(--fs-3);
-    margin-bottom: var(--sp-5);
-  }
-  .brand b {
-    font-stretch: 112%;
-    font-weight: 640;
-  }
   form {
     display: grid;
     gap: var(--sp-2);

@@ -19,7 +19,7 @@
 
   /** The token usage of a month, by key and model. */
   const query = useQuery({ month: param.text(/^20\d\d-(0[1-9]|1[0-2])$/), find: param.text(), tenant: param.text(), model: param.text() });
-  const { http, timing, key } = useSession();
+  const { http, timing, key, identity } = useSession();
   const now = useNow();
   const may = useMay();
 
@@ -85,7 +85,7 @@
     </div>
     {#if rows.length > 0}<UsageTable {rows} />{:else}<p class="quiet" role="status">No usage matches these filters.</p>{/if}
   {:else if view.phase === 'live'}
-    <Empty title="No model was used in {monthName(month)}" {...may('POST /api/keys') ? { apiKey: key } : {}} commands={may('POST /api/keys') ? ['corpgrid keys create my-app'] : []}>
+    <Empty title="No model was used in {monthName(month)}" session={{ key, identity }} commands={may('POST /api/keys') ? ['corpgrid keys create my-app'] : []}>
       Give each application its own key. Its usage per model then appears here.
     </Empty>
   {/if}

@@ -113,7 +113,7 @@
     </Tabs>
     <Section title="The same in a terminal">
       <Command text={line} />
-      <p class="quiet how">Run it in a POSIX shell{files.length > 0 ? ', in a folder that has the added files' : ''}, after <code>corpgrid login {location.origin}</code></p>
+      <p class="quiet how">Run it in a POSIX shell{files.length > 0 ? ', in a folder that has the added files' : ''}, after you have <a href="/settings?tab=account">installed the CLI and logged in</a>.</p>
     </Section>
   </div>
 </div>
