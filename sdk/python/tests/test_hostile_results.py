@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import pathlib
 import pickle
 import random
 import struct
 import sys
+import traceback
 import tracemalloc
 import warnings
 from typing import Any
@@ -15,7 +17,7 @@ import pytest
 from test_results import ARRAYS, EXCEPTIONS, FRAME, INDEXES, PLAIN, SCALARS, SERIES, SPARSE
 
 from corpgrid import ResultError
-from corpgrid._decode import _BUILDERS, decode
+from corpgrid._decode import _BUILDERS, classes, decode
 from corpgrid._worker.encode import encode
 
 
@@ -57,6 +59,9 @@ MALFORMED = {
     "a file as a time zone": forged("pandas.Timestamp", np.datetime64(1, "s"), "dateutil//etc/localtime"),
     "a module as a time zone": forged("ZoneInfo", "this/UTC"),
     "a long fraction": forged("Fraction", 3**100_000, 2**100_000),
+    "large masked items without their bytes": forged(
+        "numpy.masked", np.zeros(0, [("a", "S1000000")]), np.zeros(0, [("a", "?")]), np.array(0)
+    ),
     "a bytearray of a size": forged("bytearray", 2**40),
 }
 
@@ -149,3 +154,41 @@ def test_any_parts_give_a_value_or_a_result_error(seed: int) -> None:
 def test_no_truncation_is_accepted() -> None:
     data = bytes(encode([PLAIN[:30], ARRAYS[0]], 2**20))
     assert outcomes([data[:length] for length in range(len(data))]) == {False}
+
+
+@pytest.mark.parametrize("name", ["SyntaxError", "ExceptionGroup"])
+def test_a_constructor_does_not_iterate_over_an_empty_array_or_a_range(name: str) -> None:
+    assert outcomes([exception("builtins", name, ("x", long)) for long in (np.empty((10**6, 0)), range(10**7))]) == {True}
+
+
+def test_a_syntax_error_names_no_file_of_the_client_and_no_distant_column() -> None:
+    error = decode(exception("builtins", "SyntaxError", ("x", ("secret.txt", 1, 1, "a", 1, 10**6)), filename="secret.txt"))
+    assert (error.filename, error.lineno, error.text, error.end_offset) == ("<remote>", 1, "a", None)
+
+
+def test_an_exception_cannot_command_the_terminal_but_a_result_keeps_its_text() -> None:
+    text = "\x1b]52;c;x\x07"
+    for data in (
+        exception("builtins", "ValueError", (text,), __notes__=[text]),
+        exception("builtins", "ValueError", (pathlib.Path(text),)),
+        exception("builtins", "ValueError", (np.array(text),), empty=np.empty((2, 0), "U1")),
+        exception("builtins", "SyntaxError", (text, ("f", 1, 1, text))),
+        forged("exception", [(text, text, None), ("builtins", "Exception", None)], (), {}, text, True),
+    ):
+        shown = "".join(traceback.format_exception(decode(data)))
+        assert ("]52;c;x" in shown, "\x1b" in shown) == (True, False)
+    assert decode(bytes(encode([ValueError(), text], 1000)))[1] == text
+
+
+def test_the_loaded_classes_are_listed_once_for_each_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    roots: list[type] = []
+    descendants = classes._descendants
+
+    def counted(root: type) -> Any:
+        roots.append(root)
+        return descendants(root)
+
+    monkeypatch.setattr(classes, "_descendants", counted)
+    for _ in range(2):
+        decode(bytes(encode([KeyError(), OSError()] * 10, 2**20)))
+    assert roots.count(BaseException) == 2

@@ -153,10 +153,10 @@ class QuotaError(ValueError):
 
 
 EXCEPTIONS: list[BaseException] = [
-    *(ZeroDivisionError("division by zero"), KeyError(("a", 1)), StopIteration(3), SystemExit(2), QuotaError(3, owner="ada")),
+    *(ZeroDivisionError("division by zero"), KeyError(("a", 1)), StopIteration({3: 4}), SystemExit(2), QuotaError(3, owner="ada")),
     *(FileNotFoundError(2, "No such file", "a.txt"), UnicodeDecodeError("utf-8", b"\xff", 0, 1, "bad"), ImportError("no", name="x")),
-    *(json.JSONDecodeError("bad", "{", 1), subprocess.CalledProcessError(1, ["ls"], b"out"), SyntaxError("bad", ("f.py", 1, 2, "x ="))),
-    np.linalg.LinAlgError("singular"),
+    *(json.JSONDecodeError("bad", "{", 1), subprocess.CalledProcessError(1, ["ls"], b"out"), SyntaxError("bad", ("<remote>", 1, 2, "x ="))),
+    *(np.linalg.LinAlgError("singular"), ValueError(range(3), {"a": 1}), OSError(5, "Failed", pathlib.Path("a"))),
 ]
 if sys.version_info >= (3, 11):
     EXCEPTIONS.append(ExceptionGroup("two", [KeyError(1), OSError()]))  # noqa: F821

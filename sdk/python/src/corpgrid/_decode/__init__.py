@@ -10,6 +10,7 @@ import collections
 import struct
 from typing import Any
 
+from .._console import printable
 from .._errors import ResultError
 from .._worker.encode import MAX_DEPTH
 from . import classes, scientific, standard
@@ -25,8 +26,9 @@ _MAX_EQUAL_HASHES = 256
 
 def decode(data: bytes) -> Any:
     """The value that `data` describes. Raises ResultError, and nothing else, if it is malformed or cannot be rebuilt here."""
+    scope = classes.by_name.set({})
     try:
-        value, end = _read(data, 0, 0)
+        value, end = _read(data, 0, 0, False)
         require(end == len(data), "bytes follow the value")
     except ResultError:
         raise
@@ -35,6 +37,8 @@ def decode(data: bytes) -> Any:
     except Exception as error:
         reason = "it ends early" if isinstance(error, struct.error) else str(error)[:200]
         raise malformed(reason) from None
+    finally:
+        classes.by_name.reset(scope)
     return value
 
 
@@ -42,7 +46,8 @@ def malformed(reason: str) -> ResultError:
     return ResultError("RESULT_MALFORMED", f"The worker sent a malformed result: {reason!r}.", fix="Run the call again.")
 
 
-def _read(data: bytes, at: int, depth: int) -> tuple[Any, int]:
+def _read(data: bytes, at: int, depth: int, is_shown: bool) -> tuple[Any, int]:
+    """`is_shown`: the value is part of an exception, so a traceback may write its text to the terminal."""
     require(at < len(data), "it ends early")
     tag = chr(data[at])
     if tag == "i":
@@ -55,7 +60,8 @@ def _read(data: bytes, at: int, depth: int) -> tuple[Any, int]:
     at += 5
     require(count <= len(data) - at, "it ends early")
     if tag == "s":
-        return data[at : at + count].decode("utf-8", "surrogatepass"), at + count
+        text = data[at : at + count].decode("utf-8", "surrogatepass")
+        return printable(text) if is_shown else text, at + count
     if tag == "b":
         return data[at : at + count], at + count
     if tag == "I":
@@ -71,9 +77,12 @@ def _read(data: bytes, at: int, depth: int) -> tuple[Any, int]:
         require(name in _BUILDERS, "a kind of value is unknown")
     items = []
     for _ in range(2 * count if tag == "d" else count):
-        item, at = _read(data, at, depth + 1)
+        item, at = _read(data, at, depth + 1, is_shown or name == "exception")
         items.append(item)
-    return _BUILDERS[name](*items) if tag == "x" else _collection(tag, items), at
+    value: Any = _BUILDERS[name](*items) if tag == "x" else _collection(tag, items)
+    if is_shown and name == "numpy.array" and value.dtype.kind == "U":
+        value.flat = [printable(text) for text in value.ravel().tolist()]
+    return value, at
 
 
 def _collection(tag: str, items: list[Any]) -> object:

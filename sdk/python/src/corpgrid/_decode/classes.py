@@ -8,6 +8,7 @@ from __future__ import annotations
 import enum
 import functools
 from collections.abc import Iterator
+from contextvars import ContextVar
 from typing import Any
 
 from .._errors import not_data
@@ -16,6 +17,12 @@ from .checks import Builders, exact, require
 
 _MAX_BASES = 32
 _BASE_TYPE = 1 << 10  # Py_TPFLAGS_BASETYPE
+_PLAIN = (type(None), bool, int, float, str, bytes, bytearray, tuple, list)
+_STORING = (OSError, StopIteration, SystemExit)
+"""Their constructors only store the arguments in fields, such as a path in `filename`."""
+
+by_name: ContextVar[dict[type, dict[tuple[str, str], list[type]]]] = ContextVar("by_name")
+"""The subclasses of each root by module and name. They are listed once for each `decode`."""
 
 
 def _descendants(root: type) -> Iterator[type]:
@@ -29,7 +36,12 @@ def _loaded(root: type, name: Any) -> Any:
     """The subclass of `root` that `class_name` described, or the newest of that name; None if there is none."""
     module, short, tracked = exact(name, tuple)
     require(type(module) is type(short) is str and (tracked is None or type(tracked) is str), "the name of a class is invalid")
-    found = [kind for kind in (root, *_descendants(root)) if kind.__name__ == short and kind.__module__ == module]
+    known = by_name.get()
+    if root not in known:
+        known[root] = {}
+        for kind in (root, *_descendants(root)):
+            known[root].setdefault((str(kind.__module__), kind.__name__), []).append(kind)
+    found = known[root].get((module, short), [])
     # A finalizer would run without being asked to, on attributes that the worker chose.
     found = [kind for kind in found if not any("__del__" in vars(base) or "_corpgrid_substitute" in vars(base) for base in kind.__mro__)]
     return next((kind for kind in found if tracked and class_name(kind)[2] == tracked), found[-1] if found else None)
@@ -68,6 +80,15 @@ def _substitute(module: str, name: str, base: type[BaseException]) -> type[BaseE
 
 def _instance(kind: type[BaseException], arguments: tuple[Any, ...]) -> BaseException:
     base = builtin_base(kind)
+    if issubclass(base, SyntaxError) and len(arguments) == 2:
+        # IPython reads the named file, and a traceback has one character for each column up to the end position.
+        message, place = arguments
+        arguments = (message, ("<remote>", *place[1:4])) if type(place) in (tuple, list) else (message,)
+    if not issubclass(base, _STORING) and not all(type(item) in _PLAIN for item in arguments):
+        # Built-in constructors iterate over some arguments, and a range or an empty array can have any length.
+        error = base.__new__(kind)
+        BaseException.__init__(error, *arguments)
+        return error
     error = base.__new__(kind, *arguments)
     try:
         base.__init__(error, *arguments)
@@ -78,8 +99,6 @@ def _instance(kind: type[BaseException], arguments: tuple[Any, ...]) -> BaseExce
 
 
 def _exception(names: Any, arguments: Any, attributes: Any, message: Any, complete: Any) -> BaseException:
-    # Built-in constructors iterate over some arguments, and a short range can have any length.
-    arguments = tuple(repr(item) if type(item) is range else item for item in exact(arguments, tuple))
     require(exact(names, list), "an exception has no class")
     for position, name in enumerate(names[:_MAX_BASES]):
         kind = _loaded(BaseException, name)
@@ -92,7 +111,7 @@ def _exception(names: Any, arguments: Any, attributes: Any, message: Any, comple
             attributes = {**exact(attributes, dict), "_corpgrid_message": exact(message, str)}
             kind = _substitute(names[0][0][:200], names[0][1][:200], kind)
         try:
-            error = _instance(kind, arguments)
+            error = _instance(kind, exact(arguments, tuple))
         except TypeError:
             continue  # The class is implemented in C, and only its own constructor can create it.
         _set_attributes(error, exact(attributes, dict))

@@ -71,10 +71,11 @@ def _structured(shape: Any, fields: Any, aligned: Any) -> Any:
 
 def _masked(data: Any, mask: Any, fill: Any) -> Any:
     # An empty array can declare any size for its items, and NumPy allocates one item as the fill value.
-    require(_ndarray(data).itemsize <= 2**20, "the items of a masked array are too large")
+    received = max(_ndarray(data).nbytes, _ndarray(fill, "", 0).nbytes)
+    require(data.itemsize <= max(received, 1024), "the items of a masked array are too large")
     require(_ndarray(mask).shape == data.shape and mask.dtype == np.ma.make_mask_descr(data.dtype), "a mask is invalid")
     array = np.ma.MaskedArray(data, mask)
-    if _ndarray(fill, "", 0).dtype == data.dtype:
+    if fill.dtype == data.dtype:
         array.fill_value = fill
     return array
 
