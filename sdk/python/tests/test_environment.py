@@ -255,3 +255,50 @@ def test_lists_of_packages(tmp_path: Path) -> None:
     assert _listed("pip", [str(tmp_path / "requirements.txt"), "numpy>=1,<2"]) == ["six==1.16", "numpy>=1,<2"]
     with pytest.raises(GridError, match="is not a package"):
         _listed("pip", "-e .")
+
+
+FOLDER: dict[str, Any] = {"direct": {"url": "file:///src", "dir_info": {}}}
+
+
+def test_extras_or_versions_do_not_send_a_private_name_to_the_builder(client: Client) -> None:
+    client.install("mylib", 'Requires-Dist: kernels; extra == "gpu"', **FOLDER)
+    for name in ("kernels", "other"):
+        client.install(name, **FOLDER)
+    client.install("solver", tag=MANYLINUX, **FOLDER)
+    plan = client.plan(pip=("mylib[gpu]", "Other>=1"))
+    assert (plan["request"], plan["copied"]) == ({"conda": [PYTHON]}, {"mylib", "kernels", "other", "corpgrid"})
+    assert "solver==" not in plan["absent"]["solver"]
+    assert "does not match" in client.plan(pip=("mylib==2",))["error"]
+    assert "has compiled code" in client.plan(pip=("solver>=1",))["error"]
+
+
+def test_a_linux_dependency_of_a_package_that_may_be_private_is_not_looked_up(client: Client) -> None:
+    client.install("tool", 'Requires-Dist: tool-linux; sys_platform == "linux"')
+    client.env["PIP_EXTRA_INDEX_URL"] = "https://corp.example/simple"
+    macos = """
+import packaging.markers as markers
+real = markers.default_environment()
+markers.default_environment = lambda: {**real, "sys_platform": "darwin"}"""
+    plan = client.plan("import tool", before=macos)
+    assert (plan["request"], list(plan["problems"])) == ({"conda": [PYTHON]}, ["tool-linux"])
+
+
+def test_private_packages_that_the_program_does_not_name_stay_behind(client: Client) -> None:
+    client.install("payroll", files=["payroll/__init__.py", "payroll/salaries.csv"], **FOLDER)
+    client.install("report", "Requires-Dist: payroll")
+    client.install("plugin", **FOLDER)
+    client.install("shop", files=[], direct={"url": "file:///shop", "dir_info": {"editable": True}})
+    client.write({"shop/__init__.py": "import local_settings", "shop/views.py": "", "local_settings.py": ""}, client.root / "src")
+    client.env["PYTHONPATH"] += f":{client.root / 'src'}"
+    plan = client.plan("name = 'plugin'")
+    assert (plan["copied"], plan["own_files"]) == ({"plugin", "corpgrid"}, [])
+    assert 'pip=["payroll"]' in plan["absent"]["payroll"]
+
+
+@pytest.mark.parametrize("path", ["/usr/bin:/bin", "/nonexistent"], ids=["git fails", "git is missing"])
+def test_only_imported_files_travel_if_git_cannot_say_which_are_ignored(client: Client, path: str) -> None:
+    client.env["PATH"] = path
+    client.write({"app/__init__.py": "", "app/private.py": ""})
+    assert client.plan("import app")["own_files"] == ["app/__init__.py", "app/private.py"]
+    client.write({".git": "damaged", ".gitignore": "private.py"})
+    assert client.plan("import app")["own_files"] == ["app/__init__.py"]

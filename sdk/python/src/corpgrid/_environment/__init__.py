@@ -12,13 +12,14 @@ from pathlib import Path
 from typing import Any
 
 import cloudpickle
+from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
 from .._connection import Connection
 from .._errors import NotReproducibleError, NotReproducibleWarning, grid_error
 from .._file_set import upload_file_set
 from .installed import Package, installed_packages
-from .origin import private_reason
+from .origin import WELL_KNOWN, private_reason
 from .own_code import OwnCode
 from .selection import Selector, conda_pin, never, pip_pin
 
@@ -45,6 +46,7 @@ class Environment:
     spec: dict[str, Any]
     """The fields `environment`, `bundles`, `env` and `run` of the job spec."""
     absent: Mapping[str, str]
+    own_files: Mapping[str, Path]
 
     def explain(self, module: str) -> str | None:
         """A note for a worker's ModuleNotFoundError, if the client has the module."""
@@ -61,7 +63,7 @@ def describe(
     plan = make_plan(_listed("pip", pip), _listed("conda", conda))
     if plan.problems:
         lines = "".join(f"\n  {name}: {why}" for name, why in sorted(plan.problems.items()))
-        fix = 'Calls that import one of them will fail. If the grid\'s package source has it, name it: Executor(pip=["NAME==VERSION"]).'
+        fix = 'Calls that import one of them will fail. If the grid\'s own index has it, name it: Executor(pip=["NAME==VERSION"]).'
         warnings.warn(f"the workers will not have:{lines}\n{fix}", NotReproducibleWarning, stacklevel=2)
     sets = [{f"{_PACKAGES}/{path}": file for path, file in plan.package_files.items()}, plan.own_files]
     spec = {
@@ -70,7 +72,7 @@ def describe(
         "env": {"PYTHONPATH": f"/work:/work/{_PACKAGES}"},
         "run": ["python", "-m", "corpgrid._worker"],
     }
-    return Environment(spec, plan.absent)
+    return Environment(spec, plan.absent, plan.own_files)
 
 
 def make_plan(pip: list[str], conda: list[str]) -> Plan:
@@ -87,12 +89,14 @@ def make_plan(pip: list[str], conda: list[str]) -> Plan:
     # A library may have loaded a package by a computed name. What only the notebook's kernel or the test runner has loaded is not needed.
     loaded_by_libraries = loaded - tools.chosen.copied - tools.chosen.named - set(tools.chosen.missing) - {packages.get("setuptools")}
     own = [packages[name] for name in ("corpgrid", "cloudpickle", "packaging") if name in packages]
-    selector.add([*own, *asked, *(code.used - {packages.get("ipython"), packages.get("ipykernel")}), *loaded_by_libraries])
+    selector.add([*own, *(code.used - {packages.get("ipython"), packages.get("ipykernel")}), *loaded_by_libraries])
+    for package, extras in asked:
+        selector.add([package], extras)
     if not pip and not conda:
         # Their files would hide the versions that the given packages need.
         selector.add_spare(code.mentioned)
     chosen = selector.chosen
-    code.add(module for package in chosen.copied if package.is_editable for module in package.modules)
+    code.add_editable(chosen.copied)
     code.add_unimported()
 
     named = sorted(chosen.named, key=lambda package: package.name)
@@ -117,9 +121,15 @@ def make_plan(pip: list[str], conda: list[str]) -> Plan:
     absent = {module: f"{module} was not sent to the workers: {why}." for module, why in code.problems.items()}
     for package in set(packages.values()) - chosen.copied - chosen.named:
         why = missing.get(package, "the program did not import it when the job started")
-        note = f'{package.name} was not sent to the workers: {why}. Name it: Executor(pip=["{pip_pin(package)}"]).'
+        if package.is_pure:
+            fix = f'Name it: Executor(pip=["{package.name}"])'
+        elif selector.may_be_private(package):
+            fix = "A stranger may own its name on PyPI; see docs/python-environment.md"
+        else:
+            fix = f'Name it: Executor(pip=["{pip_pin(package)}"])'
+        note = f"{package.name} was not sent to the workers: {why}. {fix}."
         absent.update((module, note) for module in package.modules if package.name not in replaced)
-    problems = {**{f"{package.name} {package.version}": why for package, why in missing.items()}, **code.problems}
+    problems = {**{f"{package.name} {package.version}": why for package, why in missing.items()}, **chosen.unknown, **code.problems}
     return Plan(request, _files_of(chosen.copied, replaced), code.files, problems, absent)
 
 
@@ -136,19 +146,34 @@ def _python_package(conda: list[str]) -> str:
     return given
 
 
-def _with_installed_versions(pip: list[str], packages: Mapping[str, Package]) -> tuple[list[str], list[Package]]:
-    """A bare name means the installed package. Returns the requirements for the builder, and the packages that travel as files."""
+def _with_installed_versions(pip: list[str], packages: Mapping[str, Package]) -> tuple[list[str], list[tuple[Package, set[str]]]]:
+    """A bare name means the installed package, and so does the name of a private one with extras or versions.
+
+    Returns the requirements for the builder, and the packages that travel as files, with their extras.
+    """
     lines, asked = [], []
     for line in pip:
-        package = packages.get(canonicalize_name(line))
+        package = packages.get(_name_of(line))
         if _name_of(line) == "corpgrid":
             continue
         if package is None:
             lines.append(line)
+            continue
+        try:
+            need = Requirement(line)
+        except InvalidRequirement:
+            raise grid_error("BAD_SPEC", f"pip: {line!r} is not a package with an optional version", path="pip") from None
+        why, is_bare = private_reason(package), line == need.name
+        is_pinned = any(each.operator == "==" and "*" not in each.version for each in need.specifier)
+        if not is_bare and (why is None or need.url or package.name in WELL_KNOWN or (is_pinned and not package.is_pure)):
+            lines.append(line)
+        elif package.is_pure and (not need.specifier or need.specifier.contains(package.version, prereleases=True)):
+            asked.append((package, need.extras))
         elif package.is_pure:
-            asked.append(package)
-        elif why := private_reason(package):
-            fix = f'if the grid\'s package source has it, name its version: pip=["{pip_pin(package)}"]'
+            message = f"{package.name} {package.version} does not match {line!r}, and is not looked up by its name, because {why}"
+            raise NotReproducibleError("BAD_SPEC", message, path="pip", fix="install that version on the client")
+        elif why:
+            fix = "a stranger may own its name on PyPI; only if the grid's own index has it, name its exact version with =="
             raise NotReproducibleError("BAD_SPEC", f"{package.name} has compiled code, and {why}", path="pip", fix=fix)
         else:
             lines.append(pip_pin(package))

@@ -41,7 +41,6 @@ class OwnCode:
         self.problems: dict[str, str] = {}
         """Why a module stays behind, by its name."""
         self._owners: dict[str, list[Package]] = {}
-        self._editable = [package for package in packages if package.is_editable]
         for package in packages:
             for module in package.modules:
                 self._owners.setdefault(module, []).append(package)
@@ -60,8 +59,12 @@ class OwnCode:
         # A later cell may import a module that no cell names yet.
         if not getattr(main, "__file__", None) and Path.cwd() not in (Path(os.path.expanduser("~")), Path(Path.cwd().anchor)):
             self._folders[""] = Path.cwd()
-        for package in self._editable:
-            self._folders.update((name, place) for name in package.modules for place in self._locate(name) if place.is_dir())
+
+    def add_editable(self, packages: Iterable[Package]) -> None:
+        """Adds the modules of those packages that are editable, with all that they import."""
+        modules = [module for package in packages if package.is_editable for module in package.modules]
+        self._folders.update((name, place) for name in modules for place in self._locate(name) if place.is_dir())
+        self.add(modules)
 
     def add(self, modules: Iterable[str], strings: Iterable[str] = ()) -> None:
         """Adds modules with all that they import."""
@@ -236,7 +239,7 @@ def _modules_below(folder: Path) -> Iterator[Path]:
 
 
 def _not_ignored(folder: Path, files: list[Path]) -> list[Path]:
-    """The files that git does not ignore."""
+    """The files that git does not ignore. In a repository that git cannot read, any of them may be ignored."""
     if not files or not any((parent / ".git").exists() for parent in (folder, *folder.parents)):
         return files
     names = b"\0".join(os.fsencode(file.relative_to(folder).as_posix()) for file in files)
@@ -245,6 +248,8 @@ def _not_ignored(folder: Path, files: list[Path]) -> list[Path]:
             ["git", "check-ignore", "-z", "--stdin"], cwd=folder, input=names, capture_output=True, timeout=30, check=False
         )
     except (OSError, subprocess.TimeoutExpired):
-        return files
+        return []
+    if run.returncode not in (0, 1):
+        return []
     ignored = {folder / os.fsdecode(name) for name in run.stdout.split(b"\0") if name}
     return [file for file in files if file not in ignored]

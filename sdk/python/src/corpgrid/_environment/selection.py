@@ -29,6 +29,8 @@ class Selection:
     """Those that cannot be reproduced, with the reason."""
     extra: set[str] = field(default_factory=set)
     """Requirements that apply only on Linux, so the client does not have them."""
+    unknown: dict[str, str] = field(default_factory=dict)
+    """The names of such requirements that may be private, with the reason."""
 
 
 class Selector:
@@ -40,9 +42,12 @@ class Selector:
         self._sources = Sources()
         self.chosen = Selection()
 
-    def add(self, roots: Iterable[Package]) -> None:
+    def add(self, roots: Iterable[Package], extras: Iterable[str] = ()) -> None:
         """Adds packages with their dependencies."""
-        self._merge(self._closure(roots))
+        self._merge(self._closure(roots, frozenset(extras)))
+
+    def may_be_private(self, package: Package) -> bool:
+        return bool(private_reason(package) or self._sources.doubt(package))
 
     def add_spare(self, first: Iterable[Package]) -> None:
         """Adds what fits and cannot fail the build: `first`, the optional dependencies of the chosen packages, and then the smallest."""
@@ -58,7 +63,11 @@ class Selector:
             # The builder's channels may lack it.
             if package.conda is not None and package in named and package.name not in WELL_KNOWN:
                 continue
-            is_safe = not more.missing and not more.extra - self.chosen.extra and all(each.is_pure or is_portable(each) for each in named)
+            # Private code and its data travel only if the program names them. `OwnCode` decides that for editable packages.
+            if any(private_reason(each) and (each.is_editable or each.name not in preferred) for each in more.copied - self.chosen.copied):
+                continue
+            is_complete = not (more.missing or more.extra - self.chosen.extra or more.unknown.keys() - self.chosen.unknown.keys())
+            is_safe = is_complete and all(each.is_pure or is_portable(each) for each in named)
             fits = to_copy <= file_room and to_build <= (SPARE_BUILD_BYTES if package.name in preferred else build_room)
             if is_safe and fits:
                 self._merge(more)
@@ -85,10 +94,11 @@ class Selector:
         chosen.copied = (chosen.copied | more.copied) - chosen.named
         chosen.missing = {package: why for package, why in {**chosen.missing, **more.missing}.items() if package not in chosen.named}
         chosen.extra |= more.extra
+        chosen.unknown |= more.unknown
 
-    def _closure(self, roots: Iterable[Package]) -> Selection:
+    def _closure(self, roots: Iterable[Package], of_roots: frozenset[str] = frozenset()) -> Selection:
         found = Selection()
-        pending: list[tuple[Package, frozenset[str], bool]] = [(root, frozenset(), False) for root in roots]
+        pending: list[tuple[Package, frozenset[str], bool]] = [(root, of_roots, False) for root in roots]
         seen = set()
         while pending:
             package, extras, is_pulled = step = pending.pop()
@@ -102,8 +112,12 @@ class Selector:
             for need in package.needs(extras):
                 if (other := self._packages.get(canonicalize_name(need.name))) is not None:
                     pending.append((other, frozenset(need.extras), is_named))
-                elif not is_named and package.conda is None and not private_reason(package) and _is_only_for_linux(need):
-                    found.extra.add(f"{need.name}{need.specifier}")
+                elif not is_named and package.conda is None and _is_only_for_linux(need):
+                    name = canonicalize_name(need.name)
+                    if name in WELL_KNOWN or not self.may_be_private(package):
+                        found.extra.add(f"{need.name}{need.specifier}")
+                    elif name not in self._given:
+                        found.unknown[name] = f"{package.name} needs it only on Linux, and both may be private"
         found.copied -= found.named
         found.missing = {package: why for package, why in found.missing.items() if package not in found.named}
         return found
