@@ -2,11 +2,12 @@
 
     waiting ──▶ in a batch of the job ──▶ finished
        ▲  │            │
-       │  └▶ cancelled │  the worker stopped early, another call of the batch crashed, or the job was replaced
+       │  └▶ cancelled │  the worker did not start or stopped early, another call of the batch crashed, or the job was replaced
        └───────────────┘
 
 A call is in `_waiting`, in `OpenJob.batches`, or with the one thread that has removed it from there under the lock. That thread finishes
 it or puts it back, so no call is finished twice. One thread appends shards, and one receives results and runs the callbacks of futures.
+Both can block for long, so a third keeps the job alive.
 A job is opened for the first call, and again after any failure, so the executor stays usable.
 """
 
@@ -18,14 +19,16 @@ import re
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import CancelledError
+from collections.abc import Callable, Container, Iterable, Mapping
+from concurrent.futures import CancelledError, InvalidStateError
 from typing import Any
 
 from ._batches import Batcher, Call, shard_of
 from ._connection import Connection
 from ._console import Console, printable
+from ._decode import malformed
 from ._errors import ConflictError, GridError, ResultError, StartError, WorkerError
+from ._futures import STEP_SECONDS
 from ._open_job import MAX_SHARDS, OpenJob
 from ._options import Options
 from ._outcomes import Record, ending_of, read_records
@@ -42,6 +45,14 @@ _FAILED_ITEM = re.compile(r"worker failed at item (\d{1,10}): ")
 _KILLED = re.compile(r"[^:]*: the program ended with SIG(KILL|TERM|HUP)")
 """Somebody ended the worker. A crash has another signal, and an exceeded limit another reason."""
 _FAILED_START = "worker failed to start: "
+
+
+def _finish(call: Call, value: Any, error: BaseException | None) -> None:
+    with contextlib.suppress(InvalidStateError):  # The program has set the future's result itself.
+        if error is None:
+            call.receiver.set_result(value)
+        else:
+            call.receiver.set_exception(error)
 
 
 class Dispatcher:
@@ -64,7 +75,7 @@ class Dispatcher:
         """Counts `abort`, so that a thread that holds calls meanwhile does not put them back."""
         self._is_outdated = False
         self._is_closing = False
-        self._has_stopped = False
+        self._stopped = threading.Event()
         self._log_read_at = self._counted_at = time.monotonic()
 
     @property
@@ -82,7 +93,8 @@ class Dispatcher:
         with self._lock:
             self._check_open()
             if not self._threads:
-                self._threads = [threading.Thread(target=run, name="corpgrid", daemon=True) for run in (self._send_all, self._receive_all)]
+                loops = self._send_all, self._receive_all, self._keep_alive
+                self._threads = [threading.Thread(target=run, name="corpgrid", daemon=True) for run in loops]
                 for thread in self._threads:
                     thread.start()
             # As in the standard executors, a call for which a worker is free cannot be cancelled.
@@ -106,12 +118,19 @@ class Dispatcher:
             self._session.connection.close()
         if wait and threading.current_thread() not in self._threads:
             for thread in self._threads:
-                thread.join()
+                while thread.is_alive():
+                    thread.join(STEP_SECONDS)
 
-    def abort(self, error: BaseException | None = None, only: OpenJob | None = None) -> None:
-        """Cancels the job, and ends every call with `error`, or as cancelled. With `only`, it does nothing once that job was replaced."""
+    def abort(self, error: BaseException | None = None, only: OpenJob | None = None, owned: Container[object] | None = None) -> None:
+        """Cancels the job, and ends every call with `error`, or as cancelled.
+
+        With `only`, it does nothing once that job was replaced. With `owned`, it does nothing if a call has another receiver than these.
+        """
         with self._lock:
             if only is not None and only is not self._job:
+                return
+            batches = [self._waiting, *(self._job.batches.values() if self._job else ())]
+            if owned is not None and not (any(batches) and all(call.receiver in owned for batch in batches for call in batch)):
                 return
             job, sent = self._detach()
             calls = [*sent, *self._waiting]
@@ -120,6 +139,16 @@ class Dispatcher:
         if job is not None:
             job.cancel()
         self._fail(calls, error)
+
+    def notice_edits(self) -> None:
+        """Later calls get new workers if the program has loaded an edited version of one of its modules."""
+        if self.session().own_modules.has_loaded_edits():
+            self._is_outdated = True
+
+    def _keep_alive(self) -> None:
+        while not self._stopped.wait(_HEARTBEAT_SECONDS):
+            if (job := self._job) is not None and job.exists:
+                job.keep_alive()
 
     def _check_open(self) -> None:
         if self._is_closing:
@@ -138,7 +167,7 @@ class Dispatcher:
             if error is None and not call.started:
                 call.receiver.cancel()
             if call.started or call.receiver.set_running_or_notify_cancel():
-                call.receiver.set_exception(error or CancelledError("the call was interrupted"))
+                _finish(call, None, error or CancelledError("the call was interrupted"))
         self._count_finished(len(calls))
 
     def _count_finished(self, count: int) -> None:
@@ -171,7 +200,7 @@ class Dispatcher:
             return False
         if job is None:
             return True
-        if job.refuses or ((self._is_outdated or job.shards == MAX_SHARDS) and job.batches):
+        if job.refuses or job.starts.is_paused or ((self._is_outdated or job.shards == MAX_SHARDS) and job.batches):
             return False
         # A second batch for each worker hides the round trip. Long calls stay here instead, where they can be cancelled.
         depth = 1 if self._options.max_workers and not self._batcher.is_short(self._waiting[0]) else 2
@@ -180,11 +209,13 @@ class Dispatcher:
     def _send_all(self) -> None:
         while True:
             with self._lock:
-                self._can_send.wait_for(lambda: self._has_room() or (self._is_closing and self.unfinished == 0))
-                if not self._has_room():
-                    self._has_stopped = True
-                    self._can_receive.notify()
-                    return
+                while not self._has_room():
+                    if self._is_closing and self.unfinished == 0:
+                        self._stopped.set()
+                        self._can_receive.notify()
+                        return
+                    # Nothing announces the end of a pause after a failed start.
+                    self._can_send.wait(_POLL_SECONDS if self._waiting else None)
             self._send()
 
     def _send(self) -> None:
@@ -195,6 +226,8 @@ class Dispatcher:
             with self._lock:
                 first, batches = job.shards, list[list[Call]]()
                 while job is self._job and self._has_room() and len(batches) < _BATCHES_PER_APPEND and job.shards < MAX_SHARDS:
+                    if self._is_outdated:
+                        break
                     batch, cancelled = self._batcher.take(self._waiting, 2 * session.workers)
                     self._finished += cancelled
                     if batch:
@@ -219,8 +252,12 @@ class Dispatcher:
         if job is not None:
             job.close()
         if self._is_outdated:
-            session.describe()
-            self._is_outdated = False
+            self._is_outdated = False  # First, because the program may reload another module meanwhile.
+            try:
+                session.describe()
+            except Exception:
+                self._is_outdated = True
+                raise
         self._job = job = OpenJob(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
         job.submit(session.spec)
         job.exists = True
@@ -236,9 +273,9 @@ class Dispatcher:
             with self._lock:
                 # One more round after the last result shows what child processes have printed.
                 pause = _POLL_SECONDS if was_busy else _HEARTBEAT_SECONDS
-                was_busy = bool(self._can_receive.wait_for(lambda: self._has_stopped or (self._job and self._job.batches), pause))
+                was_busy = bool(self._can_receive.wait_for(lambda: self._stopped.is_set() or (self._job and self._job.batches), pause))
                 job = self._job
-                if self._has_stopped:
+                if self._stopped.is_set():
                     break
             if job is not None and job.exists:
                 try:
@@ -261,6 +298,8 @@ class Dispatcher:
         else:
             self._console.running()
         self._deliver_all(job, answer["results"])
+        if job.starts.fatal is not None and not job.batches:
+            self.abort(job.starts.fatal, job)
         if answer["ended"]:
             self._ended(job, answer)
         elif answer["shards"] < stored or (refuses and not answer["closed"] and answer["state"] in ("queued", "running", "paused")):
@@ -323,38 +362,58 @@ class Dispatcher:
             if (printed or result.get("stderrBase64")) and not has_read_log:
                 self._read_log(job)
                 has_read_log = True
+            failed_start = self._failed_start(result, records, device)
             with self._lock:
                 if job.batches.pop(result["shard"], None) is None:
                     continue
                 aborts = self._aborts
+                if failed_start is not None:
+                    if not self._is_outdated:
+                        job.starts.failed(failed_start)
+                    self._put_back(batch, aborts)
+                    continue
+                if records or _FAILED_ITEM.match(result.get("reason") or ""):
+                    job.starts.succeeded()
                 for call, record in zip(batch, records, strict=False):
                     self._batcher.measured(call.kind, record.seconds)
                 self._put_back(batch[len(records) :] if records else [], aborts)
             if records:
-                job.has_run_calls = True
-                self._deliver(job, batch[: len(records)], records, device, aborts)
+                self._deliver(batch[: len(records)], records, device, aborts)
             elif error is not None:
                 self._fail(batch, error)
             else:
-                self._crashed(job, batch, result, device, aborts)
+                self._crashed(batch, result, device, aborts)
 
-    def _deliver(self, job: OpenJob, calls: list[Call], records: list[Record], device: str, aborts: int) -> None:
+    def _failed_start(self, result: Mapping[str, Any], records: list[Record], device: str) -> BaseException | None:
+        """Why the worker of a shard did not start. A worker that somebody has ended does not count."""
+        if records:
+            return self._ending(records[0], device)[1] if records[0].outcome == Outcome.INITIALIZER_RAISED else None
+        reason = printable(result.get("reason") or "")
+        if not reason.startswith(_FAILED_START) or _KILLED.match(reason):
+            return None
+        output = printable(base64.b64decode(result.get("stderrBase64") or "")[-2000:].decode(errors="replace")).strip()
+        message = f"A worker failed to start on {device}: {reason.removeprefix(_FAILED_START)}\n{output}"
+        return StartError("WORKER_START_FAILED", message.strip())
+
+    def _deliver(self, calls: list[Call], records: list[Record], device: str, aborts: int) -> None:
         repeated: list[Call] = []
-        failed_start = None
         for call, record in zip(calls, records, strict=True):
-            value, error = ending_of(record, self._options, device)
-            if error is None:
-                call.receiver.set_result(value)
-            elif self._needs_new_environment(error) and call.repeats < _MAX_REPEATS:
+            value, error, may_repeat = self._ending(record, device)
+            if may_repeat and call.repeats < _MAX_REPEATS:
                 call.repeats += 1
                 repeated.append(call)
             else:
-                failed_start = error if isinstance(error, StartError) and record.outcome == Outcome.INITIALIZER_RAISED else failed_start
-                call.receiver.set_exception(error)
+                _finish(call, value, error)
         self._put_back(repeated, aborts)
-        if failed_start is not None:
-            self.abort(failed_start, job)
         self._count_finished(len(calls) - len(repeated))
+
+    def _ending(self, record: Record, device: str) -> tuple[Any, BaseException | None, bool]:
+        """Result, exception, and whether a new environment may help. It never raises, because no other thread would finish the call."""
+        try:
+            value, error = ending_of(record, self._options, device)
+            return value, error, error is not None and self._needs_new_environment(error)
+        except BaseException as unexpected:
+            return None, malformed(f"reading it raised {type(unexpected).__name__}"), False
 
     def _needs_new_environment(self, error: BaseException) -> bool:
         """If a new environment would not bring a missing module either, the error gets the reason as a note."""
@@ -364,22 +423,13 @@ class Dispatcher:
         if self._session.has_imported_since(error.name):
             self._is_outdated = True
             return True
-        if note := self._session.environment.explain(error.name):
+        if type(error.msg) is str and (note := self._session.environment.explain(error.name)):
             error.msg = f"{error.msg}. {note}"
         return False
 
-    def _crashed(self, job: OpenJob, batch: list[Call], result: Mapping[str, Any], device: str, aborts: int) -> None:
+    def _crashed(self, batch: list[Call], result: Mapping[str, Any], device: str, aborts: int) -> None:
         reason = printable(result.get("reason") or "")
         was_killed = _KILLED.match(reason)
-        # If other workers have started, the fault is probably that of one machine.
-        if reason.startswith(_FAILED_START) and not was_killed and not job.has_run_calls:
-            output = printable(base64.b64decode(result.get("stderrBase64") or "")[-2000:].decode(errors="replace")).strip()
-            failure = StartError(
-                "WORKER_START_FAILED", f"A worker failed to start on {device}: {reason.removeprefix(_FAILED_START)}\n{output}".strip()
-            )
-            self.abort(failure, job)
-            self._fail(batch, failure)
-            return
         marked = _FAILED_ITEM.match(reason)
         fix = 'The executor sets the limits, as in Executor(memory="8G", time_limit=3600).' if " limit" in reason else None
         error = WorkerError("WORKER_FAILED", f"The call ended its worker on {device}: {reason[marked.end() if marked else 0 :]}", fix=fix)

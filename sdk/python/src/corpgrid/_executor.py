@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import concurrent.futures
+import copy
 import functools
 import itertools
 import os
@@ -88,7 +89,7 @@ class Executor(concurrent.futures.Executor):
             result_mib=mebibytes(result_limit, "result_limit", MAX_RESULT_MIB),
             time_limit=time_limit,
             name=name or _program_name(),
-            job=job,
+            job=copy.deepcopy(dict(job or {})),
             progress=progress,
         )
         self._dispatcher = Dispatcher(functools.partial(Connection, url, key, pin), self._options)
@@ -162,6 +163,7 @@ class Executor(concurrent.futures.Executor):
     def _pack_function(self, fn: Callable[..., object]) -> Packed:
         if self._process != os.getpid():
             raise RuntimeError("an executor cannot be used after a fork; create one in this process")
+        self._dispatcher.notice_edits()
         packed = self._dispatcher.session().packer.pack(fn, "the function")
         # One object for equal functions, so that the waiting calls and their batch hold it once.
         last = self._last_function

@@ -3,11 +3,23 @@
 from __future__ import annotations
 
 import concurrent.futures
+import math
 import threading
+import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+
+STEP_SECONDS = 0.2
+"""On Windows, Ctrl-C takes effect only when a wait for a lock has ended, so the user's thread waits in steps."""
+
+
+def _wait_for(changed: threading.Condition, has_ended: Callable[[], bool], timeout: float | None) -> None:
+    deadline = math.inf if timeout is None else time.monotonic() + timeout
+    with changed:
+        while not has_ended() and (left := deadline - time.monotonic()) > 0:
+            changed.wait(min(left, STEP_SECONDS))
 
 
 class Future(concurrent.futures.Future[T]):
@@ -21,15 +33,19 @@ class Future(concurrent.futures.Future[T]):
         def call(future: concurrent.futures.Future[T]) -> None:
             try:
                 fn(future)
-            except SystemExit as error:
+            except BaseException as error:
+                is_ctrl_c = isinstance(error, KeyboardInterrupt) and threading.current_thread() is threading.main_thread()
+                if isinstance(error, Exception) or is_ctrl_c:
+                    raise
                 # A Future logs only an Exception. Anything else would stop the delivery of the other results of the batch.
-                raise RuntimeError("a callback of a future cannot exit the program") from error
+                raise RuntimeError(f"a callback of a future raised {type(error).__name__}") from error
 
         super().add_done_callback(call)
 
     def result(self, timeout: float | None = None) -> T:
         try:
-            return super().result(timeout)
+            _wait_for(self._condition, self.done, timeout)
+            return super().result(0)
         except KeyboardInterrupt:
             if not self.done():
                 self._interrupt()
@@ -39,7 +55,8 @@ class Future(concurrent.futures.Future[T]):
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         try:
-            return super().exception(timeout)
+            _wait_for(self._condition, self.done, timeout)
+            return super().exception(0)
         except KeyboardInterrupt:
             self._interrupt()
             raise
@@ -78,8 +95,7 @@ class Slot:
 
     def wait(self, timeout: float | None) -> bool:
         if self._state <= _RUNNING:
-            with self._changed:
-                self._changed.wait_for(lambda: self._state > _RUNNING, timeout)
+            _wait_for(self._changed, lambda: self._state > _RUNNING, timeout)
         return self._state > _RUNNING
 
     def take(self) -> Any:

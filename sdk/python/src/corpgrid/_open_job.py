@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import math
 import threading
 import time
 import uuid
@@ -22,6 +23,33 @@ MAX_SHARDS = 1_000_000
 OUTAGE_SECONDS = 600
 """How long calls wait for a coordinator that does not answer."""
 _INLINE_BYTES = 64 * 2**10
+_START_PAUSES = (1, 2, 4, 8, 16)
+
+
+class Starts:
+    """Tells one machine on which workers cannot start from a job that starts nowhere.
+
+    After a failed start no batch is sent, because that machine would fail each one at once. A worker that has run a call ends the pause.
+    If one has done so before, the pause also ends after each of `_START_PAUSES`. Otherwise the job fails when no batch is left in it.
+    """
+
+    def __init__(self) -> None:
+        self.fatal: BaseException | None = None
+        """The failure of the job, unless one of its remaining batches succeeds."""
+        self._pauses: Iterator[float] = iter(())
+        self._paused_until = -math.inf
+
+    @property
+    def is_paused(self) -> bool:
+        return time.monotonic() < self._paused_until
+
+    def succeeded(self) -> None:
+        self.fatal, self._pauses, self._paused_until = None, iter(_START_PAUSES), -math.inf
+
+    def failed(self, error: BaseException) -> None:
+        if not self.is_paused:
+            self._paused_until = time.monotonic() + next(self._pauses, math.inf)
+            self.fatal = error if self._paused_until == math.inf else None
 
 
 class OpenJob:
@@ -34,7 +62,7 @@ class OpenJob:
         self.stored = 0
         """The number of shards that the grid has confirmed."""
         self.exists = False
-        self.has_run_calls = False
+        self.starts = Starts()
         self.refuses = False
         """An append has met a conflict. The next response with results shows why."""
         self._connection = connection
@@ -59,6 +87,11 @@ class OpenJob:
         )
         self._cursor = answer["cursor"]
         return answer
+
+    def keep_alive(self) -> None:
+        """A request for results is a sign of life. The cursor stays, so `results` returns them again."""
+        with contextlib.suppress(GridError):
+            self._connection.request("POST", f"{self._path}/results", {"cursor": self._cursor, "waitMs": 0})
 
     def output(self, result: Mapping[str, Any]) -> bytes:
         if "outputBase64" in result:

@@ -8,9 +8,8 @@ Further arguments of `parallel_config` are those of `corpgrid.Executor`, or `exe
 
 from __future__ import annotations
 
-import contextlib
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from typing import Any
 
@@ -23,18 +22,20 @@ from ._pickling import may_be_large
 __all__ = ["Backend"]
 
 _lock = threading.Lock()
-_shared: list[tuple[dict[str, Any], Executor]] = []
+_shared: list[tuple[object, Executor]] = []
 
 
 def _shared_executor(options: dict[str, Any]) -> Executor:
     """Loops with equal options share an executor, so their workers stay warm. One that is dropped closes its job after its last use."""
+    # An executor does nothing before its first call. Its options are copies, with the pickle of the initializer and its arguments.
+    new = Executor(**options)
+    key = new._options, [options.get(name) for name in ("url", "key", "pin")]
     with _lock:
         for known, executor in _shared:
-            with contextlib.suppress(ValueError):  # Arrays in `initargs` have no truth value.
-                if known == options:
-                    return executor
-        _shared[:] = [(options, Executor(**options)), *_shared[:3]]
-        return _shared[0][1]
+            if known == key:
+                return executor
+        _shared[:] = [(key, new), *_shared[:3]]
+        return new
 
 
 def _run(batch: Callable[[], list[Any]], *_large: object) -> list[Any]:
@@ -52,8 +53,8 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         if executor is not None and options:
             raise TypeError(f"{next(iter(options))} cannot be combined with executor")
         self._given = executor
-        self._options = options
-        self._executor = executor or _shared_executor(options)
+        self._options = {name: list(value) if isinstance(value, Iterator) else value for name, value in options.items()}
+        self._executor = executor or _shared_executor(self._options)
         self._futures: set[Future[Any]] = set()
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
@@ -94,10 +95,9 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         self.reset_batch_stats()
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
-        futures = list(self._futures)
+        futures = set(self._futures)
         # Running calls can be stopped only together with their job, which other loops may be using.
-        if futures and self._executor._dispatcher.unfinished <= len(futures) + 1:
-            self._executor._dispatcher.abort()
+        self._executor._dispatcher.abort(owned=futures)
         for future in futures:
             future.cancel()
 

@@ -1,0 +1,210 @@
+"""The executor's threads against a scripted coordinator, on which each test decides how the shards end."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import queue
+import sys
+import threading
+from base64 import b64encode
+from collections.abc import Iterator
+from concurrent.futures import CancelledError
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import corpgrid
+from corpgrid import _dispatcher, _futures, _open_job
+from corpgrid._environment import Environment
+from corpgrid._worker.encode import encode
+from corpgrid._worker.messages import RECORD, Outcome
+from corpgrid.joblib import Backend
+
+pytestmark = pytest.mark.timeout(60)
+
+
+def done(outcome: Outcome, value: object) -> dict[str, Any]:
+    payload = encode((value, "", None) if isinstance(value, BaseException) else value, 2**20)
+    return {"state": "done", "outputBase64": b64encode(b"\0" + RECORD.pack(outcome, 1, len(payload)) + payload).decode()}
+
+
+ONE = done(Outcome.VALUE, 1)
+FAILED_STARTS = [done(Outcome.INITIALIZER_RAISED, OSError("no GPU")), {"state": "failed", "reason": "worker failed to start: no GPU"}]
+
+
+class Grid:
+    """Stands in for the connection."""
+
+    def __init__(self) -> None:
+        self.appended: queue.Queue[int] = queue.Queue()
+        self.polled = threading.Semaphore(0)
+        self.own_files: dict[str, Path] = {}
+        self.jobs = 0
+        self._changed = threading.Condition()
+        self._results: list[dict[str, Any]] = []
+        self._shards = 0
+
+    def request(self, method: str, path: str, body: Any = None, **_: object) -> Any:
+        with self._changed:
+            if path == "/api/jobs":
+                self.jobs, self._shards, self._results = self.jobs + 1, 0, []
+            elif path.endswith("/shards"):
+                self._shards += len(body["shards"])
+                for shard in range(body["first"], self._shards):
+                    self.appended.put(shard)
+            elif path.endswith("/results"):
+                self.polled.release()
+                seen = int(body["cursor"] or 0)
+                self._changed.wait_for(lambda: self._results[seen:], body["waitMs"] / 1000)
+                return {"results": self._results[seen:], "cursor": str(len(self._results)), "shards": self._shards, "ended": False}
+        return {"entries": [], "next": ""}
+
+    def end(self, shard: int, result: dict[str, Any]) -> None:
+        with self._changed:
+            self._results.append({"shard": shard, **result})
+            self._changed.notify_all()
+
+    def end_next(self, result: dict[str, Any]) -> None:
+        self.end(self.appended.get(), result)
+
+    def close(self) -> None:
+        pass
+
+
+@pytest.fixture
+def grid(monkeypatch: pytest.MonkeyPatch) -> Grid:
+    grid = Grid()
+    monkeypatch.setattr("corpgrid._executor.Connection", lambda *_: grid)
+    spec: dict[str, Any] = {"run": [], "bundles": []}
+    monkeypatch.setattr("corpgrid._session.describe", lambda *_, **__: Environment(spec, {"pip": "A note."}, grid.own_files))
+    monkeypatch.setattr(_dispatcher, "_POLL_SECONDS", 0.01)
+    monkeypatch.setattr(_dispatcher, "_HEARTBEAT_SECONDS", 0.01)
+    monkeypatch.setattr(_open_job, "_START_PAUSES", (0, 0))
+    return grid
+
+
+@pytest.fixture
+def executor(grid: Grid) -> Iterator[corpgrid.Executor]:
+    with corpgrid.Executor(2) as executor:
+        yield executor
+        executor._dispatcher.abort()
+
+
+def test_an_error_while_reading_a_result_fails_only_its_call(
+    grid: Grid, executor: corpgrid.Executor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    future = executor.submit(abs, 1)
+    grid.end_next(done(Outcome.RAISED, ModuleNotFoundError(10**5000, name="pip")))
+    assert type(future.exception()) is ModuleNotFoundError
+    monkeypatch.setattr(_dispatcher, "ending_of", lambda *_: sys.exit())
+    future = executor.submit(abs, 1)
+    grid.end_next(ONE)
+    assert type(future.exception()) is corpgrid.ResultError
+
+
+@pytest.mark.parametrize("kind", [KeyboardInterrupt, asyncio.CancelledError, SystemExit])
+def test_a_callback_that_raises_does_not_stop_the_results(grid: Grid, executor: corpgrid.Executor, kind: type[BaseException]) -> None:
+    executor.submit(abs, 1).add_done_callback(lambda future: future.result())
+    second = executor.submit(abs, 1)
+    grid.end_next(done(Outcome.RAISED, kind()))
+    grid.end_next(ONE)
+    assert second.result() == 1
+
+
+@pytest.mark.parametrize("failure", FAILED_STARTS)
+def test_a_failed_start_waits_for_a_machine_that_is_still_loading(grid: Grid, executor: corpgrid.Executor, failure: Any) -> None:
+    futures = [executor.submit(abs, 1) for _ in range(2)]
+    slow, fast = grid.appended.get(), grid.appended.get()
+    grid.end(fast, failure)
+    grid.end(slow, ONE)
+    grid.end_next(failure)
+    grid.end_next(ONE)
+    assert [future.result() for future in futures] == [1, 1]
+
+
+@pytest.mark.parametrize("failure", FAILED_STARTS)
+def test_all_calls_fail_without_a_repeat_if_no_worker_starts(grid: Grid, executor: corpgrid.Executor, failure: Any) -> None:
+    futures = [executor.submit(abs, 1) for _ in range(20)]
+    for shard in [grid.appended.get(), grid.appended.get()]:
+        grid.end(shard, failure)
+    for error in [future.exception() for future in futures]:
+        assert isinstance(error, corpgrid.StartError)
+        assert "no GPU" in f"{error} {error.__cause__}"
+    assert grid.appended.empty()
+
+
+def test_failed_starts_after_a_result_are_repeated_a_bounded_number_of_times(grid: Grid, executor: corpgrid.Executor) -> None:
+    for results in ([ONE], [*FAILED_STARTS, ONE], [*FAILED_STARTS, FAILED_STARTS[0]]):
+        future = executor.submit(abs, 1)
+        for result in results:
+            grid.end_next(result)
+        assert isinstance(future.exception(), corpgrid.StartError) == (results[-1] is not ONE)
+
+
+def test_a_blocked_callback_does_not_stop_the_heartbeat(grid: Grid, executor: corpgrid.Executor) -> None:
+    beats: queue.Queue[bool] = queue.Queue()
+
+    def block(_: object) -> None:
+        grid.polled = threading.Semaphore(0)
+        beats.put(all(grid.polled.acquire(timeout=20) for _ in range(2)))
+
+    executor.submit(abs, 1).add_done_callback(block)
+    grid.end_next(ONE)
+    assert beats.get()
+
+
+def test_the_waits_of_the_program_are_short_enough_for_ctrl_c_on_windows(monkeypatch: pytest.MonkeyPatch) -> None:
+    steps: list[float] = []
+
+    def interrupted(seconds: float) -> None:
+        steps.append(seconds)
+        raise KeyboardInterrupt
+
+    future: _futures.Future[int] = _futures.Future(lambda: None)
+    monkeypatch.setattr(future._condition, "wait", interrupted)
+    for wait in (future.result, future.exception, _futures.Slot(future._condition).wait):
+        with pytest.raises(KeyboardInterrupt):
+            wait(None)
+    assert steps == [_futures.STEP_SECONDS] * 3
+
+
+def test_a_reloaded_module_gets_new_workers(
+    grid: Grid, executor: corpgrid.Executor, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = grid.own_files["edited.py"] = tmp_path / "edited.py"
+    file.write_text("")
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.import_module("edited")
+    jobs = []
+    for step in (lambda: None, lambda: importlib.reload(module), lambda: file.write_text("x = 1"), lambda: importlib.reload(module)):
+        step()
+        future = executor.submit(abs, 1)
+        grid.end_next(ONE)
+        future.result()
+        jobs.append(grid.jobs)
+    del sys.modules["edited"]
+    assert jobs == [1, 1, 1, 2]
+
+
+def test_joblib_loops_share_an_executor_only_while_the_options_have_the_same_content(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid.joblib._shared", [])
+    settings, job = {"rate": 1}, {"network": {"allow": ["a.example"]}}
+    executors = []
+    for rate, host in ((1, "a.example"), (1, "a.example"), (2, "a.example"), (2, "b.example")):
+        settings["rate"], job["network"]["allow"][0] = rate, host
+        executors.append(Backend(initializer=print, initargs=(settings,), job=job)._executor)
+    assert [executors.index(each) for each in executors] == [0, 0, 2, 3]
+
+
+def test_a_failed_joblib_loop_stops_its_job_only_if_no_other_call_uses_it(grid: Grid, executor: corpgrid.Executor) -> None:
+    backend = Backend(executor=executor)
+    own, unrelated = executor.submit(abs, 1), executor.submit(abs, 1)
+    backend._futures.add(own)
+    backend.abort_everything()
+    grid.appended.get()
+    grid.end_next(ONE)
+    assert unrelated.result() == 1
+    backend.abort_everything()
+    assert isinstance(own.exception(), CancelledError)
