@@ -56,6 +56,7 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
     oidc: startup.oidc,
     uiFolder: startup.uiFolder,
     packagesFolder: path.join(dataFolder, 'packages'),
+    trustedProxies: startup.trustedProxies,
     allowedOrigins: startup.allowedOrigins ?? [],
     keepAnswersMs: startup.keepAnswersMs ?? 0,
     version: startup.version,

@@ -1,3 +1,5 @@
+import type { BlockList } from 'node:net';
+
 import type { ModelConverter } from '#actors/model-download/model-converter.ts';
 import type { OidcSettings } from '#gateway/access/oidc-settings.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -37,6 +39,8 @@ export interface CoordinatorOptions {
   readonly uiFolder: string;
   /** Other origins whose pages may call the OpenAI API from a browser; undefined for none. */
   readonly allowedOrigins?: readonly string[];
+  /** The reverse proxies whose `X-Forwarded-For` is believed; undefined for none. */
+  readonly trustedProxies?: BlockList | undefined;
   /** How long the Responses API keeps responses in memory for clients that refer to them; undefined to keep none. */
   readonly keepAnswersMs?: number | undefined;
   readonly version: string;

@@ -1,3 +1,4 @@
+import type { BlockList } from 'node:net';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
 import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
@@ -75,6 +76,8 @@ export interface GatewayArgs {
   readonly packagesFolder: string;
   /** Other origins whose pages may call the OpenAI and Anthropic APIs from a browser. */
   readonly allowedOrigins: readonly string[];
+  /** The reverse proxies whose `X-Forwarded-For` is believed; undefined for none. */
+  readonly trustedProxies?: BlockList | undefined;
   /** How long responses are kept for clients to refer to; 0 to keep none. */
   readonly keepAnswersMs: number;
   readonly version: string;

@@ -95,6 +95,13 @@ const TOOLS: readonly Tool[] = [
     files: [builds('images')],
   },
   {
+    name: 'nginx',
+    command: process.env['CORPGRID_NGINX'] ?? 'nginx',
+    args: ['-v'],
+    without: 'coordinators behind nginx, and the documented backup',
+    files: ['tests/integration/production.slow.test.ts'],
+  },
+  {
     name: 'busybox',
     command: '/bin/sh',
     args: ['-c', 'gcc --version && /bin/busybox true && ! ldd /bin/busybox'],

@@ -6,6 +6,7 @@ import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
 import { oidcSettingsOf } from '#gateway/access/oidc-settings.ts';
+import { parseTrustedProxies } from '#gateway/http/client-address.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
 import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
@@ -29,6 +30,7 @@ export interface UpOptions extends TlsFlags, AccessOptions {
   readonly listen: string;
   readonly port: string;
   readonly advertise?: string;
+  readonly trustProxy?: string;
   readonly keepDays?: string;
   readonly keepEvents?: string;
   readonly keepAnswers?: string;
@@ -46,6 +48,8 @@ export async function runUp(options: UpOptions): Promise<void> {
   const dataFolder = path.resolve(options.data);
   const s3 = s3SettingsOf(process.env);
   const port = parseWhole(options.port, '--port', 0, 65_535);
+  const proxies = options.trustProxy ?? process.env['CORPGRID_TRUST_PROXY'];
+  const trustedProxies = proxies ? parseTrustedProxies(proxies, '--trust-proxy') : undefined;
   const auditShare = auditShareOf(process.env['CORPGRID_AUDIT_SHARE']);
   const keepMs = msOf(DAYS, options.keepDays);
   const keepAnswersMs = msOf(MINUTES, options.keepAnswers);
@@ -77,6 +81,7 @@ export async function runUp(options: UpOptions): Promise<void> {
       secretsKey: process.env['CORPGRID_SECRETS_KEY'],
       s3,
       advertise: options.advertise === undefined ? undefined : checkGridUrl(options.advertise),
+      trustedProxies,
       listen: options.listen,
       port,
       tls,

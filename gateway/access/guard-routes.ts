@@ -7,6 +7,7 @@ import { JobId, Sha256 } from '#contract/primitives.ts';
 import type { Store } from '#store/store.ts';
 
 import type { GatewayArgs } from '../context.ts';
+import { clientAddress } from '../http/client-address.ts';
 import { bearerOf, whenClosed } from '../http/requests.ts';
 import type { Answered } from './audit-entry.ts';
 import type { AuditLog } from './audit-log.ts';
@@ -36,7 +37,7 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
       by,
       response,
       requestId: request.id,
-      address: request.ip,
+      address: clientAddress(request.ip, request.headers, args.trustedProxies),
       body: request.body,
       status: reply.statusCode,
     });

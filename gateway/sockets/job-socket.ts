@@ -15,6 +15,7 @@ import { GridError, statusOf } from '#runtime/errors.ts';
 import type { AuditLog } from '../access/audit-log.ts';
 import { changesState, denial } from '../access/permissions.ts';
 import type { GatewayArgs } from '../context.ts';
+import { clientAddress } from '../http/client-address.ts';
 import { MAX_JSON_BYTES, tooDeep } from '../http/limits.ts';
 import { refreshKey } from '../http/recheck-key.ts';
 import { authenticate, bearerOf, parse, problemOf, tenantScope } from '../http/requests.ts';
@@ -103,7 +104,7 @@ export function openJobSocket(
       socket.on(event, (...sent: unknown[]) => {
         const { payload, reply } = requestOf(socket, sent);
         const record = (status: number, response?: unknown): void => {
-          const { address } = socket.handshake;
+          const address = clientAddress(socket.handshake.address, socket.handshake.headers, args.trustedProxies);
           if (writes) audit.record({ action, requestId: args.randomId(), address, by: principal, body: payload, status, response });
         };
         (writes ? refreshKey(tenants, key) : Promise.resolve())

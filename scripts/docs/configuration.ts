@@ -66,6 +66,10 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_OIDC_ROLES: { meaning: 'Rules of the form `VALUE=ROLE` or `VALUE=ROLE:TENANT`, separated by commas' },
     CORPGRID_OIDC_CLAIM: { meaning: 'The claim whose values those rules name', default: 'groups' },
     CORPGRID_OIDC_SCOPES: { meaning: 'The scopes to request besides `openid`', default: 'email profile' },
+    CORPGRID_TRUST_PROXY: {
+      meaning: 'The [reverse proxies](../operations.md#behind-nginx) whose `X-Forwarded-For` is believed',
+      flag: '--trust-proxy',
+    },
     CORPGRID_KEEP_EVENTS: {
       meaning: 'Days for which the [audit log](../security.md#audit-log) keeps an entry',
       default: '365',

@@ -194,6 +194,13 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     expect(found.map(({ vote }) => fenceText(vote.fence))).toEqual(expect.arrayContaining(fences));
   });
 
+  it('can be rolled back to the release with its export', async () => {
+    await json(released, 'db', 'import', 'grid.export', '--data', 'rolled-back');
+    const old = await grid.joinCoordinator({ folder: 'rolled-back', program: released });
+    expect(await json(released, 'jobs', oldJob.id, '--url', old.url)).toMatchObject(oldJob);
+    await old.stop();
+  });
+
   it('can be restored from an export that the release wrote', async () => {
     await json(CORPGRID, 'db', 'import', 'grid.export', '--data', 'restored');
     const { url } = await grid.joinCoordinator({ folder: 'restored' });

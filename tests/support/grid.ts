@@ -49,7 +49,11 @@ export interface Grid {
   /**
    * Starts another coordinator on the same database, with its own address. If objects are on disk, it must share the first one's folder.
    */
-  joinCoordinator(options?: { readonly folder?: string; readonly port?: string }): Promise<GridProcess & { readonly url: string }>;
+  joinCoordinator(options?: {
+    readonly folder?: string;
+    readonly port?: string;
+    readonly program?: string;
+  }): Promise<GridProcess & { readonly url: string }>;
   /** A command of the CLI, run to its end against this grid. */
   corpgrid(...args: string[]): Promise<Ended>;
   end(): Promise<void>;
@@ -265,8 +269,8 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
       const again = await startCoordinator(program);
       coordinator = again.process;
     },
-    async joinCoordinator({ folder: data, port: at = '0' } = {}) {
-      const { ready, process: joined } = await startCoordinator(undefined, at, data);
+    async joinCoordinator({ folder: data, port: at = '0', program } = {}) {
+      const { ready, process: joined } = await startCoordinator(program, at, data);
       return { ...joined, url: ready.url };
     },
     corpgrid: (...args) => runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: adminKey, ...pinned }),
