@@ -1,11 +1,16 @@
 import { randomBytes, randomUUID } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { beforeAll, describe, expect, it } from 'vitest';
 
 import type { ErasureDetail } from '#contract/api/erasures.ts';
+import { openDatabase } from '#runtime/database/open-database.ts';
+import { createLog } from '#runtime/observe/log.ts';
 import { type Client, connect, type Job } from '#sdk/index.ts';
+import { submitCommand, untilDone, uploadEnvironment } from '#tests/support/environment-jobs.ts';
+import { packFiles } from '#tests/support/environments.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type AgentStart, type Grid, startGrid } from '#tests/support/grid.ts';
 import { installRelease } from '#tests/support/release.ts';
@@ -19,10 +24,17 @@ let client: Client;
 const lives = new Map<string, AgentProcess[]>();
 
 beforeAll(async () => {
-  grid = await startGrid();
+  const dataFolder = mkdtempSync(path.join(tmpdir(), 'corpgrid-erasure-'));
+  // A database of its own, which a second coordinator can share.
+  const database = await openDatabase({ dataFolder, log: createLog('test', 'error') });
+  grid = await startGrid({ environment: { DATABASE_URL: database.url } });
   client = await connect({ url: grid.url, key: grid.adminKey });
+  return async () => {
+    await grid.end();
+    await database.close();
+    rmSync(dataFolder, { recursive: true, force: true });
+  };
 });
-afterAll(() => grid.end());
 
 /** Each agent has a site of its own name, by which a job chooses it. */
 async function start(name: string, options: AgentStart = {}): Promise<AgentProcess> {
@@ -121,6 +133,32 @@ describe('erasure', () => {
     await start('laptop');
     await waitUntil('it has confirmed', async () => (await client.erasures.list({ open: true })).length === 0);
     for (const { canary } of [finished, running]) expectClean('laptop', canary);
+  });
+
+  it('erases the environment and the checkpoints of a job, on the machines of two coordinators', async () => {
+    const second = await grid.joinCoordinator();
+    const first = await start('near', { more: ['--site', 'both', '--while-in-use'] });
+    const canary = `canary${randomBytes(8).toString('hex')}`;
+    const builtEnvironment = await uploadEnvironment(grid.client, await packFiles(grid.folder, { 'private.py': canary }));
+    const script = 'cd $CORPGRID_CHECKPOINT_DIR; [ -s state ] && exec cat state; cp /corpgrid/env/private.py state; sleep 600';
+    const fields = { builtEnvironment, checkpoint: { everySeconds: 10 }, constraints: { sites: ['both'] } };
+    const job = await submitCommand(grid.client, ['sh', '-c', script], fields);
+    await waitUntil('the shard has written', () => filesWith('near', canary).some((file) => file.endsWith('state')));
+    await cli('agent', 'pause', '--state', path.join(grid.folder, 'near'));
+    const far = await start('far', { url: second.url, more: ['--site', 'both', '--while-in-use'] });
+    await untilDone(grid.client, job);
+    expect(await (await grid.client.output(job.id, 0)).text()).toBe(canary);
+    expect((await grid.client.shard(job.id, 0)).attempts.map(({ device }) => device)).toEqual([first.device, far.device]);
+    for (const name of ['near', 'far']) expect(filesWith(name, canary)).toContainEqual(expect.stringMatching(/^environments/));
+
+    await cli('delete', job.id);
+    expect(await client.erasures.wait(job.id)).toMatchObject({ confirmed: 2, waiting: 0 });
+    for (const name of ['near', 'far']) expectClean(name, canary);
+    const events = () => grid.client.events({ target: job.id, action: 'erasure confirmed' });
+    await waitUntil('the audit log has it', async () => (await events()).length > 0);
+    expect(await events()).toMatchObject([{ details: { reason: 'deleted', machines: 2 } }]);
+    await Promise.all([first.stop(), far.stop()]);
+    await second.stop();
   });
 
   it('erases at the end of each job of a tenant that asks for it', async () => {
