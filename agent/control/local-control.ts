@@ -17,6 +17,7 @@ import { diskOf } from '#runtime/os/disk-space.ts';
 import { type AgentStatus, isWorking, stateOf } from './agent-status.ts';
 import { type Contribute, openContribution } from './contribution.ts';
 import { CoreLimit } from './core-limit.ts';
+import { DiskExcess } from './disk-excess.ts';
 import { folderBytes } from './folder-bytes.ts';
 import { inhibitorOf } from './inhibitors.ts';
 import { KeepAwake } from './keep-awake.ts';
@@ -58,6 +59,7 @@ export class LocalControl {
   readonly #contribution: Awaited<ReturnType<typeof openContribution>>;
   readonly #awake: KeepAwake;
   readonly #cores: CoreLimit;
+  readonly #excess = new DiskExcess();
   readonly #polls: (() => void)[] = [];
   readonly #tasks = new Set<Promise<void>>();
   #isBusy = false;
@@ -82,7 +84,8 @@ export class LocalControl {
   }
 
   /** Whether running work takes more disk space than the machine's limit allows, although nothing else is cached. */
-  readonly isOverDiskLimit = (): boolean => this.#exceededBytes === this.caches.limitBytes;
+  readonly isOverDiskLimit = (writtenBytes: number): boolean =>
+    this.#excess.mustEnd(writtenBytes, this.#exceededBytes === this.caches.limitBytes, this.#options.host.clock.now());
 
   /** @param sensed the vitals without limits */
   async readLimits(sensed: Vitals): Promise<LimitsWatch> {

@@ -56,8 +56,8 @@ export interface DriverContext extends Place {
   readonly nativeKernels?: boolean | undefined;
   /** An existing private folder for trial runs and sandboxes, on the same file system as the files of attempts. */
   readonly trialFolder: string;
-  /** Whether running work exceeds the disk limit of the machine's user or pool. */
-  readonly isOverDiskLimit?: (() => boolean) | undefined;
+  /** Whether a command that has written this much must end, so that the machine keeps to its disk limit. */
+  readonly isOverDiskLimit?: ((writtenBytes: number) => boolean) | undefined;
 }
 
 /** Runs an attempt of any kind, with the guarantees of `Driver.run`. */

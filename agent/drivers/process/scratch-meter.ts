@@ -79,7 +79,7 @@ export function createScratchMeter(
       if (last.used.bytes > max.bytes) return 'scratch';
       if (last.used.files > max.files) return 'files';
       const isWriting = last.used.bytes + outputBytes > inputs.bytes + MIB || last.used.files > inputs.files + MAX_CHEAP_ENTRIES;
-      if (isWriting && when === 'running' && isOverDiskLimit?.() === true) return 'diskLimit';
+      if (isWriting && when === 'running' && isOverDiskLimit?.(last.used.bytes + outputBytes - inputs.bytes) === true) return 'diskLimit';
       // On a full disk even a program that exits with 0 may have lost data.
       return (isLow && isWriting && when === 'running') || free.bytes < MIB || free.files === 0 ? 'disk' : null;
     },
