@@ -90,7 +90,8 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
     const opened = await objects.open(sha256, range ?? undefined);
     if (opened === null) throw missing(sha256);
     response.writeHead(status, headers);
-    if (headers['content-length'] < TURN_BYTES) return pipeline(opened.stream, response);
+    // A relayed download would keep its connection to the store idle while it waits.
+    if (headers['content-length'] < TURN_BYTES || redirect !== undefined) return pipeline(opened.stream, response);
     const closed = new AbortController();
     response.once('close', () => closed.abort());
     response.flushHeaders();

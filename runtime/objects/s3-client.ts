@@ -9,6 +9,8 @@ const CONNECT_MS = 30_000;
 /** Without keys in `settings` the SDK's credential chain applies: AWS_* variables, shared files, web identity, container and instance roles. */
 export function createS3Client({ endpoint, region, accessKeyId, secretAccessKey, sessionToken }: S3Settings, silenceMs: number): S3Client {
   const proxyEnv = proxySettings();
+  // With the default of 50, long downloads that the coordinator relays would hold up all other requests.
+  const maxSockets = Infinity;
   const hasKeys = accessKeyId !== undefined && secretAccessKey !== undefined;
   return new S3Client({
     endpoint,
@@ -18,8 +20,13 @@ export function createS3Client({ endpoint, region, accessKeyId, secretAccessKey,
     requestHandler: {
       connectionTimeout: CONNECT_MS,
       socketTimeout: silenceMs,
+      httpAgent: { maxSockets },
+      httpsAgent: { maxSockets },
       // A proxy may close the connection after each plain request without announcing it, as tinyproxy does.
-      ...(proxyEnv && { httpAgent: { proxyEnv, keepAlive: proxyFor(new URL(endpoint)) === undefined }, httpsAgent: { proxyEnv } }),
+      ...(proxyEnv && {
+        httpAgent: { maxSockets, proxyEnv, keepAlive: proxyFor(new URL(endpoint)) === undefined },
+        httpsAgent: { maxSockets, proxyEnv },
+      }),
     },
     // By default the SDK signs the checksum of an empty body into URLs, and frames streams in a way that older servers store as it is.
     requestChecksumCalculation: 'WHEN_REQUIRED',
