@@ -113,7 +113,8 @@ export async function whileStopped<T>(manager: ServiceManager, role: ServiceRole
   const { installed, running } = await manager.status(role);
   if (installed) await manager.stop(role);
   return work().catch(async (error: unknown) => {
-    if (running) await manager.start(role);
+    // A task on Windows may have been between two starts, and stays disabled until it is started.
+    if (running || (installed && process.platform === 'win32')) await manager.start(role);
     throw error;
   });
 }
