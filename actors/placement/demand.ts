@@ -84,7 +84,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     cachedMiB: (spec.bundles ?? []).reduce((sum, { object }) => sum + object.size, spec.builtEnvironment?.archive.size ?? 0) / MIB,
     gpus: resources.gpu?.count ?? 0,
     vramMiB: resources.gpu?.vramMiB ?? null,
-    backend: resources.gpu?.backend ?? null,
+    backend: resources.gpu?.backend ?? (spec.environmentBuild?.cuda === undefined ? null : 'cuda'),
     minDriver: firstDriverOf(spec.environmentBuild?.cuda ?? 0),
     sandboxRank: rankOf(resources.sandbox),
     constraints: constraintsOf(spec),

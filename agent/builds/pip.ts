@@ -84,11 +84,13 @@ export async function resolvePip(
   const newest = cudaOfLock({ pip: pins });
   if (cuda !== undefined && newest !== undefined && newest > Number(cuda)) {
     workspace.note(`the newest packages need CUDA ${newest}; looking for releases for CUDA ${cuda}, which \`environment.cuda\` can change`);
-    pins = await plan('cuda-constraints.txt', [...pipConstraints, ...cudaConstraints(cuda)]).catch((error: unknown) => {
+    const older = await plan('cuda-constraints.txt', [...pipConstraints, ...cudaConstraints(cuda)]).catch((error: unknown) => {
       if (!(error instanceof BuildFailure) || error.isMachineFault) throw error;
-      workspace.note(`warning: there are none, so the job will run only on machines with a driver for CUDA ${newest}`);
-      return pins;
+      return [];
     });
+    // The resolver may have gone back to a release without any CUDA.
+    if (cudaOfLock({ pip: older }) !== undefined) pins = older;
+    else workspace.note(`warning: there are none, so the job will run only on machines with a driver for CUDA ${newest}`);
   }
   if (pins.length === 0) return [];
   const compile = ['compile', '--quiet', '--no-deps', '--generate-hashes', '--no-header', '--no-annotate'];

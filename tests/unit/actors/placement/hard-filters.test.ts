@@ -107,6 +107,7 @@ describe('hard placement filters', () => {
     });
     const demand = demandOf({ ...spec, environmentBuild: { environment: 'e', job: 'j', cuda } });
     expect(reputationBlock(node('a', { gpus: [{ ...GPU, driver }] }), demand, undefined, 0)).toBe(reason);
+    expect(reputationBlock(node('a', { gpus: [{ ...GPU, backend: 'vulkan' }] }), demand, undefined, 0)).toBe('backend');
   });
 
   it('exclude an overheated machine until it has cooled down', () => {
