@@ -83,7 +83,7 @@ export class LocalControl {
     this.#awake = new KeepAwake({ inhibit: inhibitorOf(platform, systemRoot), platform, now: () => host.clock.now(), log });
   }
 
-  /** Whether running work takes more disk space than the machine's limit allows, although nothing else is cached. */
+  /** Whether this command must end, because running work exceeds the limit although nothing else is cached. */
   readonly isOverDiskLimit = (writtenBytes: number): boolean =>
     this.#excess.mustEnd(writtenBytes, this.#exceededBytes === this.caches.limitBytes, this.#options.host.clock.now());
 
