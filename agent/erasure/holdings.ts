@@ -12,6 +12,9 @@ export const UNKNOWN_TERMS: DataTerms = { scope: UNKNOWN_SCOPE, cacheSeconds: DE
 /** The start of an environment's entry. */
 export const ENVIRONMENT = 'environments/';
 
+/** A holding with more entries is not rewritten for each new one, but only by the regular `save`. */
+const MAX_EAGER_ENTRIES = 256;
+
 const Saved = z.object({
   /** `job`: its cache entries and votes. `unknown`: an entry of no known job. */
   kind: z.enum(['job', 'unknown']),
@@ -43,6 +46,10 @@ export class Holdings {
   readonly #folder: string;
   readonly #now: () => number;
   readonly #all = new Map<string, Holding>();
+  /** The entries of each use that has not ended. */
+  readonly #used = new Set<readonly string[]>();
+  /** While `forgetEvicted` runs: the bundles that no attempt has used since it began. */
+  #idle = new Set<string>();
   readonly #unsaved = new Set<Holding>();
   /** Files are written and removed one at a time. */
   #last: Promise<void> = Promise.resolve();
@@ -87,13 +94,27 @@ export class Holdings {
     const holding = this.#hold(job, terms, entries);
     const { promise, resolve } = Promise.withResolvers<void>();
     holding.uses.add(promise);
+    this.#used.add(entries);
+    for (const entry of entries) this.#idle.delete(entry);
     return (cleanUp) =>
       void cleanUp()
         .catch(() => holding.leftovers.add(cleanUp))
         .then(() => {
           this.#touch(holding).uses.delete(promise);
+          this.#used.delete(entries);
           resolve();
         });
+  }
+
+  /** Drops the bundles that their cache has evicted, because each shard of a long job may have its own. Returns what `list` returns. */
+  async forgetEvicted(list: () => Promise<ReadonlySet<string>>): Promise<ReadonlySet<string>> {
+    const jobs = this.all().filter(({ kind }) => kind === 'job');
+    const idle = (this.#idle = new Set(jobs.flatMap(({ entries }) => entries.filter((entry) => entry.startsWith('bundles/')))));
+    for (const entries of this.#used) for (const entry of entries) idle.delete(entry);
+    const stored = await list();
+    for (const holding of jobs) holding.entries = holding.entries.filter((entry) => stored.has(entry) || !idle.has(entry));
+    idle.clear();
+    return stored;
   }
 
   /** Writes the holdings that have changed. Never rejects: one that cannot be written is tried again at the next call. */
@@ -125,7 +146,7 @@ export class Holdings {
     const added = entries.filter((entry) => !holding.entries.includes(entry));
     holding.entries.push(...added);
     holding.terms = terms;
-    if (isNew || added.length > 0) void this.save();
+    if (isNew || (added.length > 0 && holding.entries.length <= MAX_EAGER_ENTRIES)) void this.save();
     return holding;
   }
 

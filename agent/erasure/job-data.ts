@@ -88,7 +88,7 @@ export class JobData {
   expire(): Promise<void> {
     return this.#inTurn(async () => {
       const { now, journal } = this.#options;
-      const stored = new Set((await this.#entries()).map(({ name }) => name));
+      const stored = await this.holdings.forgetEvicted(async () => new Set((await this.#entries()).map(({ name }) => name)));
       const inUse = new Set(this.holdings.all().flatMap(({ uses, entries }) => (uses.size > 0 ? entries : [])));
       const voting = new Set(journal.pending().map(({ job }) => job));
       const isOver = ({ id, kind, terms, usedAt, entries }: Holding): boolean => {

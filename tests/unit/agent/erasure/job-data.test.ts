@@ -51,6 +51,16 @@ async function machine() {
 }
 
 describe('job data', () => {
+  it('forgets the evicted bundles of finished shards, and not one that is still being fetched', async () => {
+    const { data, use } = await (await machine()).start();
+    const withBundle = (sha256: string) => use(A, 'm', { process: { argv: ['x'], bundles: [{ body: { sha256, size: 1 } }] } } as never);
+    withBundle('evicted')(done);
+    withBundle('fetching');
+    await expect.poll(() => data.holdings.all()[0]?.uses.size).toBe(1);
+    await data.expire();
+    expect(data.holdings.all().map(({ entries }) => entries)).toEqual([['bundles/fetching-1']]);
+  });
+
   it('leaves no byte of a job’s votes, whether pending, acknowledged, refused or half written', async () => {
     const { folder, start, journalText } = await machine();
     const first = await start();
