@@ -108,6 +108,6 @@ it('the documented backup restores jobs, secrets, devices and the pin into an em
   await shell(restore, { DATA: restored });
   await grid.joinCoordinator({ folder: 'restored', port: new URL(grid.url).port });
   await untilPresent(grid, [device]);
-  expect(await shell('corpgrid logs old')).toContain('result');
+  expect(await shell('corpgrid logs old --stdout')).toContain('result');
   expect(await shell(`corpgrid run --secret TOKEN --no-workdir -- sh -c 'echo \${#TOKEN}'`)).toBe('13\n');
 });

@@ -86,9 +86,9 @@ it.each([
     'cuda.yaml': JSON.stringify({ version: 1, name: 'cuda', workdir: false, run, environment: { pip: [requirement], cuda: 12 } }),
   });
   const { id } = JSON.parse(await test.output('submit', 'cuda.yaml', '--json'));
-  expect(await test.output('logs', id)).toMatch(installed);
+  expect(await test.output('logs', id, '--stdout')).toMatch(installed);
   const { environment } = JSON.parse(await test.output('jobs', id, '--json'));
-  expect(Object.values(await test.corpgrid('logs', environment.build)).join()).toContain(note);
+  expect(Object.values(await test.corpgrid('logs', environment.build, '--stderr')).join()).toContain(note);
 });
 
 it('a wrong hash fails the build', async () => {
