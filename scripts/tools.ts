@@ -22,6 +22,7 @@ const machines = (name: string): string => `tests/integration/machines/${name}.s
 const builds = (name: string): string => `tests/integration/builds/${name}.slow.test.ts`;
 const python = (name: string): string => `tests/integration/python/${name}.slow.test.ts`;
 const BUILDS = ['conda', 'packages', 'images', 'pypi'].map(builds);
+const PYTHON_EXECUTOR = 'tests/integration/python/executor.slow.test.ts';
 const platforms = (name: string): string => `tests/integration/platforms/${name}.slow.test.ts`;
 const HUB_FILE = `${process.env['HF_ENDPOINT'] || 'https://huggingface.co'}/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/config.json`;
 const filesThatMatch = (text: RegExp): string[] =>
@@ -85,7 +86,7 @@ const TOOLS: readonly Tool[] = [
     command: 'micromamba',
     args: ['--version'],
     without: 'builds of environments, whose tools come from conda-forge',
-    files: ['tests/unit/agent/builds/image.slow.test.ts', 'tests/integration/builds/image-job.test.ts', ...BUILDS],
+    files: ['tests/unit/agent/builds/image.slow.test.ts', 'tests/integration/builds/image-job.test.ts', ...BUILDS, PYTHON_EXECUTOR],
   },
   {
     name: 'docker-registry',

@@ -1,0 +1,88 @@
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { globSync, mkdirSync } from 'node:fs';
+import path from 'node:path';
+import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
+
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
+import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
+import { childrenOf, commandLineOf } from '#tests/support/process-list.ts';
+
+import { PYTHON_CLIENT, pythonWith, runPytest } from '../../../scripts/python.ts';
+
+/** The Python executor on a grid whose only device is not trusted. The tests themselves are in sdk/python/tests/slow. */
+
+let grid: Grid;
+let agent: AgentProcess;
+
+async function startAgent(): Promise<void> {
+  agent = await grid.startAgent('desktop', { slots: 5 });
+  await untilPresent(grid, [agent.device]);
+}
+
+beforeAll(async () => {
+  grid = await startGrid();
+  await startAgent();
+  await grid.client.put(`/api/builders/${agent.device}`, {});
+});
+afterAll(() => grid.end());
+
+const login = (): Record<string, string> => ({ CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey });
+
+async function expectToPass(file: string, atLeast: number, env: Record<string, string> = {}): Promise<void> {
+  const { output, passed, ...others } = await runPytest([`tests/slow/${file}`], { ...login(), ...env });
+  expect(others, output).toEqual({ failed: 0, skipped: 0 });
+  expect(passed).toBeGreaterThanOrEqual(atLeast);
+}
+
+it('the Python executor delivers results, errors and output, and unpickles nothing from an untrusted device', async () => {
+  await expectToPass('test_executor.py', 17);
+});
+
+it('the Python executor passes CPython’s tests of the Executor interface', async () => {
+  const cwd = path.join(grid.folder, 'cpython');
+  mkdirSync(cwd);
+  execFileSync('sh', ['-c', 'apt-get download -qq libpython3.11-testsuite && dpkg -x ./*.deb .'], { cwd, stdio: 'pipe' });
+  const [file = 'missing'] = globSync('usr/lib/*/test/test_concurrent_futures.py', { cwd });
+  await expectToPass('test_cpython.py', 18, { CORPGRID_CPYTHON_TESTS: path.join(cwd, file) });
+});
+
+it('scikit-learn, Dask and a notebook compute with the Python executor', async () => {
+  await expectToPass('test_libraries.py', 4);
+});
+
+/** The Python processes below this one, without the sandboxes that have the same words in their command lines. */
+function workersBelow(parent: number): number[] {
+  return childrenOf(parent).flatMap((child) =>
+    /^\S*python\S* -m corpgrid\._worker/.test(commandLineOf(child)) ? [child] : workersBelow(child),
+  );
+}
+
+it('a Python map loses no result and delivers none twice when workers, the agent and the coordinator are killed', async () => {
+  const env = { ...process.env, ...login(), PYTHONPATH: path.join(PYTHON_CLIENT, 'src') };
+  const client = spawn(pythonWith('dev'), ['tests/slow/map_through_faults.py'], { cwd: PYTHON_CLIENT, env });
+  onTestFinished(() => void client.kill('SIGKILL'));
+  const [errors, exited] = [text(client.stderr), once(client, 'exit')];
+  const lines = createInterface(client.stdout)[Symbol.asyncIterator]();
+  const nextLine = async (): Promise<string> => (await lines.next()).value ?? errors;
+
+  async function during(fault: () => Promise<void> | void): Promise<void> {
+    client.stdin.write('\n');
+    expect(await nextLine()).toBe('running');
+    await fault();
+    expect(await nextLine()).toBe('{1}');
+  }
+
+  await during(() => {
+    const workers = workersBelow(agent.pid);
+    expect(workers).not.toEqual([]);
+    for (const worker of workers) process.kill(worker, 'SIGKILL');
+  });
+  await during(() => agent.kill().then(startAgent));
+  await during(() => grid.coordinator.kill().then(() => grid.restartCoordinator()));
+  client.stdin.end();
+  expect(await exited).toEqual([0, null]);
+});
