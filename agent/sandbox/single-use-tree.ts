@@ -1,12 +1,23 @@
+import type { ChildProcess } from 'node:child_process';
 import { constants, existsSync } from 'node:fs';
 import { chmod, copyFile, mkdir, mkdtemp, realpath, rm, symlink, utimes } from 'node:fs/promises';
 import path from 'node:path';
-import type { Readable } from 'node:stream';
+import type { Duplex, Readable } from 'node:stream';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
-import { type CommandEnd, FILE_TIME, type ProcessTree, type TreeCommand, type TreeOptions, type WorkEntry } from './process-tree.ts';
+import {
+  type CommandEnd,
+  FILE_TIME,
+  type ProcessTree,
+  type TreeCommand,
+  type TreeOptions,
+  type WorkEntry,
+  type WorkerChannel,
+} from './process-tree.ts';
+import { fileProvider, linkOrCopy } from './provided-files.ts';
 
 /**
  * A process tree for systems without mounts. Its command sees the real paths of a new folder, and the sandbox grants access to them. It runs
@@ -24,6 +35,8 @@ export interface TreeFolders {
 export interface RunningCommand extends Pick<ProcessTree, 'sample' | 'openFiles' | 'signalHandlers' | 'isFrozen' | 'kill'> {
   /** Resolves when no process is left and all output is delivered. Never rejects. */
   readonly ended: Promise<CommandEnd>;
+  /** With `TreeOptions.hasChannel`, if the command could be started. */
+  readonly pipes?: Pick<WorkerChannel, 'requests' | 'replies'> | undefined;
   setFrozen(isFrozen: boolean): void;
 }
 
@@ -42,8 +55,10 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   const checkpoint = options.checkpointFolder === undefined ? undefined : await realpath(options.checkpointFolder);
   const root = await realpath(await mkdtemp(path.join(options.parentFolder, 'sandbox-')));
   const folders = { root, work: path.join(root, 'work'), tmp: path.join(root, 'tmp'), checkpoint };
+  const given = path.join(root, 'in');
+  const readable = options.hasChannel === true ? [given] : [];
   try {
-    for (const folder of [folders.work, folders.tmp]) await mkdir(folder);
+    for (const folder of [folders.work, folders.tmp, ...readable]) await mkdir(folder);
   } catch (error) {
     await removeTree(root);
     throw error;
@@ -51,6 +66,8 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   let running: RunningCommand | undefined;
   let finished: Promise<unknown> = Promise.resolve();
   let isKilled = false;
+  // On Windows a hard link would not inherit the container's access to the folder.
+  const provide = fileProvider(given, system.linksLayers ? linkOrCopy : copyFile);
 
   async function run(command: TreeCommand): Promise<CommandEnd> {
     // A command's own entry replaces a shared one at the same path.
@@ -63,7 +80,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       await create(path.join(folders.work, entry.path), entry, isLinked);
     }
     // The system libraries of macOS exist only in dyld's cache.
-    const reads = [...linked, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
+    const reads = [...linked, ...readable, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
     running = await system.start(folders, command, reads);
     if (isKilled) running.kill();
     return running.ended;
@@ -79,7 +96,17 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     environment: system.environment(folders),
     checkpointPath: checkpoint ?? '',
     isReusable: false,
-    channel: undefined,
+    get channel() {
+      // Output that was written before a reply is readable by then, and is relayed within two turns of the event loop.
+      const drainOutput = (): Promise<void> => nextTurn().then(() => nextTurn());
+      return (
+        running?.pipes && {
+          ...running.pipes,
+          provide: (files: ReadonlyMap<string, string>) => provide(files).then(() => given),
+          drainOutput,
+        }
+      );
+    },
     run(command) {
       const end = run(command);
       finished = end.catch(() => undefined);
@@ -116,6 +143,13 @@ async function create(target: string, entry: WorkEntry, isLinked: boolean): Prom
   await copyFile(source, target, constants.COPYFILE_FICLONE);
   await chmod(target, entry.executable ? 0o755 : 0o644);
   await utimes(target, FILE_TIME, FILE_TIME);
+}
+
+/** @param first the child's descriptor for requests. That for replies is the next one */
+export function workerPipes(child: ChildProcess, first: number): NonNullable<RunningCommand['pipes']> {
+  const pipeAt = (descriptor: number): Duplex => (child.stdio.at(descriptor) as Duplex).on('error', () => undefined);
+  // The child's `close` waits for the end of each pipe, which only a reader sees.
+  return { requests: pipeAt(first).resume(), replies: pipeAt(first + 1) };
 }
 
 /** Passes a stream of the command on until it ends or is destroyed. */

@@ -6,10 +6,10 @@ import path from 'node:path';
 import { WIN } from '#runtime/os/windows/declarations.ts';
 
 import type { CommandEnd, CommandExit, TreeCommand, TreeOptions } from '../process-tree.ts';
-import { relayOutput, type RunningCommand, type TreeFolders } from '../single-use-tree.ts';
+import { relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
 import type { JobUsage } from './job-process.ts';
 import { launch, type LaunchTools } from './launch.ts';
-import type { LaunchReport } from './serve-launch.ts';
+import { type LaunchReport, LINK } from './serve-launch.ts';
 
 /** Runs a command in an AppContainer. Windows has no signals and cannot suspend a process tree. */
 
@@ -63,7 +63,7 @@ export function endOf(last: LaunchReport | undefined, { peakBytes, exceeded }: J
 
 export async function startCommand(
   tools: LaunchTools,
-  { memoryBytes, tasks }: TreeOptions,
+  { memoryBytes, tasks, hasChannel = false }: TreeOptions,
   { work, tmp, checkpoint }: TreeFolders,
   command: TreeCommand,
   reads: readonly string[],
@@ -80,12 +80,13 @@ export async function startCommand(
   const file = findExecutable(name, work, command.env);
   if (file === undefined) return { ...handle, kill: () => undefined, ended: Promise.resolve({ ...NOT_STARTED, exceeded: null }) };
 
+  const descriptors = hasChannel ? [LINK + 1, LINK + 2] : undefined;
   let last: LaunchReport | undefined;
   const stdin = await open(command.stdinPath);
   try {
     const { child, closed } = launch(tools, {
       // The console is one more process.
-      plan: { argv: [file, ...args], cwd: work, environment: command.env, memoryBytes, processes: tasks + 1 },
+      plan: { argv: [file, ...args], cwd: work, environment: command.env, memoryBytes, processes: tasks + 1, descriptors },
       grants: { reads, writes: [work, tmp, ...(checkpoint === undefined ? [] : [checkpoint])] },
       stdin: stdin.fd,
       receive(report) {
@@ -96,7 +97,8 @@ export async function startCommand(
     });
     if (child.pid === undefined) await once(child, 'spawn');
     const relayed = [relayOutput(command, 'stdout', child.stdout), relayOutput(command, 'stderr', child.stderr)];
-    return { ...handle, kill: () => void child.kill(), ended: Promise.all([closed, ...relayed]).then(() => endOf(last, usage)) };
+    const pipes = hasChannel ? workerPipes(child, LINK + 1) : undefined;
+    return { ...handle, pipes, kill: () => void child.kill(), ended: Promise.all([closed, ...relayed]).then(() => endOf(last, usage)) };
   } finally {
     // Not awaited: the caller must have the handle before the command is reported as started.
     stdin.close().catch(() => undefined);

@@ -2,6 +2,7 @@ import { WIN } from '#runtime/os/windows/declarations.ts';
 import { encodeStruct, mustCall, mustOpen, type Pointer, type StructName, wideString, type Win32 } from '#runtime/os/windows/win32.ts';
 
 import { commandLineOf, environmentBlockOf } from './command-line.ts';
+import { encodeDescriptors, inheritedDescriptors } from './descriptors.ts';
 
 /** Runs a program in a new Job Object, with the standard streams of this process. The job ends with this process, whose handles it keeps. */
 
@@ -14,6 +15,8 @@ export interface JobPlan {
   readonly memoryBytes: number;
   /** With 1, the program has no console and can start no process. */
   readonly processes: number;
+  /** Descriptors of this process that the program gets as 3, 4 and so on. */
+  readonly descriptors?: readonly number[] | undefined;
 }
 
 export interface JobUsage {
@@ -113,14 +116,21 @@ function handleList(handles: readonly bigint[]): Buffer {
   return Buffer.from(BigUint64Array.from(handles).buffer);
 }
 
-/** Returns the handle of the process. It inherits the three standard handles and no other. */
-function createProcess(win32: Win32, { argv, cwd, environment, processes }: JobPlan, given: readonly Attribute[]): Pointer {
+function nativeCopy({ koffi }: Win32, bytes: Buffer): bigint {
+  const copy = koffi.alloc('uint8_t', bytes.length) as bigint;
+  koffi.encode(copy, 'uint8_t', [...bytes], bytes.length);
+  return copy;
+}
+
+/** Returns the handle of the process. It inherits the three standard handles, those of `descriptors`, and no other. */
+function createProcess(win32: Win32, { argv, cwd, environment, processes, descriptors }: JobPlan, given: readonly Attribute[]): Pointer {
   const { koffi } = win32;
-  const handles = [WIN.STD_INPUT_HANDLE, WIN.STD_OUTPUT_HANDLE, WIN.STD_ERROR_HANDLE].map((which) => {
-    const handle = mustOpen(win32, 'GetStdHandle', which);
-    mustCall(win32, 'SetHandleInformation', handle, WIN.HANDLE_FLAG_INHERIT, WIN.HANDLE_FLAG_INHERIT);
-    return handle;
-  });
+  const handles = [WIN.STD_INPUT_HANDLE, WIN.STD_OUTPUT_HANDLE, WIN.STD_ERROR_HANDLE].map((which) =>
+    mustOpen(win32, 'GetStdHandle', which),
+  );
+  const passed = descriptors === undefined ? [] : inheritedDescriptors(win32).filter((_, n) => n <= 2 || descriptors.includes(n));
+  handles.push(...passed.map(({ handle }) => handle));
+  for (const handle of handles) mustCall(win32, 'SetHandleInformation', handle, WIN.HANDLE_FLAG_INHERIT, WIN.HANDLE_FLAG_INHERIT);
   const attributes: Attribute[] = [...given, [WIN.PROC_THREAD_ATTRIBUTE_HANDLE_LIST, handleList([...new Set(handles)])]];
 
   // The list keeps pointers to the values, so both are outside the JavaScript heap. The first call only reports the size.
@@ -129,14 +139,14 @@ function createProcess(win32: Win32, { argv, cwd, environment, processes }: JobP
   const list = koffi.alloc('uint8_t', Number(size[0])) as bigint;
   mustCall(win32, 'InitializeProcThreadAttributeList', list, attributes.length, 0, size);
   for (const [attribute, value] of attributes) {
-    const copy = koffi.alloc('uint8_t', value.length) as bigint;
-    koffi.encode(copy, 'uint8_t', [...value], value.length);
-    mustCall(win32, 'UpdateProcThreadAttribute', list, 0, attribute, copy, value.length, null, null);
+    mustCall(win32, 'UpdateProcThreadAttribute', list, 0, attribute, nativeCopy(win32, value), value.length, null, null);
   }
+  const block = encodeDescriptors(passed);
+  const reserved = passed.length === 0 ? {} : { cbReserved2: block.length, lpReserved2: nativeCopy(win32, block) };
 
   const [hStdInput, hStdOutput, hStdError] = handles;
   const startup = encodeStruct(win32, 'STARTUPINFOEXW', {
-    StartupInfo: { cb: koffi.sizeof('STARTUPINFOEXW'), dwFlags: WIN.STARTF_USESTDHANDLES, hStdInput, hStdOutput, hStdError },
+    StartupInfo: { cb: koffi.sizeof('STARTUPINFOEXW'), dwFlags: WIN.STARTF_USESTDHANDLES, hStdInput, hStdOutput, hStdError, ...reserved },
     lpAttributeList: list,
   });
   // A console is a process of its own. Without a hidden one, each child of a command would open a window.

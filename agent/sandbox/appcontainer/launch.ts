@@ -34,7 +34,7 @@ export interface Launched {
 export function launch({ containers, launcher }: LaunchTools, { plan, grants, stdin, receive }: Launch): Launched {
   const child = spawn(process.execPath, ['--no-warnings', launcher], {
     env: {},
-    stdio: [stdin, 'pipe', 'pipe', 'pipe'],
+    stdio: [stdin, 'pipe', 'pipe', 'pipe', ...(plan.descriptors ?? []).map(() => 'pipe' as const)],
     windowsHide: true,
   });
   if (child.pid === undefined) return { child, closed: Promise.resolve() };

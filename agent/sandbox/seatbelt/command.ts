@@ -11,7 +11,7 @@ import { lowerPriority } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
 import type { CommandEnd, TreeCommand, TreeOptions, TreeUsage } from '../process-tree.ts';
-import { relayOutput, type RunningCommand, type TreeFolders } from '../single-use-tree.ts';
+import { relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
 import { runAtAgentDeath } from './guard.ts';
 import type { LibSystem } from './libsystem.ts';
 import { killMembers, markersOf, membersOf, signalAll } from './members.ts';
@@ -39,15 +39,19 @@ const sum = (numbers: readonly number[]): number => numbers.reduce((total, each)
 
 /**
  * What the shell runs inside the sandbox. The job's variables are set here, so that they affect no program outside and appear in no command
- * line. A byte on descriptor 3 tells the agent that the sandbox has started.
+ * line. A byte on descriptor 3 tells the agent that the sandbox has started. A worker's pipes arrive as 4 and 5.
  */
-export function startScript({ argv, env, maxFileBytes }: Pick<TreeCommand, 'argv' | 'env' | 'maxFileBytes'>, processes: number): string {
+export function startScript(
+  { argv, env, maxFileBytes }: Pick<TreeCommand, 'argv' | 'env' | 'maxFileBytes'>,
+  processes: number,
+  hasChannel = false,
+): string {
   // Shells count in blocks of 512 or 1024 bytes. A limit above the hard limit is refused, and the lower one stays.
   const limits = { c: 0, f: Math.ceil(maxFileBytes / 512), n: MAX_OPEN_FILES, u: processes };
   return [
     ...Object.entries(limits).map(([option, value]) => `ulimit -${option} ${value} 2>/dev/null`),
     'printf s >&3',
-    'exec 3>&-',
+    hasChannel ? 'exec 3<&4 4>&5 5>&-' : 'exec 3>&-',
     ...Object.entries(env).map(([name, value]) => `export ${quote(`${name}=${value}`)}`),
     `exec ${argv.map(quote).join(' ')}\n`,
   ].join('\n');
@@ -61,7 +65,7 @@ export async function startCommand(
   reads: readonly string[],
 ): Promise<RunningCommand> {
   const { readable: script, unreadable } = markersOf(folders.root);
-  await writeFile(script, startScript(command, tools.system.listPids().length + options.tasks + SPARE_PROCESSES));
+  await writeFile(script, startScript(command, tools.system.listPids().length + options.tasks + SPARE_PROCESSES, options.hasChannel));
   await writeFile(unreadable, '');
   const sandbox = sandboxArguments({
     reads: [script, ...(await Promise.all(reads.map((file) => realpath(file))))],
@@ -73,7 +77,7 @@ export async function startCommand(
     const child = spawn(tools.sandboxExec, [...sandbox, '/bin/sh', script], {
       env: {},
       cwd: folders.work,
-      stdio: [stdin.fd, 'pipe', 'pipe', 'pipe'],
+      stdio: [stdin.fd, 'pipe', 'pipe', 'pipe', ...(options.hasChannel === true ? (['pipe', 'pipe'] as const) : [])],
       detached: true,
     });
     if (child.pid === undefined) await once(child, 'spawn');
@@ -152,6 +156,7 @@ function watch(
 
   return {
     ended: run(),
+    pipes: limits.hasChannel === true ? workerPipes(child, 4) : undefined,
     async sample() {
       if (isFrozen) stopAll();
       return usage();

@@ -118,6 +118,7 @@ export const FUNCTIONS = {
     GetLastError: ['DWORD', 'void'],
     CloseHandle: ['BOOL', 'HANDLE'],
     LocalFree: ['PVOID', 'PVOID'],
+    GetStartupInfoW: ['void', 'LPSTARTUPINFOW'],
     GetStdHandle: ['HANDLE', 'DWORD'],
     SetHandleInformation: ['BOOL', 'HANDLE, DWORD, DWORD'],
     CreateJobObjectW: ['HANDLE', 'LPSECURITY_ATTRIBUTES, LPCWSTR'],

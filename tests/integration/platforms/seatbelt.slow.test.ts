@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import type { RunningProcess } from '#agent/drivers/driver.ts';
+import type { RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import { openLibSystem } from '#agent/sandbox/seatbelt/libsystem.ts';
 import { createSeatbelt } from '#agent/sandbox/seatbelt/seatbelt.ts';
 import { testMemoryLimit, testTree } from '#agent/sandbox/self-test.ts';
@@ -14,6 +14,7 @@ import { realHost } from '#runtime/host.ts';
 import { commandDriver, processesWith, uniqueSeconds } from '#tests/support/command-driver.ts';
 import { compileLibSystem, writeSandboxExec } from '#tests/support/platforms/seatbelt-doubles.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
+import { scriptedWorker } from '#tests/support/scripted-worker.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -37,6 +38,16 @@ describe('a command under Seatbelt', () => {
     ];
     const argv = ['/bin/sh', '-c', 'bin/own.sh; printf "%s|%s" "$1" "$TEXT"; test "$PWD/../tmp" -ef "$TMPDIR"', 'sh', text];
     expect(await outputOf({ run: argv, input: 'in', process: { layers, env: { TEXT: text } } })).toBe(`in!${text}|${text}`);
+  });
+
+  it('serves several shards as a persistent worker, with their files and logs', async () => {
+    const seat: WorkerSeat = { worker: null };
+    onTestFinished(() => seat.worker?.close());
+    const layers = [writeLayer(folder, { own: 'file' }, { isOwn: true })];
+    const worker = { run: scriptedWorker(), process: { layers, worker: { index: 0, values: {}, startSeconds: 50, seat } } };
+    expect(await run({ ...worker, input: '$header =~ /"own":"(.*?)"/; `cat $1`' })).toMatchObject({ output: 'file' });
+    expect(await run({ ...worker, input: 'print "log"; $served' })).toMatchObject({ output: '2', stdout: 'log' });
+    expect(await reasonOf({ ...worker, input: 'mark(4); exit 3' })).toMatch(/^worker failed at item 4: .*exit code 3/);
   });
 
   it('delivers a large output completely, and its files to the collector', async () => {

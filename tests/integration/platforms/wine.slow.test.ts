@@ -76,6 +76,10 @@ it('a command runs in its working directory with its input', () => {
   expect(results['missing']).toMatchObject({ kind: 'exit', startError: 'ENOENT' });
 });
 
+it('a persistent worker has its two descriptors, and the files that it is given', () => {
+  expect(results['worker']).toMatchObject({ kind: 'exit', code: 0, reply: 'one\ntwo' });
+});
+
 it('the self-test notices that a job without a container confines nothing, and that the job finds a detached process', () => {
   for (const probe of ['processProbe', 'treeProbe']) {
     expect(results[probe]).toEqual(

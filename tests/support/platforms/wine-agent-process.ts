@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { devNull, tmpdir } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
@@ -65,6 +65,24 @@ async function runCommand(argv: string[]): Promise<unknown> {
   return { ...end, printed: printed.trim() };
 }
 
+/** A worker that replies with the contents of the file that its request names. */
+async function runWorker(): Promise<unknown> {
+  const options = { scheduler: realHost().scheduler, parentFolder: folder, memoryBytes: 2 ** 30, tasks: 16, entries: [], hasChannel: true };
+  const tree = await sandbox.openTree(options);
+  const source = path.join(folder, 'provided');
+  writeFileSync(source, 'one\ntwo');
+  const script = 'b = Buffer.alloc(999); fs.writeSync(4, fs.readFileSync(b.toString("utf8", 0, fs.readSync(3, b))))';
+  let reply: Promise<string> | undefined;
+  function started(): void {
+    reply = tree.channel && text(tree.channel.replies);
+    void tree.channel?.provide(new Map([['file', source]])).then((at) => tree.channel?.requests.write(path.join(at, 'file')));
+  }
+  const command = { argv: [process.execPath, '-e', script], env: tree.environment, entries: [], stdinPath: devNull, maxFileBytes: 1 };
+  const end = await tree.run({ ...command, started, output: () => undefined });
+  await tree.close();
+  return { ...end, reply: await reply };
+}
+
 const CASES: Record<string, () => unknown> = {
   async grants() {
     const [file, readable, writable] = ['file', 'readable', 'writable'].map((name) => path.join(folder, name)) as [string, string, string];
@@ -90,6 +108,7 @@ const CASES: Record<string, () => unknown> = {
   },
   command: () => runCommand(['cmd', '/d', '/c', 'echo ok>file && type file && exit 5']),
   input: () => runCommand([process.execPath, '-p', 'fs.readFileSync(0, "utf8")']),
+  worker: runWorker,
   missing: () => runCommand(['no-such-program']),
   processProbe: () => testProcess(sandbox),
   treeProbe: () => testTree(sandbox),
