@@ -32,6 +32,8 @@ export class PlacementState extends Fleet {
   readonly #provisional: Provisional[] = [];
   /** Jobs that the last placement found no capacity for. */
   readonly #unplaced = new Set<string>();
+  /** For jobs with persistent workers: the machines that got an attempt. */
+  readonly #workers = new WeakMap<OpenJob, WeakSet<FleetNode>>();
   #coresPerGpu = 8;
   /** While demand exceeds capacity: the machines that are being filled, by `fillingOf`. */
   #filling: Map<string, FleetNode> | null = null;
@@ -304,6 +306,7 @@ export class PlacementState extends Fleet {
       credibility: this.reputations.credibility(node, demand),
       coresPerGpu: this.#coresPerGpu,
       environment,
+      hasWorker: this.#workers.get(job)?.has(node) === true,
     });
     const isNew = candidate.barred.length === 0 && candidate.again !== true;
     for (let n = 0; n < candidate.wanted; n++) {
@@ -315,6 +318,7 @@ export class PlacementState extends Fleet {
       if (node === undefined) return;
       if (place !== null) this.#filling?.set(place, node);
       addAttempt(request, node);
+      if (demand.hasWorker === true) this.#workers.set(job, (this.#workers.get(job) ?? new WeakSet()).add(node));
       const claim = charge(node, job.demand);
       node.freeSlots -= 1;
       this.tenants.add(job, 1);

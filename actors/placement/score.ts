@@ -9,6 +9,8 @@ export interface Preferences {
   readonly coresPerGpu: number;
   /** The cache key of the job's environment, if it has one. */
   readonly environment?: string | undefined;
+  /** The machine has started a persistent worker of the job. */
+  readonly hasWorker?: boolean;
 }
 
 /** The prior that the quorum assumes for a new device. */
@@ -20,6 +22,7 @@ export const NEW_DEVICE_CREDIBILITY = 0.8;
  * | part | weight | why |
  * |---|---|---|
  * | credibility of the device for the app | 4 | a vote of a trusted device needs no second one |
+ * | has a persistent worker of the job | 3 | no second start-up |
  * | near the data (site) | 2 | less data to transfer |
  * | has the job's environment | 2 | no download before the start |
  * | free share of its slots, when no GPU is asked for | 1 | spread: less work is lost with a machine |
@@ -37,6 +40,7 @@ export function score(node: FleetNode, demand: Demand, preferences: Preferences)
   const cool = vitals.celsius === null ? 0.5 : Math.min(1, Math.max(0, (constraints.maxCelsius - vitals.celsius) / 50));
   let value = 4 * preferences.credibility + 2 * near + idle + 0.5 * cool;
   if (preferences.environment !== undefined && vitals.environments?.includes(preferences.environment) === true) value += 2;
+  if (preferences.hasWorker === true) value += 3;
   if (vitals.power === 'mains') value += 0.5;
   if (vitals.owner === 'away' || vitals.owner === 'unwatched') value += 0.5;
   if (gpus === 0) value += node.slots === 0 ? 0 : node.freeSlots / node.slots;

@@ -52,6 +52,18 @@ describe('hard placement filters', () => {
     expect([block({ pip: ['a'] }, false), block(overridden, false), block(overridden, true)]).toEqual([null, 'agentVersion', null]);
   });
 
+  it('keep a job with persistent workers from agents without that feature', () => {
+    const { demand } = job('j', {
+      kind: 'process',
+      module: undefined,
+      run: ['serve'],
+      worker: { startSeconds: 1, idleSeconds: 1 },
+      quorum: 1,
+    });
+    const block = (...features: string[]) => reputationBlock(node('a', { kinds: ['process'], features }), demand, undefined, 0);
+    expect([block('process-tree'), block('process-tree', 'workers')]).toEqual(['agentVersion', null]);
+  });
+
   it('allow commands on macOS and Windows only if the job names them, and native modules never', () => {
     const command = { kind: 'process', module: undefined, run: ['true'] };
     const blocks = (spec: object) =>
