@@ -20,6 +20,7 @@ export const ERRORS = {
   TOO_LARGE: { status: 413, meaning: 'The request exceeds the size limit named in the message.' },
   HASH_MISMATCH: { status: 422, meaning: 'The data does not match its declared SHA-256.' },
   OBJECT_MISSING: { status: 422, meaning: 'The tenant has not uploaded or produced this object, or its stored copy is lost or damaged.' },
+  WORKER_FAILED: { status: 422, meaning: 'A persistent worker could not start, or a call crashed it or exceeded one of its limits.' },
   BUSY: { status: 429, meaning: 'The grid is at capacity or a limit was reached; retry after the given time.' },
   UNREACHABLE: { status: 503, meaning: 'The grid, or a service that this request needs, is unavailable.' },
   DATABASE: { status: 503, meaning: 'PostgreSQL cannot be started or reached; the message says which and what to do.' },

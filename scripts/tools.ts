@@ -21,7 +21,7 @@ const outside = (name: string): string => `tests/integration/outside/${name}.slo
 const machines = (name: string): string => `tests/integration/machines/${name}.slow.test.ts`;
 const builds = (name: string): string => `tests/integration/builds/${name}.slow.test.ts`;
 const python = (name: string): string => `tests/integration/python/${name}.slow.test.ts`;
-const BUILDS = ['conda', 'packages', 'images', 'pypi'].map(builds);
+const BUILDS = ['conda', 'packages', 'images', 'pypi', 'functions'].map(builds);
 const PYTHON_EXECUTOR = 'tests/integration/python/executor.slow.test.ts';
 const platforms = (name: string): string => `tests/integration/platforms/${name}.slow.test.ts`;
 const HUB_FILE = `${process.env['HF_ENDPOINT'] || 'https://huggingface.co'}/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/config.json`;
@@ -37,11 +37,27 @@ const TOOLS: readonly Tool[] = [
     command: 'bwrap',
     args: ['--version'],
     without: 'the sandbox of attempts (tests/unit/agent)',
-    files: ['built-environments.slow', 'commands', 'commands.slow', 'sdk.slow', 'references.slow', 'package.slow']
+    files: [
+      'built-environments.slow',
+      'commands',
+      'commands.slow',
+      'sdk.slow',
+      'workers.slow',
+      'functions.slow',
+      'references.slow',
+      'package.slow',
+    ]
       .map((name) => `tests/integration/${name}.test.ts`)
       .concat(BUILDS),
   },
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
+  {
+    name: 'system-node',
+    command: '/bin/sh',
+    args: ['-c', 'test -x /usr/bin/node || test -x /usr/local/bin/node'],
+    without: '`grid.workers` with the machine’s own Node',
+    files: ['tests/integration/functions.slow.test.ts'],
+  },
   {
     name: 'runtimes',
     command: '/bin/sh',

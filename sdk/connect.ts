@@ -20,6 +20,7 @@ import { type Fleet, fleetOf } from './fleet.ts';
 import type { JobDefinition } from './job-definition.ts';
 import { jobHandle } from './job-handle.ts';
 import type { Job } from './job.ts';
+import type { UntypedModule, Workers, WorkersOptions } from './workers/workers.ts';
 
 /** What neither an option nor its variable gives comes from the credentials that `corpgrid login` or `corpgrid up` has stored. */
 export interface ConnectOptions {
@@ -52,6 +53,16 @@ export interface Client extends Fleet {
   run(job: JobDefinition, options?: RunOptions): Promise<Job>;
   /** The same for the jobs of a job file. Each job comes after those that it needs. */
   runFile(file: string): Promise<Job[]>;
+  /**
+   * Runs the functions of a module on the grid (docs/functions.md). It does not wait for a machine.
+   *
+   * @example
+   * const workers = await grid.workers<typeof import('./square.js')>({ module: './square.js' });
+   * console.log(await workers.run(7));
+   * await workers.close();
+   * @throws GridError BAD_SPEC with the option in `path`, NOT_FOUND, TOO_LARGE
+   */
+  workers<Module = UntypedModule, Name extends string = 'default'>(options: WorkersOptions<Name>): Promise<Workers<Module, Name>>;
   readonly jobs: {
     /** Newest first. `limit` is 100 by default and at most 1,000. */
     list(options?: { readonly limit?: number }): Promise<JobSummary[]>;
@@ -139,6 +150,10 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
         for (const job of packed.slice(handles.length + 1)) job.close();
       }
       return handles;
+    },
+    async workers<Module, Name extends string>(workersOptions: WorkersOptions<Name>) {
+      const { openWorkers } = await import('./workers/open-workers.ts');
+      return (await openWorkers(client, workersOptions)) as unknown as Workers<Module, Name>;
     },
     jobs: {
       list: ({ limit } = {}) => client.jobs(limit),

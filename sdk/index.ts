@@ -23,3 +23,4 @@ export { type Client, connect, type ConnectOptions, type RunOptions } from './co
 export type { JobDefinition } from './job-definition.ts';
 export type { Job, LogChunk, RetryOptions, ShardResult } from './job.ts';
 export { verifyReceipt } from './verify.ts';
+export type { CallOptions, MapOptions, Workers, WorkersOptions } from './workers/workers.ts';

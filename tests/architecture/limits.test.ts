@@ -21,6 +21,7 @@ import { MAX_HOST_PATTERNS } from '#contract/jobs/host-pattern.ts';
 import { MAX_JOB_SECRETS, MAX_MOUNTS } from '#contract/jobs/job-access.ts';
 import { MAX_JOBS } from '#contract/jobs/job-file.ts';
 import { MAX_NEEDS } from '#contract/jobs/job-spec.ts';
+import { MAX_WORKER_HEADER_BYTES } from '#contract/jobs/worker.ts';
 import { MAX_KERNEL_BYTES } from '#contract/jobs/kernel-sources.ts';
 import { MAX_PROGRAM_BYTES } from '#contract/jobs/native-program.ts';
 import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
@@ -90,6 +91,7 @@ const LIMITS = {
   'secrets of a job': MAX_JOB_SECRETS,
   'secrets of a tenant': MAX_TENANT_SECRETS,
   'model file': MODEL_LIMIT,
+  "header of a persistent worker's message": MAX_WORKER_HEADER_BYTES,
   'GGUF header': GGUF_LIMITS.headerBytes,
   'upload to `/v1/files`': FILE_LIMIT,
   'lines of a batch': MAX_BATCH_LINES,

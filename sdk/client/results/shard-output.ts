@@ -17,7 +17,10 @@ export function isAccepted(report: ShardReport): report is AcceptedShard {
 }
 
 /** The bytes of a shard's output. @throws GridError HASH_MISMATCH at their end if they are not the accepted ones */
-export async function* outputBytes({ shard, output, outputBase64 }: AcceptedShard, open: OpenOutput): AsyncGenerator<Uint8Array> {
+export async function* outputBytes(
+  { shard, output, outputBase64 }: Pick<AcceptedShard, 'shard' | 'output'> & { readonly outputBase64?: string | undefined },
+  open: OpenOutput,
+): AsyncGenerator<Uint8Array> {
   const hash = createHash('sha256');
   let size = 0;
   for await (const chunk of outputBase64 === undefined ? await open(shard, output.size) : [Buffer.from(outputBase64, 'base64')]) {

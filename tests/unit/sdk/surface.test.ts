@@ -44,9 +44,9 @@ describe('the exports of the package', () => {
   it('corpgrid', () => {
     expect(Object.keys(client).sort()).toEqual(['GridError', 'connect', 'verifyReceipt']);
     expect(exportsOf('sdk/index.ts').join(' ')).toBe(
-      'Client ConfigureModel ConnectOptions DeviceChange DeviceSummary EnvironmentLock EnvironmentSummary ErasureDetail ErasureSummary ' +
-        'ErrorCode GridError Job JobDefinition JobSummary LogChunk ModelReport ModelSettings PolicyChange PoolSummary Receipt ' +
-        'ReceiptVerdict RetryOptions RunOptions ShardResult TenantSummary connect verifyReceipt',
+      'CallOptions Client ConfigureModel ConnectOptions DeviceChange DeviceSummary EnvironmentLock EnvironmentSummary ErasureDetail ErasureSummary ' +
+        'ErrorCode GridError Job JobDefinition JobSummary LogChunk MapOptions ModelReport ModelSettings PolicyChange PoolSummary Receipt ' +
+        'ReceiptVerdict RetryOptions RunOptions ShardResult TenantSummary Workers WorkersOptions connect verifyReceipt',
     );
   });
 

@@ -1,0 +1,252 @@
+import { MAX_INLINE_INPUT_BYTES } from '#contract/api/open-jobs.ts';
+import { parseWorkerReason } from '#contract/jobs/worker.ts';
+import { MAX_SHARDS } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { GridClient } from '../client/grid-client.ts';
+import { BatchSize } from './batch-size.ts';
+import { printable, readReply, rebuildThrown } from './read-reply.ts';
+import { type ShardOutcome, ShardStream } from './shard-stream.ts';
+import { type Batch, decode, encode } from './values.ts';
+import { type Output, WorkerOutput } from './worker-output.ts';
+
+/**
+ * Packs calls into the shards of an open job, and settles them.
+ *
+ *   a call    queued ──▶ sent ──▶ settled
+ *             sent ──its worker ends at another call──▶ queued
+ *             sent ──its worker ends at this call──▶ suspect, and queued to run alone ──the same again──▶ rejected
+ *   the pool  open ──close──▶ closing ──no call is left──▶ ended        any state ──force, or a failure of the job──▶ ended
+ */
+
+/** The limit of unfinished shards. It doubles while the grid has leased them all, so it follows the size of the grid. */
+const WINDOW = { first: 32, most: 8_192 };
+const TICK_MS = 1_000;
+/** A few waiting calls are spread over this many shards, however quick they are. */
+const MIN_SPREAD = 8;
+const BYTES_PER_CALL = 32;
+/** One machine may be at fault, or its worker was killed. */
+const MAX_START_FAILURES = 3;
+
+export interface Call {
+  readonly name: string;
+  readonly argument: Uint8Array;
+  resolve(value: unknown): void;
+  reject(error: unknown): void;
+  /** Nobody waits for it any more, so it is not sent. */
+  isAbandoned?: boolean;
+  isSuspect?: boolean;
+}
+
+export interface PoolOptions {
+  readonly client: GridClient;
+  readonly firstJob: string;
+  /** Submits another job with the same spec, and returns its id. */
+  readonly submitAgain: () => Promise<string>;
+  readonly output: Output;
+  readonly shardsPerJob?: number;
+}
+
+export class CallPool {
+  readonly #options: PoolOptions;
+  readonly #sizes = new Map<string, BatchSize>();
+  /** Calls that were sent before go first, because a map waits for its oldest call. */
+  #queued: Call[] = [];
+  #again: Call[] = [];
+  readonly #sent = new Set<readonly Call[]>();
+  #job: { readonly stream: ShardStream; readonly log: WorkerOutput };
+  #window = WINDOW.first;
+  #startFailures = 0;
+  #lastWait = '';
+  #isFlushPlanned = false;
+  #isChangingJob = false;
+  #ticker: NodeJS.Timeout | undefined;
+  #closing: Promise<void> | undefined;
+  #onDrained: (() => void) | undefined;
+  /** Set when the pool has ended early. */
+  #failure: { readonly error: unknown; readonly cancelled: Promise<void> } | undefined;
+
+  constructor(options: PoolOptions) {
+    this.#options = options;
+    this.#job = this.#follow(options.firstJob);
+  }
+
+  get jobId(): string {
+    return this.#job.stream.id;
+  }
+
+  /** How many calls of this function keep the grid busy. */
+  capacity(name: string): number {
+    return 2 * this.#window * this.#sizeOf(name).calls;
+  }
+
+  /** @throws if the pool takes no more calls */
+  add(call: Call): void {
+    if (this.#failure !== undefined) throw this.#failure.error;
+    if (this.#closing !== undefined) throw closedError();
+    this.#queued.push(call);
+    this.#planFlush();
+  }
+
+  close(force: boolean): Promise<void> {
+    if (force) this.#fail(closedError());
+    return (this.#closing ??= this.#close());
+  }
+
+  async #close(): Promise<void> {
+    if (this.#failure === undefined) {
+      await new Promise<void>((resolve) => {
+        this.#onDrained = resolve;
+        this.#planFlush();
+      });
+    }
+    await (this.#failure?.cancelled ?? this.#closeJob());
+  }
+
+  async #closeJob(): Promise<void> {
+    await Promise.all([this.#job.log.show(), this.#job.stream.close()]);
+  }
+
+  #follow(id: string): { stream: ShardStream; log: WorkerOutput } {
+    const { client, output } = this.#options;
+    const waiting = (text: string): void => {
+      if (text !== this.#lastWait) output('stderr', `corpgrid: ${printable((this.#lastWait = text))}\n`);
+    };
+    return {
+      stream: new ShardStream(client, id, { waiting, failed: (error) => this.#fail(error) }),
+      log: new WorkerOutput(client, id, output),
+    };
+  }
+
+  #sizeOf(name: string): BatchSize {
+    const size = this.#sizes.get(name) ?? new BatchSize();
+    this.#sizes.set(name, size);
+    return size;
+  }
+
+  /** Waits for the other calls of this turn of the event loop. */
+  #planFlush(): void {
+    if (this.#isFlushPlanned) return;
+    this.#isFlushPlanned = true;
+    setImmediate(() => {
+      this.#isFlushPlanned = false;
+      if (this.#failure === undefined && !this.#isChangingJob) this.#flush();
+    });
+  }
+
+  #flush(): void {
+    const { shardsPerJob = MAX_SHARDS } = this.#options;
+    const hasRoom = (): boolean => this.#sent.size < this.#window && this.#job.stream.shards < shardsPerJob;
+    for (const queue of [this.#again, this.#queued]) {
+      const most = Math.ceil(queue.length / MIN_SPREAD);
+      let taken = 0;
+      while (taken < queue.length && hasRoom()) {
+        const end = this.#batchEnd(queue, taken, most);
+        const calls = queue.slice(taken, end).filter(({ isAbandoned }) => isAbandoned !== true);
+        if (calls.length > 0) this.#send(calls);
+        taken = end;
+      }
+      queue.splice(0, taken);
+    }
+    if (this.#sent.size > 0) return void (this.#ticker ??= setInterval(() => void this.#tick(), TICK_MS).unref());
+    clearInterval(this.#ticker);
+    this.#ticker = undefined;
+    if (this.#again.length + this.#queued.length === 0) this.#onDrained?.();
+    else this.#changeJob().catch((error: unknown) => this.#fail(error));
+  }
+
+  /** A batch is as large as its slowest function allows, and its input stays inline unless it has only one call. */
+  #batchEnd(queue: readonly Call[], start: number, most: number): number {
+    let [end, bytes, limit] = [start, BYTES_PER_CALL, most];
+    for (let call = queue[end]; call !== undefined; call = queue[end]) {
+      bytes += call.argument.length + 2 * call.name.length + BYTES_PER_CALL;
+      limit = Math.min(limit, call.isSuspect === true ? 1 : this.#sizeOf(call.name).calls);
+      if (end > start && (end - start >= limit || bytes > MAX_INLINE_INPUT_BYTES)) break;
+      end += 1;
+    }
+    return end;
+  }
+
+  #send(calls: readonly Call[]): void {
+    this.#sent.add(calls);
+    const input = encode(calls.map(({ name, argument }) => [name, argument]) satisfies Batch);
+    this.#job.stream.add(input, (outcome) => void this.#finish(calls, outcome));
+  }
+
+  /** What a call has printed is shown before it settles. */
+  async #finish(calls: readonly Call[], outcome: ShardOutcome): Promise<void> {
+    const reply = 'output' in outcome ? readReply(outcome.output, calls.length) : null;
+    if (reply?.hasPrinted !== false) await this.#job.log.show();
+    if (!this.#sent.delete(calls)) return;
+    this.#planFlush();
+    if (reply === null) return this.#repeat(calls, 'reason' in outcome ? outcome.reason : 'its machine sent a malformed result');
+    this.#startFailures = 0;
+    for (const [n, [hasReturned, bytes, ms]] of reply.outcomes.entries()) {
+      const call = calls[n] as Call;
+      this.#sizeOf(call.name).measured(ms, bytes.length);
+      try {
+        if (hasReturned) call.resolve(decode(bytes));
+        else call.reject(rebuildThrown(decode(bytes)));
+      } catch (cause) {
+        call.reject(this.#workerError('the result cannot be read by this version of Node, or is malformed', cause));
+      }
+    }
+  }
+
+  /** The marked call gets a second try, because its worker may have been killed, or have used its time or memory on other calls. */
+  #repeat(calls: readonly Call[], reason: string): void {
+    const { at = null, cause = reason } = parseWorkerReason(reason) ?? {};
+    const blamed = at === 'start' ? [] : typeof at === 'number' && at < calls.length ? calls.slice(at, at + 1) : calls;
+    for (const call of calls) {
+      if (!blamed.includes(call)) this.#again.push(call);
+      else if (call.isSuspect === true) call.reject(this.#workerError(`the call failed twice: ${cause}`));
+      else this.#again.push(Object.assign(call, { isSuspect: true }));
+    }
+    if (at === 'start' && (this.#startFailures += 1) >= MAX_START_FAILURES) this.#fail(this.#workerError(reason));
+  }
+
+  #workerError(message: string, cause?: unknown): GridError {
+    return new GridError('WORKER_FAILED', printable(message), {
+      fix: `\`corpgrid logs ${this.jobId}\` has the output of the workers`,
+      cause,
+    });
+  }
+
+  async #tick(): Promise<void> {
+    void this.#job.log.show();
+    if (this.#sent.size < this.#window / 2 || this.#window >= WINDOW.most) return;
+    const job = await this.#options.client.job(this.jobId).catch(() => null);
+    if (job === null || job.counts.leased < this.#window / 2) return;
+    this.#window *= 2;
+    this.#planFlush();
+  }
+
+  /** The job has all the shards that it may have. */
+  async #changeJob(): Promise<void> {
+    this.#isChangingJob = true;
+    await this.#closeJob();
+    this.#job = this.#follow(await this.#options.submitAgain());
+    this.#isChangingJob = false;
+    if (this.#failure === undefined) this.#planFlush();
+    else await this.#job.stream.cancel();
+  }
+
+  /** A grid that does not get the request cancels the job after its idle time. */
+  async #cancel(isUnreachable: boolean): Promise<void> {
+    if (!isUnreachable) await this.#job.stream.cancel().catch(() => undefined);
+  }
+
+  #fail(error: unknown): void {
+    if (this.#failure !== undefined) return;
+    this.#failure = { error, cancelled: this.#cancel(error instanceof GridError && error.code === 'UNREACHABLE') };
+    clearInterval(this.#ticker);
+    for (const call of [...this.#sent, this.#again, this.#queued].flat()) call.reject(error);
+    this.#sent.clear();
+    [this.#again, this.#queued] = [[], []];
+    this.#onDrained?.();
+  }
+}
+
+function closedError(): GridError {
+  return new GridError('CONFLICT', 'the workers are closed', { fix: 'call grid.workers again' });
+}

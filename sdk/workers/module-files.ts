@@ -1,0 +1,104 @@
+import { readFileSync, realpathSync, statSync } from 'node:fs';
+import { createRequire, isBuiltin } from 'node:module';
+import path from 'node:path';
+
+import { z } from 'zod';
+
+import { GridError } from '#runtime/errors.ts';
+
+/**
+ * Finds what a module needs, without running it. The search is textual, so it also follows an import in a comment. It keeps only what exists
+ * on this machine.
+ */
+
+export interface ModuleFiles {
+  /** By real path: the module, what it imports, and their package.json files. */
+  readonly files: ReadonlyMap<string, Buffer>;
+  /** The imported npm packages by name, each with the file that imports it. */
+  readonly packages: ReadonlyMap<string, string>;
+}
+
+const SPECIFIER = /\b(?:from|import|(?:import|require|(?:require|meta)\.resolve|new URL)\s*\()\s*(['"`])([^'"`\n]+)\1/g;
+const TYPE_IMPORT = /\b(?:import|export)\s+type\s+(?:\{[^}]*\}|\*(?:\s+as\s+\w+)?|\w+)\s*from\s*['"][^'"]+['"]/g;
+const SCRIPT = /\.[cm]?[jt]s$/;
+const PACKAGE_NAME = /^(?:@[\w.-]+\/)?\w[\w.-]*(?=\/|$)/;
+
+const Ranges = z.record(z.string(), z.string()).optional();
+const Manifest = z.object({
+  name: z.string().optional(),
+  version: z.string().optional(),
+  dependencies: Ranges,
+  devDependencies: Ranges,
+  optionalDependencies: Ranges,
+});
+
+function isFile(file: string): boolean {
+  try {
+    return statSync(file).isFile();
+  } catch {
+    return false;
+  }
+}
+
+/** The nearest file with this relative path, in the folder of `file` or above it. */
+function findAbove(file: string, name: string): string | undefined {
+  const folder = path.dirname(file);
+  if (isFile(path.join(folder, name))) return path.join(folder, name);
+  return folder === file ? undefined : findAbove(folder, name);
+}
+
+function resolveLocal(specifier: string, importer: string): string | undefined {
+  try {
+    return createRequire(importer).resolve(specifier);
+  } catch {
+    return undefined;
+  }
+}
+
+const isInstalled = (file: string): boolean => file.split(path.sep).includes('node_modules');
+
+/** @param entry a real path */
+export function moduleFiles(entry: string): ModuleFiles {
+  const [files, packages] = [new Map<string, Buffer>(), new Map<string, string>()];
+  const found = new Set([entry]);
+  for (const file of found) {
+    const bytes = readFileSync(file);
+    files.set(file, bytes);
+    if (file !== entry && !SCRIPT.test(file)) continue;
+    found.add(findAbove(file, 'package.json') ?? file);
+    for (const [, , specifier = ''] of bytes.toString().replaceAll(TYPE_IMPORT, '').matchAll(SPECIFIER)) {
+      const local = /^(\.\.?(\/|$)|#)/.test(specifier) ? resolveLocal(specifier, file) : undefined;
+      const name = isBuiltin(specifier) ? undefined : PACKAGE_NAME.exec(specifier)?.[0];
+      if (local !== undefined && path.isAbsolute(local)) found.add(local);
+      else if (name !== undefined && findAbove(file, `node_modules/${name}/package.json`) !== undefined) packages.set(name, file);
+    }
+  }
+  return { files, packages };
+}
+
+function readManifest(file: string | undefined): z.infer<typeof Manifest> {
+  try {
+    return file === undefined ? {} : Manifest.parse(JSON.parse(readFileSync(file, 'utf8')));
+  } catch (cause) {
+    throw new GridError('BAD_SPEC', `${file} is not a valid package.json`, { path: 'module', fix: 'correct it', cause });
+  }
+}
+
+/**
+ * The installed version of an imported package, as `NAME@VERSION`.
+ *
+ * @throws GridError BAD_SPEC if it did not come from a registry, which may have an unrelated package of that name
+ */
+export function pinnedPackage(name: string, importer: string): string {
+  const installed = realpathSync(findAbove(importer, `node_modules/${name}/package.json`) ?? '');
+  const { dependencies, devDependencies, optionalDependencies } = readManifest(findAbove(importer, 'package.json'));
+  const range = { ...devDependencies, ...optionalDependencies, ...dependencies }[name] ?? '';
+  const { name: published = name, version } = readManifest(installed);
+  if (version === undefined || !isInstalled(installed) || (/[:/]/.test(range) && !/^(npm|catalog):/.test(range))) {
+    throw new GridError('BAD_SPEC', `${importer} imports ${name}, which was not installed from an npm registry`, {
+      path: 'module',
+      fix: 'import its files by a relative path, bundle the module first, or list the packages in `environment.npm`',
+    });
+  }
+  return published === name ? `${name}@${version}` : `${name}@npm:${published}@${version}`;
+}

@@ -1,0 +1,67 @@
+import { DefaultDeserializer, serialize } from 'node:v8';
+
+/**
+ * Arguments, results and errors as bytes, in V8's format for structured clones. It describes only data: reading it calls no constructor,
+ * getter or setter of the program. This file also runs in the worker, so it imports nothing of CorpGrid.
+ */
+
+/** The calls of one shard: the name of the export, and the argument. */
+export type Batch = readonly (readonly [name: string, argument: Uint8Array])[];
+
+export interface BatchReply {
+  /** For each call: whether it returned, what it returned or threw, and its time in milliseconds. */
+  readonly outcomes: readonly (readonly [hasReturned: boolean, value: Uint8Array, ms: number])[];
+  readonly hasPrinted: boolean;
+}
+
+/** A clone of an Error would lose its name and its properties. */
+export type Thrown =
+  | { readonly value: unknown }
+  | {
+      readonly name: string;
+      readonly message: string;
+      readonly stack: string;
+      readonly properties: readonly (readonly [string, unknown])[];
+      readonly cause?: Thrown | undefined;
+    };
+
+/** @throws for a value that cannot be cloned, such as a function */
+export const encode: (value: unknown) => Uint8Array = serialize;
+
+const nodeReader = DefaultDeserializer.prototype as DefaultDeserializer & { _readHostObject(): ArrayBufferView };
+const typedArray = Object.getPrototypeOf(Uint8Array.prototype) as Uint8Array;
+
+/** Node would return views of the message, whose `buffer` is larger than their contents. */
+class CopyingDeserializer extends DefaultDeserializer {
+  _readHostObject(): unknown {
+    const view = nodeReader._readHostObject.call(this);
+    if (view instanceof DataView) return new DataView(view.buffer.slice(view.byteOffset, view.byteOffset + view.byteLength));
+    return typedArray.slice.call(view);
+  }
+}
+
+/** @throws if the bytes are damaged */
+export function decode(bytes: Uint8Array): unknown {
+  const reader = new CopyingDeserializer(bytes);
+  reader.readHeader();
+  return reader.readValue();
+}
+
+function isCloneable(value: unknown): boolean {
+  try {
+    encode(value);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+const MAX_CAUSES = 8;
+
+export function describeThrown(thrown: unknown, depth = 0): Thrown {
+  if (!(thrown instanceof Error)) return { value: isCloneable(thrown) ? thrown : 'the function threw a value that cannot be cloned' };
+  const [name = '', message = '', stack = ''] = [thrown.name, thrown.message, thrown.stack ?? ''].map(String);
+  const properties = Object.entries(thrown).filter(([key, value]) => key !== 'cause' && isCloneable(value));
+  const hasCause = thrown.cause !== undefined && depth < MAX_CAUSES;
+  return { name, message, stack, properties, ...(hasCause && { cause: describeThrown(thrown.cause, depth + 1) }) };
+}
