@@ -18,6 +18,7 @@ import { protectInputs } from './client/results/used-results.ts';
 import { submitOverSocket } from './client/submit-over-socket.ts';
 import { type Fleet, fleetOf } from './fleet.ts';
 import type { JobDefinition } from './job-definition.ts';
+import type { OpenJob, OpenJobDefinition } from './open-job.ts';
 import { jobHandle } from './job-handle.ts';
 import type { Job } from './job.ts';
 import type { UntypedModule, Workers, WorkersOptions } from './workers/workers.ts';
@@ -51,6 +52,8 @@ export interface Client extends Fleet {
    * @throws GridError BAD_SPEC with the field in `path`, BAD_BUNDLE, NOT_FOUND, TOO_LARGE
    */
   run(job: JobDefinition, options?: RunOptions): Promise<Job>;
+  /** The same for a command whose shards are appended while it runs. */
+  open(job: OpenJobDefinition, options?: Pick<RunOptions, 'cwd'>): Promise<OpenJob>;
   /** The same for the jobs of a job file. Each job comes after those that it needs. */
   runFile(file: string): Promise<Job[]>;
   /**
@@ -138,6 +141,10 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     async run(job, { cwd = '.', id = randomUUID() } = {}) {
       const { packDefinition } = await import('./client/pack-job.ts');
       return start(await packDefinition(job, cwd, id));
+    },
+    async open(job, { cwd = '.' } = {}) {
+      const { openJobHandle, packOpenJob } = await import('./open-job-handle.ts');
+      return openJobHandle(client, await start(await packOpenJob(job, cwd, randomUUID())));
     },
     async runFile(file) {
       const { packJobs } = await import('./client/pack-job.ts');

@@ -22,5 +22,6 @@ export { type ErrorCode, GridError } from '#runtime/errors.ts';
 export { type Client, connect, type ConnectOptions, type RunOptions } from './connect.ts';
 export type { JobDefinition } from './job-definition.ts';
 export type { Job, LogChunk, RetryOptions, ShardResult } from './job.ts';
+export type { FinishedShard, NewShard, OpenJob, OpenJobDefinition } from './open-job.ts';
 export { verifyReceipt } from './verify.ts';
 export type { CallOptions, MapOptions, Workers, WorkersOptions } from './workers/workers.ts';

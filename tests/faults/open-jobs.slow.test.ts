@@ -7,6 +7,7 @@ import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { verifyReceipt } from '#contract/receipts/receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
+import { connect } from '#sdk/index.ts';
 import { fileSetOf } from '#tests/support/file-sets.ts';
 import type { Grid } from '#tests/support/grid.ts';
 
@@ -77,6 +78,31 @@ it('an open job explains its wait, takes inputs of every kind, and outlives a fa
   while (!page.ended) page = await client.nextResults(id, { cursor: page.cursor });
   expect(page).toMatchObject({ results: [], state: 'failed', reason: expect.stringContaining('1 of 8 shards failed') });
   await expectReceipts(grid, id, 7);
+});
+
+it('the SDK appends shards while it reads their results', async () => {
+  const grid = await startTestGrid();
+  await grid.startAgent('a');
+  const sdk = await connect({ url: grid.url, key: grid.adminKey });
+  const definition = { run: ['sh'], workdir: false, limits: { memoryMiB: 128 } } as const;
+  await expect(sdk.open({ ...definition, idleSeconds: 1 })).rejects.toMatchObject({ code: 'BAD_SPEC', path: 'idleSeconds' });
+  const job = await sdk.open(definition);
+  const files = { 'data/a.txt': Buffer.from('shared') };
+  const large = `#${'x'.repeat(100_000)}\nhead -c 300000 /dev/zero`;
+  expect(
+    await Promise.all([job.append([{ input: 'cat data/a.txt', files }, { input: large }]), job.append([{ input: 'echo no >&2; exit 1' }])]),
+  ).toEqual([0, 2]);
+  const seen: Record<number, unknown> = {};
+  for await (const { shard, ok, stderr, text } of job.finished()) {
+    seen[shard] = !ok ? stderr : shard === 1 ? (await text()).length : await text();
+    if (shard === 0) await job.append([{ input: `printf '${await text()} again'` }]).then(() => job.close());
+  }
+  expect(seen).toEqual({ 0: 'shared', 1: 300_000, 2: 'no\n', 3: 'shared again' });
+  expect(await job.verify({ gridKey: grid.gridKey })).toMatchObject({ ok: true });
+
+  const cancelled = await sdk.open(definition);
+  await cancelled.cancel();
+  await expect(Array.fromAsync(cancelled.finished())).rejects.toMatchObject({ code: 'CONFLICT' });
 });
 
 it('kill -9 of the coordinator and of an agent loses no result of an open job, and delivers none twice', async () => {

@@ -45,7 +45,8 @@ describe('the exports of the package', () => {
     expect(Object.keys(client).sort()).toEqual(['GridError', 'connect', 'verifyReceipt']);
     expect(exportsOf('sdk/index.ts').join(' ')).toBe(
       'CallOptions Client ConfigureModel ConnectOptions DeviceChange DeviceSummary EnvironmentLock EnvironmentSummary ErasureDetail ErasureSummary ' +
-        'ErrorCode GridError Job JobDefinition JobSummary LogChunk MapOptions ModelReport ModelSettings PolicyChange PoolSummary Receipt ' +
+        'ErrorCode FinishedShard GridError Job JobDefinition JobSummary LogChunk MapOptions ModelReport ModelSettings NewShard ' +
+        'OpenJob OpenJobDefinition PolicyChange PoolSummary Receipt ' +
         'ReceiptVerdict RetryOptions RunOptions ShardResult TenantSummary Workers WorkersOptions connect verifyReceipt',
     );
   });
