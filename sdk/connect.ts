@@ -144,7 +144,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     },
     async open(job, { cwd = '.' } = {}) {
       const { openJobHandle, packOpenJob } = await import('./open-job-handle.ts');
-      return openJobHandle(client, await start(await packOpenJob(job, cwd, randomUUID())));
+      return openJobHandle(client, await start(await packOpenJob(job, cwd, randomUUID())), job.idleSeconds);
     },
     async runFile(file) {
       const { packJobs } = await import('./client/pack-job.ts');

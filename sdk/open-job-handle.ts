@@ -32,7 +32,7 @@ export async function packOpenJob(definition: OpenJobDefinition, cwd: string, id
   throw new GridError('BAD_SPEC', message, { path: path.replace(/^open\./, ''), fix: 'docs/open-jobs.md describes open jobs' });
 }
 
-export function openJobHandle(client: GridClient, job: Job): OpenJob {
+export function openJobHandle(client: GridClient, job: Job, idleSeconds = 300): OpenJob {
   const { id } = job;
   /** The number of the job's shards once all requests so far have succeeded. */
   let count = Promise.resolve(0);
@@ -74,7 +74,14 @@ export function openJobHandle(client: GridClient, job: Job): OpenJob {
       for (let cursor = ''; ;) {
         const query = { cursor };
         const page = await retrying(() => client.nextResults(id, query, signal), signal);
-        for (const result of page.results) yield finishedShard(client, id, result);
+        // The caller may take long over a page.
+        const ping = (): void => void client.nextResults(id, { cursor: page.cursor, waitMs: 0 }).catch(() => undefined);
+        const keepAlive = setInterval(ping, (idleSeconds * 1000) / 3).unref();
+        try {
+          for (const result of page.results) yield finishedShard(client, id, result);
+        } finally {
+          clearInterval(keepAlive);
+        }
         if (page.waiting !== undefined) onWaiting?.(page.waiting.text);
         if (page.ended && (page.unfinished > 0 || page.state === 'cancelled'))
           throw new GridError('CONFLICT', `job ${id} is ${page.state}${page.reason === undefined ? '' : `: ${page.reason}`}`);

@@ -3,7 +3,7 @@ import type { Job, ShardResult } from './job.ts';
 
 /** A command whose shards are appended while it runs (docs/open-jobs.md). */
 export interface OpenJobDefinition extends Omit<JobDefinition, 'shards' | 'from' | 'outputs'> {
-  /** The job is cancelled if neither `append` nor `finished` has contacted the grid for this long. Default: 300. */
+  /** The job is cancelled after this long without an `append` or a loop over `finished`. Default: 300. */
   readonly idleSeconds?: number;
 }
 

@@ -25,8 +25,11 @@ const TICK_MS = 1_000;
 /** A few waiting calls are spread over this many shards, however quick they are. */
 const MIN_SPREAD = 8;
 const BYTES_PER_CALL = 32;
-/** One machine may be at fault, or its worker was killed. */
-const MAX_START_FAILURES = 3;
+/**
+ * One machine may be at fault, so after a failed start the calls wait for a reply of another worker. If none can come, a few shards are
+ * sent again.
+ */
+const FAILED_STARTS = { rounds: 3, shards: 4 };
 
 export interface Call {
   readonly name: string;
@@ -56,7 +59,8 @@ export class CallPool {
   readonly #sent = new Set<readonly Call[]>();
   #job: { readonly stream: ShardStream; readonly log: WorkerOutput };
   #window = WINDOW.first;
-  #startFailures = 0;
+  /** Set from a failed start until the next reply. */
+  #failedStart: { readonly reason: string; rounds: number } | null = null;
   #lastWait = '';
   #isFlushPlanned = false;
   #isChangingJob = false;
@@ -136,7 +140,11 @@ export class CallPool {
 
   #flush(): void {
     const { shardsPerJob = MAX_SHARDS } = this.#options;
-    const hasRoom = (): boolean => this.#sent.size < this.#window && this.#job.stream.shards < shardsPerJob;
+    const failed = this.#failedStart;
+    if (failed !== null && this.#sent.size > 0) return;
+    if (failed !== null && (failed.rounds += 1) >= FAILED_STARTS.rounds) return this.#fail(this.#workerError(failed.reason));
+    const window = failed === null ? this.#window : FAILED_STARTS.shards;
+    const hasRoom = (): boolean => this.#sent.size < window && this.#job.stream.shards < shardsPerJob;
     for (const queue of [this.#again, this.#queued]) {
       const most = Math.ceil(queue.length / MIN_SPREAD);
       let taken = 0;
@@ -180,7 +188,7 @@ export class CallPool {
     if (!this.#sent.delete(calls)) return;
     this.#planFlush();
     if (reply === null) return this.#repeat(calls, 'reason' in outcome ? outcome.reason : 'its machine sent a malformed result');
-    this.#startFailures = 0;
+    this.#failedStart = null;
     for (const [n, [hasReturned, bytes, ms]] of reply.outcomes.entries()) {
       const call = calls[n] as Call;
       this.#sizeOf(call.name).measured(ms, bytes.length);
@@ -202,7 +210,7 @@ export class CallPool {
       else if (call.isSuspect === true) call.reject(this.#workerError(`the call failed twice: ${cause}`));
       else this.#again.push(Object.assign(call, { isSuspect: true }));
     }
-    if (at === 'start' && (this.#startFailures += 1) >= MAX_START_FAILURES) this.#fail(this.#workerError(reason));
+    if (at === 'start') this.#failedStart ??= { reason, rounds: 0 };
   }
 
   #workerError(message: string, cause?: unknown): GridError {

@@ -32,6 +32,10 @@ const Manifest = z.object({
   optionalDependencies: Ranges,
 });
 
+/** npm's record of what it has installed. */
+const Installed = z.object({ packages: z.record(z.string(), z.object({ resolved: z.string().optional() })) });
+const PUBLIC_REGISTRY = /^https:\/\/registry\.(npmjs\.org|yarnpkg\.com)\//;
+
 function isFile(file: string): boolean {
   try {
     return statSync(file).isFile();
@@ -84,20 +88,34 @@ function readManifest(file: string | undefined): z.infer<typeof Manifest> {
   }
 }
 
+/** The address from which npm has downloaded the package with this package.json, if it has recorded one. */
+function resolvedOf(manifest: string): string | undefined {
+  const record = findAbove(manifest, 'node_modules/.package-lock.json');
+  if (record === undefined) return undefined;
+  const location = path.relative(path.dirname(path.dirname(record)), path.dirname(manifest)).replaceAll(path.sep, '/');
+  try {
+    return Installed.parse(JSON.parse(readFileSync(record, 'utf8'))).packages[location]?.resolved;
+  } catch {
+    return undefined;
+  }
+}
+
 /**
  * The installed version of an imported package, as `NAME@VERSION`.
  *
- * @throws GridError BAD_SPEC if it did not come from a registry, which may have an unrelated package of that name
+ * @throws GridError BAD_SPEC if it did not come from the public registry, which may have an unrelated package of that name
  */
 export function pinnedPackage(name: string, importer: string): string {
   const installed = realpathSync(findAbove(importer, `node_modules/${name}/package.json`) ?? '');
   const { dependencies, devDependencies, optionalDependencies } = readManifest(findAbove(importer, 'package.json'));
   const range = { ...devDependencies, ...optionalDependencies, ...dependencies }[name] ?? '';
   const { name: published = name, version } = readManifest(installed);
-  if (version === undefined || !isInstalled(installed) || (/[:/]/.test(range) && !/^(npm|catalog):/.test(range))) {
-    throw new GridError('BAD_SPEC', `${importer} imports ${name}, which was not installed from an npm registry`, {
+  const resolved = resolvedOf(installed);
+  const isPrivate = resolved === undefined ? /[:/]/.test(range) && !/^(npm|catalog):/.test(range) : !PUBLIC_REGISTRY.test(resolved);
+  if (version === undefined || !isInstalled(installed) || isPrivate) {
+    throw new GridError('BAD_SPEC', `${importer} imports ${name}, which was not installed from the public npm registry`, {
       path: 'module',
-      fix: 'import its files by a relative path, bundle the module first, or list the packages in `environment.npm`',
+      fix: 'import its files by a relative path, bundle the module first, or give your package-lock.json, which has its hash, as `environment.npm`',
     });
   }
   return published === name ? `${name}@${version}` : `${name}@npm:${published}@${version}`;

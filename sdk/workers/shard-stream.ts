@@ -47,8 +47,8 @@ export class ShardStream {
     this.id = id;
     this.#client = client;
     this.#listener = listener;
-    // A failure shows in the next call.
-    const ping = (): void => void (this.#isReceiving || client.nextResults(id, { cursor: this.#cursor, waitMs: 0 }).catch(() => undefined));
+    // Also while it receives, because the downloads of one page may take long. A failure shows in the next call.
+    const ping = (): void => void client.nextResults(id, { cursor: this.#cursor, waitMs: 0 }).catch(() => undefined);
     this.#keepAlive = setInterval(ping, KEEP_ALIVE_MS).unref();
   }
 

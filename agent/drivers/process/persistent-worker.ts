@@ -4,6 +4,7 @@ import { createProxy, type Handler, type SandboxProxy } from '#agent/network/pro
 import type { CommandEnd, WorkerChannel } from '#agent/sandbox/process-tree.ts';
 import { type FailurePlace, type FromWorker, workerReason } from '#contract/jobs/worker.ts';
 import { MIB } from '#contract/primitives.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 
 import type { Outcome } from '../complete-output.ts';
 import type { DriverHost, KeptWorker, PreparedAttempt } from '../driver.ts';
@@ -25,6 +26,9 @@ import { type WorkerCause, WorkerShard } from './worker-shard.ts';
  *   starting ──ready──▶ idle ──request──▶ busy ──result or error──▶ idle
  *   any state ──its exit, an exceeded limit, a broken protocol, a stopped attempt, or `close`──▶ ended
  */
+
+/** A worker that is idle for this long is suspended, because no time limit or quota covers what its threads do between shards. */
+const SUSPEND_AFTER_MS = 2_000;
 
 type State = 'starting' | 'idle' | 'busy' | 'ended';
 
@@ -68,6 +72,7 @@ class PersistentWorker implements KeptWorker {
   /** Resolves when the current shard no longer needs the sandbox. */
   #serving: Promise<unknown> = Promise.resolve();
   #watch: LimitWatch | undefined;
+  #suspending: Cancellable | undefined;
   /** Why the agent has ended the worker, and where the worker was then. */
   #ending: { readonly cause: WorkerCause; readonly at: FailurePlace } | undefined;
 
@@ -108,6 +113,7 @@ class PersistentWorker implements KeptWorker {
     const shard = new WorkerShard(this.#host, request, this.#needs.limits, (cause) => this.#end(cause));
     const stop = (): void => this.#end('stopped');
     this.#shard = shard;
+    this.#suspending?.cancel();
     request.signal.addEventListener('abort', stop);
     if (this.#state === 'starting') void this.#run(shard);
     else shard.attach(this.#lease.tree);
@@ -122,6 +128,7 @@ class PersistentWorker implements KeptWorker {
       request.signal.removeEventListener('abort', stop);
       await shard.close();
     }
+    if (this.isIdle) this.#suspending = this.#host.scheduler.after(SUSPEND_AFTER_MS, () => this.#lease.tree.freeze());
     const reply = await shard.reply.promise;
     const measured = { seconds: shard.seconds, peakMemoryBytes: this.#watch?.peakBytes() || undefined };
     if (reply?.type === 'result' && this.#ending?.cause !== 'disk') return { ok: true, ...measured, bytes: shard.result.bytes };
@@ -145,6 +152,7 @@ class PersistentWorker implements KeptWorker {
 
   #end(cause: WorkerCause): void {
     if (this.#ending !== undefined) return;
+    this.#suspending?.cancel();
     this.#ending = { cause, at: this.#shard === undefined ? null : this.#shard.at };
     this.#lease.tree.kill();
   }
@@ -177,6 +185,7 @@ class PersistentWorker implements KeptWorker {
       end = { kind: 'lost', reason: String(error), exceeded: null };
     }
     this.#state = 'ended';
+    this.#suspending?.cancel();
     this.#ready.resolve();
     this.#shard?.reply.resolve(null);
     this.#ended.resolve(end);

@@ -70,16 +70,20 @@ describe('the job of a module', () => {
     ]);
   });
 
-  it('never names a package that came from a folder or a URL', async () => {
+  it('never names a package that came from a folder, a URL or a private registry', async () => {
     const cwd = await project({
       'package.json': '{"dependencies":{"left":"github:company/left"}}',
+      'private.js': `import 'utils'`,
+      'node_modules/utils/package.json': '{"version":"1.0.0"}',
+      'node_modules/.package-lock.json': '{"packages":{"node_modules/utils":{"resolved":"https://npm.corp.example/utils-1.0.0.tgz"}}}',
       'git.js': `import 'left'`,
       'linked.js': `import '@company/own'`,
       'own/package.json': '{"version":"1.0.0"}',
     });
     mkdirSync(path.join(cwd, 'node_modules/@company'));
     symlinkSync('../../own', path.join(cwd, 'node_modules/@company/own'));
-    for (const module of ['git.js', 'linked.js']) await expect(pack({ module, cwd })).rejects.toThrow(/not installed from an npm registry/);
+    for (const module of ['git.js', 'linked.js', 'private.js'])
+      await expect(pack({ module, cwd })).rejects.toThrow(/not installed from the public npm registry/);
   });
 
   it.each([

@@ -5,6 +5,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 
 import type { Layer, PreparedProcess, RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { readKernelFile } from '#runtime/os/processes.ts';
 import { commandDriver } from '#tests/support/command-driver.ts';
 import { type Command, type Finished, writeLayer } from '#tests/support/run-command.ts';
 import { scriptedWorker } from '#tests/support/scripted-worker.ts';
@@ -100,6 +101,15 @@ describe('a persistent worker', () => {
     expect((await shard('$served')).output).toBe('1');
     expect((await shard('"$served $ENV{KEY}"', { process: { env: { KEY: 'new' } } })).output).toBe('1 new');
     expect(sandboxes()).toHaveLength(1);
+  });
+
+  it('is suspended while it is idle, and serves the next shard', async () => {
+    await shard('1');
+    const isStopped = (pid: number): boolean => /^State:\s+T/m.test(readKernelFile(`/proc/${pid}/status`));
+    const below = (pid: number): number[] =>
+      (readKernelFile(`/proc/${pid}/task/${pid}/children`).match(/\d+/g) ?? []).flatMap((child) => [+child, ...below(+child)]);
+    await waitUntil('the worker is stopped', () => below(process.pid).some(isStopped));
+    expect((await shard('$served')).output).toBe('2');
   });
 
   it('is suspended with its attempt, and ends when that is stopped', async () => {
