@@ -81,5 +81,5 @@ export const CLI = cliName({
 
 /** Renames the commands in the fix of an error. The coordinator and the SDK, which write many of those, cannot know the name. */
 export function withCliName(fix: string, name = CLI): string {
-  return fix.replaceAll(/(?<=`|: )corpgrid(?= )/g, () => name);
+  return fix.replaceAll(/(?<=^|`|: )corpgrid(?= )/g, () => name);
 }

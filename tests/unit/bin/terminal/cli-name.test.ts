@@ -39,3 +39,7 @@ it('renames the commands in a fix, and no path', () => {
     'run `npx corpgrid login` or: npx corpgrid logout; see /a/corpgrid b',
   );
 });
+
+it('does not keep the name corpgrid at the start of a fix', () => {
+  expect(withCliName('corpgrid jobs ID --why', 'cg')).toBe('cg jobs ID --why');
+});
