@@ -1,3 +1,4 @@
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { loginCommand, loginLines } from '#contract/agent/join-line.ts';
@@ -15,7 +16,7 @@ export interface CreateKeyOptions extends GridOptions {
   readonly models?: string;
 }
 
-/** Creates an API key, and prints it with the lines that log its owner in. Only the key goes to stdout, where scripts read it. */
+/** Creates an API key. A terminal also gets the lines that log its owner in; a script gets only the key, and only on stdout. */
 export async function createKey(given: string | undefined, options: CreateKeyOptions): Promise<void> {
   const { name = given, tenant, role } = options;
   if (name === undefined || (given !== undefined && given !== name))
@@ -32,16 +33,32 @@ export async function createKey(given: string | undefined, options: CreateKeyOpt
   const source = await client.cliSource().catch(() => null);
   const reachable = await urlForOthers(client.url);
   const url = reachable ?? client.url;
-  const lines = source && loginLines({ ...source, url, key });
-  const installed = lines?.installed ?? loginCommand(url, connectionOf(options).pin ?? null, key);
+  const pin = await pinOfConnection(options, source?.pin ?? null);
+  const lines = source && loginLines({ ...source, url, key, pin });
+  const installed = loginCommand(url, pin, key);
   if (options.json === true)
     return printJson({ ...made, login: lines?.sh ?? installed, loginPowerShell: lines?.powershell ?? null, loginInstalled: installed });
   print(key);
+  if (!process.stdout.isTTY)
+    return note(`for a line that installs the CLI and logs in, run \`${CLI} keys create\` on a terminal, or with --json (field "login")`);
   if (lines !== null) {
-    note(`\nTo install the CLI and log in on Linux or macOS, ${name} runs:\n${lines.sh}`);
-    note(`\nOn Windows, in PowerShell:\n${lines.powershell}`);
+    print(`\nTo install the CLI and log in on Linux or macOS, ${name} runs:\n${lines.sh}`);
+    print(`\nOn Windows, in PowerShell:\n${lines.powershell}`);
   }
-  note(`\nWhere CorpGrid is installed:\n${installed}`);
+  print(`\nWhere CorpGrid is installed:\n${installed}`);
   if (reachable === null) note('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
   else if (url.startsWith('http:')) note('\nthis grid has no TLS, so others on the network can read the key: start it with --tls auto');
+}
+
+/** The coordinator's own pin counts only if the server at the URL has it, because a proxy may end TLS with another certificate. */
+async function pinOfConnection(options: GridOptions, own: string | null): Promise<string | null> {
+  const { url, key, pin } = connectionOf(options);
+  if (!url.startsWith('https:')) return null;
+  if (pin !== undefined || own === null) return pin ?? null;
+  try {
+    await clientOf({ url, ...(key !== undefined && { key }), pin: own }).whoami();
+    return own;
+  } catch {
+    return null;
+  }
 }

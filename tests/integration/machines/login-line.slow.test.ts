@@ -1,11 +1,18 @@
-import { readdirSync, readlinkSync, statSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { readdirSync, readFileSync, readlinkSync, statSync, writeFileSync } from 'node:fs';
+import type { AddressInfo } from 'node:net';
 import path from 'node:path';
+import { pipeline } from 'node:stream';
+import { connect, createServer } from 'node:tls';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { COMMANDS } from '#bin/program.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { writeCompanyCertificate } from '#tests/support/company-certificate.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { createKey, createMachine, createToken, type TestMachine, untilJoined } from '#tests/support/test-machine.ts';
 
 const CORPGRID = '~/.local/bin/corpgrid';
@@ -105,9 +112,36 @@ describe('the login line', () => {
     expect(linked()).toContain('/cli/');
   });
 
-  it('keeps the lines off stdout, where scripts read the key', async () => {
+  it('does not write the key to stderr, and prints the lines only on a terminal', async () => {
     const { stdout, stderr } = await grid.corpgrid('keys', 'create', 'script');
     expect(stdout).toMatch(/^cg_\w+\n$/);
-    expect(stderr).toContain(`corpgrid login ${grid.url} --pin ${grid.pin} --key ${stdout}`);
+    expect(stderr).toContain('--json');
+    expect(stderr).not.toContain('cg_');
+
+    const { key } = await createKey(grid, 'operator', '--role', 'admin');
+    const env = { CORPGRID_URL: grid.url, CORPGRID_PIN: grid.pin ?? '', CORPGRID_KEY: key };
+    const onTerminal = { ...env, NODE_OPTIONS: '--import=data:text/javascript,process.stdout.isTTY=true' };
+    const shown = await runCorpgrid(['keys', 'create', 'person'], onTerminal);
+    expect(shown.stdout).toContain(`corpgrid login ${grid.url} --pin ${grid.pin} --key ${shown.stdout.split('\n')[0]}\n`);
+    expect(shown.stderr).not.toContain('cg_');
+  });
+
+  it('does not give the coordinator’s pin behind a proxy that has another certificate', async () => {
+    const { caFile, certFile, keyFile, pin } = await writeCompanyCertificate(await temporaryFolder('proxy'));
+    const proxy = createServer({ cert: readFileSync(certFile), key: readFileSync(keyFile) }, (client) => {
+      const coordinator = connect({ host: '127.0.0.1', port: Number(new URL(grid.url).port), rejectUnauthorized: false });
+      pipeline(client, coordinator, client, () => undefined);
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => void proxy.close());
+    const url = `https://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    const { key } = await createKey(grid, 'behind', '--role', 'admin');
+    async function pinsWith(env: Record<string, string>): Promise<string[]> {
+      const { stdout, stderr } = await runCorpgrid(['keys', 'create', 'dee', '--json', '--url', url], { CORPGRID_KEY: key, ...env });
+      expect(stdout, stderr).toContain(url);
+      return [...new Set(stdout.match(/sha256\/\/[\w+/]+=/g))];
+    }
+    expect(await pinsWith({ CORPGRID_PIN: pin })).toEqual([pin]);
+    expect(await pinsWith({ NODE_EXTRA_CA_CERTS: caFile })).toEqual([]);
   });
 });
