@@ -47,10 +47,11 @@ export function adminCommands(program: Command): void {
     },
   );
   withGrid(keys.command('revoke').argument('<id>', 'the id or name of the key').description('revoke an API key'))
-    .option('--all', 'revoke every valid key of that name, such as all sessions of a user who leaves')
+    .option('--all', 'revoke every key of that name, also expired ones, such as all sessions of a user who leaves')
     .action(async (given: string, options: GridOptions & { readonly all?: true }) => {
       const client = clientOf(options);
-      const named = options.all ? (await client.keys()).filter((k) => k.name === given && keyState(k, Date.now()) === 'valid') : [];
+      // Running jobs call models through an expired key until it is revoked.
+      const named = options.all ? (await client.keys()).filter((k) => k.name === given && k.revokedAt === null) : [];
       const answers: unknown[] = [];
       for (const id of named.length > 0 ? named.map((k) => k.id) : [await findKey(client, given)]) {
         answers.push(await client.revokeKey(id));

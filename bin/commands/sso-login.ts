@@ -1,15 +1,14 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { setTimeout } from 'node:timers/promises';
+import { createInterface } from 'node:readline';
 
 import { openBrowser } from '#bin/terminal/open-browser.ts';
 import { note } from '#bin/terminal/print.ts';
-import { cliSignInLink, confirmationCode } from '#contract/api/cli-sign-in.ts';
+import { CLI_CODE_TRIES, cliSignInLink } from '#contract/api/cli-sign-in.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
-const POLL_MS = 1_000;
-const WAIT_MINUTES = 10;
+const PROMPT = 'Code from the browser: ';
 
 /** Lets the user sign in with a browser on any machine, and returns the new key. contract/api/cli-sign-in.ts describes the steps. */
 export async function keyFromBrowser({ signIn, url }: GridClient, opensBrowser: boolean): Promise<string> {
@@ -26,15 +25,27 @@ export async function keyFromBrowser({ signIn, url }: GridClient, opensBrowser: 
   const request = createHash('sha256').update(secret).digest('hex');
   const link = origin + cliSignInLink(request);
   note(`To sign in through ${oidc.provider}, open this link in a browser on any machine:\n\n  ${link}\n`);
-  note(`The page must show the code ${confirmationCode(request)}. Waiting ...`);
   if (opensBrowser) openBrowser(link);
 
-  for (const until = Date.now() + WAIT_MINUTES * 60_000; Date.now() < until; await setTimeout(POLL_MS)) {
-    try {
-      return (await signIn.finishCli(secret)).key;
-    } catch (error) {
-      if (!Refusal.is(error) || !['NOT_FOUND', 'UNREACHABLE', 'DATABASE'].includes(error.code)) throw error;
+  // The terminal itself echoes the line and handles Ctrl-C.
+  const lines = createInterface({ input: process.stdin, terminal: false });
+  let tries = 0;
+  process.stderr.write(PROMPT);
+  try {
+    for await (const line of lines) {
+      try {
+        if (line.trim() !== '') return (await signIn.finishCli(secret, line.trim())).key;
+      } catch (error) {
+        if (!Refusal.is(error) || ++tries === CLI_CODE_TRIES) throw error;
+        note(error.message);
+      }
+      process.stderr.write(PROMPT);
     }
+  } finally {
+    lines.close();
   }
-  throw new GridError('UNAUTHENTICATED', `the sign-in was not finished within ${WAIT_MINUTES} minutes`, { fix: 'run the command again' });
+  note('');
+  throw new GridError('UNAUTHENTICATED', 'the input ended before the code from the browser', {
+    fix: 'run `corpgrid login URL --sso` on a terminal',
+  });
 }

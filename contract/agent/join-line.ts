@@ -26,12 +26,14 @@ export interface CliSource {
   readonly pin: string | null;
   /** The grid has an identity provider. */
   readonly hasSso: boolean;
+  /** Authorises only the download of the CLI, for 30 minutes. */
+  readonly downloadToken: string;
 }
 
 export interface LoginSettings extends CliSource {
   readonly url: string;
   readonly key: string;
-  /** The key only authorises the download, and the user then signs in through the identity provider. */
+  /** The lines contain the download token instead of the key, and the user signs in through the identity provider. */
   readonly sso?: boolean;
 }
 
@@ -56,7 +58,9 @@ export function joinLines({ scripts, url, gridKey, token, pin, updates }: JoinSe
 }
 
 /** `installed` is for a user who has the CLI. */
-export function loginLines({ scripts, url, gridKey, key, pin, sso = false }: LoginSettings): Lines & { readonly installed: string } {
+export function loginLines(settings: LoginSettings): Lines & { readonly installed: string } {
+  const { scripts, url, gridKey, pin, sso = false } = settings;
+  const key = sso ? settings.downloadToken : settings.key;
   const { sh, powershell } = scriptLines('login', scripts, { url, pin: pin ?? undefined, 'grid-key': gridKey, key });
   const more = sso ? ' --sso' : '';
   return { sh: sh + more, powershell: powershell + more, installed: loginCommand(url, pin, sso ? undefined : key) };

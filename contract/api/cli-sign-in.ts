@@ -1,6 +1,9 @@
+import type { KeySummary } from './access.ts';
+
 /**
  * `corpgrid login --sso`. The CLI makes a secret, and the user opens a link with its SHA-256, the request. After the user has signed in at
- * the provider, the coordinator stores the request as approved. The CLI polls with the secret, and receives a key once.
+ * the provider, the browser shows a random code. The user gives it to the CLI, which exchanges the secret and the code for a key, once.
+ * So neither the sender of a link nor someone who sees it can complete the sign-in alone.
  */
 
 export const CLI_SIGN_IN_PATH = '/sign-in/cli';
@@ -9,5 +12,10 @@ export const CLI_SECRET = /^[0-9a-f]{64}$/;
 
 export const cliSignInLink = (request: string): string => `${CLI_SIGN_IN_PATH}#request=${request}`;
 
-/** Both the terminal and the browser show it, so that the user can tell that the link is from their own terminal. */
-export const confirmationCode = (request: string): string => `${request.slice(0, 4)}-${request.slice(4, 8)}`.toUpperCase();
+/** How many codes the CLI may present after an approval. */
+export const CLI_CODE_TRIES = 3;
+export const CLI_CODE_MINUTES = 10;
+
+export interface CliApproved extends Pick<KeySummary, 'name' | 'role' | 'tenant'> {
+  readonly code: string;
+}

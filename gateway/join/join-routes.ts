@@ -16,6 +16,7 @@ import { PackageCache } from '#runtime/release/package-cache.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
+import { checkDownloadToken, isDownloadToken, makeDownloadToken } from './download-token.ts';
 import { describeJoinFiles } from './join-files.ts';
 import { packPythonWheel } from './python-wheel.ts';
 import { isTokenValid, tokenRefusal } from './token-refusal.ts';
@@ -96,11 +97,14 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
       gridKey: key.publicKey,
       pin: tls?.isSelfSigned === true ? tls.pin : null,
       hasSso: oidc !== undefined,
+      downloadToken: makeDownloadToken(await store.clusterSecret(), host.clock.wall()),
     };
   });
 
   app.get('/api/cli/files/:name', async (request, reply) => {
-    await authenticate(tenants, bearerOf(request));
+    const given = bearerOf(request);
+    if (given !== undefined && isDownloadToken(given)) checkDownloadToken(given, await store.clusterSecret(), host.clock.wall());
+    else await authenticate(tenants, given);
     return sendFile(request, reply);
   });
 

@@ -6,11 +6,13 @@ import { secretHash } from '#actors/tenant/key.ts';
 import { createSignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { NewKey } from '#actors/tenant/tenant.protocol.ts';
 import type { SignInMethods } from '#contract/api/access.ts';
-import { CLI_SECRET } from '#contract/api/cli-sign-in.ts';
+import { CLI_CODE_MINUTES, CLI_CODE_TRIES, CLI_SECRET, type CliApproved } from '#contract/api/cli-sign-in.ts';
+import type { KeyLimits } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import { identify } from '../access/guard-routes.ts';
+import { limitsOfRenewal } from '../access/limits-of-renewal.ts';
 import { createOidc, type Oidc } from '../access/oidc.ts';
 import { grantFor, type OidcSettings } from '../access/oidc-settings.ts';
 import { noRole } from '../access/oidc-user.ts';
@@ -18,8 +20,8 @@ import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
 
 const SESSION_SECONDS = 12 * 3_600;
-/** The CLI asks every second, so this only has to outlast a restart of the coordinator. */
-const APPROVAL_MS = 120_000;
+/** 32 characters, without 0, 1, I and O. Twelve of them are 60 bits. */
+const CODE_ALPHABET = '23456789ABCDEFGHJKLMNPQRSTUVWXYZ';
 
 export const Code = z.strictObject({ code: z.string().min(1).max(100) });
 export const Callback = z.strictObject({
@@ -29,10 +31,13 @@ export const Callback = z.strictObject({
 });
 const HexSecret = z.string().regex(CLI_SECRET, 'expected 64 hex digits');
 export const CliApproval = Callback.extend({ request: HexSecret });
-export const CliSecret = z.strictObject({ secret: HexSecret });
+export const CliSecret = Code.extend({ secret: HexSecret });
 
 /** Approvals share a table with the codes of sign-in links. The prefix keeps one from being redeemed as the other. */
-const approvalHash = (request: string): string => `cli:${request}`;
+const approvalHash = (request: string, code: string): string =>
+  `cli:${secretHash(`${request}:${code.toUpperCase().replaceAll(/[\s-]/g, '')}`, sha256)}`;
+/** Each try is a row of its own, which only one caller can take, on any coordinator. */
+const tryHashes = (request: string): string[] => Array.from({ length: CLI_CODE_TRIES }, (_, n) => `cli-try:${request}:${n}`);
 
 function linkEnded(): GridError {
   return new GridError('UNAUTHENTICATED', 'the sign-in link has expired or was already used', {
@@ -66,9 +71,10 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
     return Math.min(SESSION_SECONDS, Math.floor(((key.expiresAt ?? Infinity) - host.clock.wall()) / 1_000));
   }
 
-  async function startSession(request: FastifyRequest, reply: FastifyReply, user: NewKey): Promise<FastifyReply> {
+  async function startSession(request: FastifyRequest, reply: FastifyReply, user: NewKey, limits?: KeyLimits): Promise<FastifyReply> {
     const { tenant, name, role } = user;
     const { key, row } = await tenants.createKey({ ttlSeconds: SESSION_SECONDS, ...user, session: true }, ASK);
+    if (limits !== undefined) await services.store.setKeyLimits(row.id, limits);
     // A revocation of the issuer at the same moment may not have seen this session.
     if (user.issuedBy !== undefined && (await secondsLeft(user.issuedBy)) <= 0) {
       await tenants.revokeKey(row.id, ASK);
@@ -79,6 +85,11 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
       .code(201)
       .header('cache-control', 'no-store')
       .send({ ...row, key });
+  }
+
+  async function takeTry(request: string): Promise<boolean> {
+    for (const hash of tryHashes(request)) if ((await services.store.takeSignInCode(hash, host.clock.wall())) !== null) return true;
+    return false;
   }
 
   app.get('/api/sign-in', (): SignInMethods => ({
@@ -111,22 +122,38 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
   );
 
   /** Takes the provider's response and no session, so that no key can be renewed without the provider. */
-  app.post('/api/sign-in/oidc/cli', async (request) => {
+  app.post('/api/sign-in/oidc/cli', async (request, reply): Promise<CliApproved> => {
     const approval = parse(CliApproval, request.body);
     const user = await admit(request, approval);
-    const hash = approvalHash(approval.request);
-    // The user may have opened the link twice.
-    await services.store.takeSignInCode(hash, 0);
-    await services.store.createSignInCode({ ...user, hash, expiresAt: host.clock.wall() + APPROVAL_MS, issuedBy: null });
-    return user;
+    const characters = Array.from(randomBytes(12), (byte) => CODE_ALPHABET.charAt(byte % CODE_ALPHABET.length));
+    const code = characters.join('').replaceAll(/.{4}(?=.)/g, '$&-');
+    const expiresAt = host.clock.wall() + CLI_CODE_MINUTES * 60_000;
+    for (const hash of [approvalHash(approval.request, code), ...tryHashes(approval.request)]) {
+      // The user may have opened the link twice.
+      await services.store.takeSignInCode(hash, 0);
+      await services.store.createSignInCode({ ...user, hash, expiresAt, issuedBy: null });
+    }
+    void reply.header('cache-control', 'no-store');
+    return { ...user, code };
   });
 
   app.post('/api/sign-in/cli', async (request, reply) => {
-    const { secret } = parse(CliSecret, request.body);
+    const { secret, code } = parse(CliSecret, request.body);
     const ttlSeconds = oidc().keySeconds;
-    const user = await services.store.takeSignInCode(approvalHash(secretHash(secret, sha256)), host.clock.wall());
-    if (user === null) throw new GridError('NOT_FOUND', 'this sign-in has not been approved', { fix: 'finish it in the browser' });
-    return startSession(request, reply, { tenant: user.tenant, role: user.role, name: user.name, ttlSeconds, cli: true });
+    const asked = secretHash(secret, sha256);
+    if (!(await takeTry(asked))) {
+      throw new GridError('NOT_FOUND', `this sign-in is not approved, has expired, or has used its ${CLI_CODE_TRIES} tries`, {
+        fix: 'run `corpgrid login URL --sso` again',
+      });
+    }
+    const user = await services.store.takeSignInCode(approvalHash(asked, code), host.clock.wall());
+    if (user === null)
+      throw new GridError('UNAUTHENTICATED', 'this is not the code that the browser shows', {
+        fix: 'run `corpgrid login URL --sso` again',
+      });
+    const { tenant, role, name } = user;
+    const limits = await limitsOfRenewal(services.store, user, host.clock.wall());
+    return startSession(request, reply, { tenant, role, name, ttlSeconds, cli: true }, limits);
   });
 
   /** Ends a session. An ordinary key stays valid: it may be in use elsewhere. */

@@ -7,6 +7,7 @@ import { MAX_TENANT_SECRETS } from '#actors/secrets/secret-vault.ts';
 import { MAX_CONNECTIONS } from '#agent/network/proxy.ts';
 import { MAX_SHARED_FOLDERS } from '#contract/agent/access-order.ts';
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
+import { CLI_CODE_TRIES } from '#contract/api/cli-sign-in.ts';
 import { MAX_APPENDED_SHARDS, MAX_INLINE_INPUT_BYTES, MAX_UNFINISHED_SHARDS } from '#contract/api/open-jobs.ts';
 import { MAX_SECRET_BYTES } from '#contract/api/secrets.ts';
 import { MAX_CHANNELS } from '#contract/environments/environment-request.ts';
@@ -112,6 +113,7 @@ const LIMITS = {
   'large request bodies in progress on one coordinator': MAX_BUFFERED_BODY_BYTES,
   'connections that read one kept stream': MAX_STREAM_READERS,
   'connections of an attempt through its proxy, and their requests in progress': MAX_CONNECTIONS,
+  'codes that `login --sso` may present after one approval': CLI_CODE_TRIES,
 };
 const UNITS = ['', 'KiB', 'MiB', 'GiB', 'TiB'];
 

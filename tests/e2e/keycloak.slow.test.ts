@@ -72,27 +72,30 @@ describe.skipIf(findBrowser() === null)('sign-in through a real Keycloak', () =>
     return page.evaluate<string>('navigator.clipboard.readText()');
   }
   /** The machine has no display, like a session over SSH. */
-  async function linkOf(login: Running): Promise<{ link: string; code: string }> {
-    await expect.poll(() => login.output(), { timeout: 300_000 }).toMatch(/Waiting|corpgrid: /);
-    const [, link = '', code = ''] = /(https:\S+#request=\w+).*the code ([\w-]+)/s.exec(login.output()) ?? [];
+  async function linkOf(login: Running): Promise<string> {
+    await expect.poll(() => login.output(), { timeout: 300_000 }).toMatch(/Code from the browser|corpgrid: /);
+    const [link = ''] = /https:\S+#request=\w+/.exec(login.output()) ?? [];
     expect(link, login.output()).not.toBe('');
-    return { link, code };
+    return link;
   }
+  const codeOn = (page: Page): Promise<string> => page.getByText(/^\w{4}-\w{4}-\w{4}$/).innerText();
 
   it('signs a user in to the web UI, whose Account page gives a line that installs the CLI and signs it in', async () => {
     const page = await open('/settings?tab=account');
     await signInAs('ann', page);
     await page.getByText('signs you in through the identity provider').waitFor();
     await check(page, 'account');
-    const login = machine.start(await copiedLine(page));
-    const { link, code } = await linkOf(login);
-    await page.goto(link);
-    await page.getByText(code).waitFor();
+    const line = await copiedLine(page);
+    expect(line).toMatch(/ --key cgd_\w+ --sso$/);
+    const login = machine.start(line, true);
+    await page.goto(await linkOf(login));
+    await page.getByText('You then get a code').waitFor();
     await check(page, 'cli-confirm');
     // Keycloak remembers the user.
     await proceed(page);
     await page.getByText('You are signed in as ann@example.com').waitFor();
     await check(page, 'cli-done');
+    login.type(await codeOn(page));
     expect(await login.ended).toMatchObject({ code: 0, output: expect.stringContaining(`renew it with \`${CORPGRID} login --sso\``) });
 
     const identity = JSON.parse((await machine.run(`${CORPGRID} whoami --json`)).output) as { keyId: string };
@@ -113,16 +116,20 @@ describe.skipIf(findBrowser() === null)('sign-in through a real Keycloak', () =>
   });
 
   it('refuses a user without a role, and keeps waiting for one who has a role', async () => {
-    const login = machine.start(`${CORPGRID} login ${grid.url} --pin ${grid.pin} --sso`);
-    const { link } = await linkOf(login);
+    const login = machine.start(`${CORPGRID} login ${grid.url} --pin ${grid.pin} --sso`, true);
+    const link = await linkOf(login);
     const page = await open(link);
     await signInAs('bob', page);
     await page.getByText('the claim “groups” has sales').waitFor();
     await page.setViewportSize({ width: 390, height: 860 });
     await check(page, 'cli-refused');
     await (await open(link.slice(0, -5))).getByText('This link is incomplete').waitFor();
-    await signInAs('ann', await open(link));
-    expect(await login.ended).toMatchObject({ code: 0, output: expect.stringContaining('as ann@example.com') });
+    const approved = await open(link);
+    await signInAs('ann', approved);
+    const code = await codeOn(approved);
+    login.type('AAAA-AAAA-AAAA');
+    login.type(code);
+    expect(await login.ended).toMatchObject({ code: 0, output: expect.stringMatching(/not the code.*as ann@example.com/s) });
   });
 
   it('lets an admin revoke a leaver’s keys, which the leaver cannot renew, and create a key with its line', async () => {
@@ -138,8 +145,8 @@ describe.skipIf(findBrowser() === null)('sign-in through a real Keycloak', () =>
     expect((await grid.corpgrid('keys', 'revoke', 'ann@example.com', '--all')).stdout).toMatch(/^revoked \w+\n$/);
 
     await keycloak.disable('ann');
-    const login = machine.start(`${CORPGRID} login --sso`);
-    const leaver = await open((await linkOf(login)).link);
+    const login = machine.start(`${CORPGRID} login --sso`, true);
+    const leaver = await open(await linkOf(login));
     await signInAs('ann', leaver);
     await leaver.getByText('Account is disabled').waitFor();
     await login.stop();

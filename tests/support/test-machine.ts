@@ -16,6 +16,8 @@ export interface Running {
   /** stdout and stderr. */
   output(): string;
   readonly ended: Promise<{ code: number | null; output: string }>;
+  /** Only for a line that was started with `hasInput`. */
+  type(line: string): void;
   stop(): Promise<number | null>;
 }
 
@@ -26,7 +28,7 @@ export interface TestMachine {
   readonly folder: string;
   /** Puts a shell script at the front of the PATH. */
   provide(name: string, script: string): void;
-  start(line: string): Running;
+  start(line: string, hasInput?: boolean): Running;
   run(line: string): Running['ended'];
   files(): string[];
   /** Stops its processes and removes its files. */
@@ -44,12 +46,12 @@ export function createMachine(): TestMachine {
   for (const name of ['node', 'npm', 'git', 'systemctl', 'loginctl']) provide(name, `echo "${name} is not available" >&2; exit 127`);
   const started: Running[] = [];
 
-  function start(line: string): Running {
+  function start(line: string, hasInput = false): Running {
     const child: ChildProcess = spawn('/bin/sh', ['-c', `exec ${line}`], {
       ...OTHER_USER,
       cwd: home,
       env: { HOME: home, PATH: `${tools}:/usr/bin:/bin` },
-      stdio: ['ignore', 'pipe', 'pipe'],
+      stdio: [hasInput ? 'pipe' : 'ignore', 'pipe', 'pipe'],
     });
     let output = '';
     for (const stream of [child.stdout, child.stderr]) stream?.on('data', (chunk: Buffer) => void (output += chunk.toString()));
@@ -58,7 +60,13 @@ export function createMachine(): TestMachine {
       child.kill('SIGTERM');
       return (await ended).code;
     }
-    const running = { pid: child.pid ?? 0, output: () => output, ended, stop };
+    const running = {
+      pid: child.pid ?? 0,
+      output: () => output,
+      ended,
+      stop,
+      type: (text: string) => void child.stdin?.write(`${text}\n`),
+    };
     started.push(running);
     return running;
   }

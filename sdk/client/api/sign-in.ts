@@ -1,4 +1,5 @@
-import type { KeySummary, SignInMethods } from '#contract/api/access.ts';
+import type { SignInMethods } from '#contract/api/access.ts';
+import type { CliApproved } from '#contract/api/cli-sign-in.ts';
 
 import type { Transport } from './transport.ts';
 
@@ -11,8 +12,8 @@ export function signInRoutes(json: Transport['json']) {
     startOidc: () => post<{ url: string; verifier: string }>('/api/sign-in/oidc/start'),
     finishOidc: (query: string, verifier: string) => post<{ key: string }>('/api/sign-in/oidc', { query, verifier }),
     approveCli: (query: string, verifier: string, request: string) =>
-      post<Pick<KeySummary, 'name' | 'role' | 'tenant'>>('/api/sign-in/oidc/cli', { query, verifier, request }),
-    finishCli: (secret: string) => post<{ key: string }>('/api/sign-in/cli', { secret }),
+      post<CliApproved>('/api/sign-in/oidc/cli', { query, verifier, request }),
+    finishCli: (secret: string, code: string) => post<{ key: string }>('/api/sign-in/cli', { secret, code }),
     signOut: () => post<{ revoked: boolean }>('/api/sign-out'),
   };
 }

@@ -185,7 +185,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/sign-in/oidc/start': { access: 'public', status: 404 },
   'POST /api/sign-in/oidc': { access: 'public', body: { query: 'code=a', verifier: 'a'.repeat(43) }, status: 404 },
   'POST /api/sign-in/oidc/cli': { access: 'public', body: { query: 'code=a', verifier: 'a'.repeat(43), request: 'a'.repeat(64) }, status: 404 },
-  'POST /api/sign-in/cli': { access: 'public', body: { secret: 'a'.repeat(64) }, status: 404 },
+  'POST /api/sign-in/cli': { access: 'public', body: { secret: 'a'.repeat(64), code: 'a' }, status: 404 },
   'POST /api/sign-out': { access: 'anyKey' },
   'GET /api/events': { access: 'anyKey', query: { limit: '100', from: '0', before: '1000000', target: 'a', key: 'a', tenant: 'a' } },
   'POST /api/tokens': { access: 'admin', body: { name: 'a', uses: 1, ttlSeconds: 60, owner: 'a', trusted: false, pools: [] } },

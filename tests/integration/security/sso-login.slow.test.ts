@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
+import { loginLines } from '#contract/agent/join-line.ts';
 import { runningUrl } from '#runtime/database/embedded/running-url.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
@@ -12,7 +13,7 @@ import { EMAIL, OKTA, startHostedProvider } from '#tests/support/hosted-provider
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-it('a provider with a certificate of the system’s authority approves a key for the holder of the secret, until it expires', async () => {
+it('a provider with a certificate of the system’s authority approves a key for the holder of the secret and the code, until it expires', async () => {
   const folder = await temporaryFolder('sso');
   const certificate = await writeCompanyCertificate(folder);
   const provider = await startHostedProvider(OKTA, certificate);
@@ -27,15 +28,23 @@ it('a provider with a certificate of the system’s authority approves a key for
     const { url, verifier } = await signIn.startOidc();
     return signIn.approveCli(provider.approve(url), verifier, request);
   }
-  await expect(signIn.finishCli(secret)).rejects.toMatchObject({ code: 'NOT_FOUND' });
-  await approve();
-  expect(await approve()).toEqual({ name: EMAIL, role: 'submitter', tenant: 'physics' });
+  await expect(signIn.finishCli(secret, 'A')).rejects.toMatchObject({ code: 'NOT_FOUND' });
+  const first = await approve();
+  expect(first).toEqual({ name: EMAIL, role: 'submitter', tenant: 'physics', code: expect.stringMatching(/^\w{4}-\w{4}-\w{4}$/) });
 
-  // The link, which others may see, does not give the key.
-  await expect(signIn.finishCli(request)).rejects.toMatchObject({ code: 'NOT_FOUND' });
-  for (const code of [secret, `cli:${request}`]) await expect(signIn.redeemCode(code)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
-  const { key } = await signIn.finishCli(secret);
-  await expect(signIn.finishCli(secret)).rejects.toMatchObject({ code: 'NOT_FOUND' });
+  // The sender of a link has the secret but not the code, and has three tries.
+  for (const guess of ['A', 'B', 'C']) await expect(signIn.finishCli(secret, guess)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
+  await expect(signIn.finishCli(secret, first.code)).rejects.toMatchObject({ code: 'NOT_FOUND' });
+
+  const { code } = await approve();
+  expect(code).not.toBe(first.code);
+  // Another approval of the link does not replace this one, and the link does not give the key.
+  await approve();
+  await expect(signIn.finishCli(request, code)).rejects.toMatchObject({ code: 'NOT_FOUND' });
+  for (const text of [secret, code, `cli-try:${request}:0`])
+    await expect(signIn.redeemCode(text)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
+  const { key } = await signIn.finishCli(secret, code.toLowerCase().replace('-', ' '));
+  await expect(signIn.finishCli(secret, code)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
   const made = (await grid.client.keys()).find(({ cli }) => cli);
   expect(made).toMatchObject({ name: EMAIL, expiresAt: (made?.createdAt ?? 0) + 8 * 3_600_000 });
 
@@ -46,6 +55,36 @@ it('a provider with a certificate of the system’s authority approves a key for
     code: 2,
     stderr: expect.stringMatching(/the login expired at .*\n  fix: sign in again with `cg login --sso`/),
   });
+
+  // A renewal keeps the limits of an expired key, and those of a valid key that is not the latest.
+  async function renew(): Promise<string> {
+    const renewed = await signIn.finishCli(secret, (await approve()).code);
+    return (await createGridClient({ url: grid.url, key: renewed.key }).whoami()).keyId;
+  }
+  const limits = { requestsPerMinute: 5, tokensPerMinute: null, monthlyTokens: 1_000 };
+  await grid.client.setKeyLimits(made?.id ?? '', limits);
+  const [second, third] = [await renew(), await renew()];
+  expect(await grid.client.keyLimits(third)).toEqual(limits);
+  await grid.client.setKeyLimits(second, { ...limits, requestsPerMinute: 2 });
+  expect(await grid.client.keyLimits(await renew())).toEqual({ ...limits, requestsPerMinute: 2 });
+
+  // Running jobs could still call models through the expired key.
+  expect((await grid.corpgrid('keys', 'revoke', EMAIL, '--all')).stdout).toContain(`revoked ${made?.id}\n`);
+  expect((await grid.client.keys()).filter(({ name, revokedAt }) => name === EMAIL && revokedAt === null)).toEqual([]);
+});
+
+it('the line for single sign-on contains no key, but a token that only downloads the CLI', async () => {
+  const grid = await startTestGrid({});
+  const source = await grid.client.cliSource();
+  const lines = loginLines({ ...source, url: grid.url, key: 'cg_browser', sso: true });
+  expect(lines.sh).toContain(`--key ${source.downloadToken} --sso`);
+  expect(JSON.stringify(lines)).not.toContain('cg_browser');
+  const statusOf = async (route: string, token = source.downloadToken): Promise<number> =>
+    (await fetch(grid.url + route, { method: 'HEAD', headers: { authorization: `Bearer ${token}` } })).status;
+  // A file that does not exist is refused only after the token was accepted.
+  expect(await statusOf('/api/cli/files/none')).toBe(404);
+  expect(await statusOf('/api/cli/files/none', `${source.downloadToken}0`)).toBe(401);
+  for (const route of ['/api/cli', '/api/whoami', '/api/jobs']) expect(await statusOf(route)).toBe(401);
 });
 
 it('login --sso says what to do on a grid without a provider', async () => {

@@ -1,5 +1,5 @@
-import type { KeySummary, SignInMethods } from '#contract/api/access.ts';
-import { CLI_SECRET, CLI_SIGN_IN_PATH, cliSignInLink } from '#contract/api/cli-sign-in.ts';
+import type { SignInMethods } from '#contract/api/access.ts';
+import { CLI_SECRET, CLI_SIGN_IN_PATH, type CliApproved, cliSignInLink } from '#contract/api/cli-sign-in.ts';
 import { signInRoutes } from '#sdk/client/api/sign-in.ts';
 import { requestInit } from '#sdk/client/api/transport.ts';
 
@@ -22,7 +22,7 @@ export interface CliStep {
   /** Null if the link is incomplete. */
   readonly request: string | null;
   /** Present after the provider has sent the browser back. */
-  readonly approval?: Promise<Pick<KeySummary, 'name' | 'role' | 'tenant'>>;
+  readonly approval?: Promise<CliApproved>;
 }
 
 /** The ways to get a session key. All methods except `methods` and `end` reject with GridProblem. */

@@ -41,7 +41,7 @@
   <div class="cli">
     <Section title="Command line">
       <p class="quiet">
-        This line installs the CLI and {sso ? 'signs you in through the identity provider' : 'logs it in with this browser’s key'}. It needs only curl. It contains your key, so do not share it.
+        This line installs the CLI and {sso ? 'signs you in through the identity provider' : 'logs it in with this browser’s key'}. It needs only curl. {sso ? 'Run it within 20 minutes.' : 'It contains your key, so do not share it.'}
         {#if isSession && !sso}That key ends with this session; for lasting access, create an API key.{/if}
       </p>
       <LoginLines source={source.value} key={session.key} {sso} />

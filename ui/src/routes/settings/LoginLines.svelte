@@ -7,7 +7,7 @@
   import Tabs from '../../parts/Tabs.svelte';
   import TextField from '../../parts/TextField.svelte';
 
-  /** The lines that install the CLI and log in. With `sso`, the key only authorises the download. */
+  /** The lines that install the CLI and log in. With `sso`, they contain a download token instead of the key. */
   const { source, key, sso = false }: { source: CliSource; key: string; sso?: boolean } = $props();
 
   const TABS = [
@@ -37,7 +37,7 @@
     <Notice tone="warn"><p>Enter an address such as https://grid.example.com:7070.</p></Notice>
   {:else}
     <Tabs label="Where the line runs" tabs={sso ? TABS.slice(0, -1) : TABS} selected={shell} onselect={(value) => (shell = value)}>
-      <Command text={lines[shell]} secret={key} />
+      <Command text={lines[shell]} secret={sso ? source.downloadToken : key} />
     </Tabs>
   {/if}
   {#if url?.startsWith('http:') && !isLoopback(url)}

@@ -2,7 +2,7 @@
   import { onMount } from 'svelte';
 
   import type { SignInMethods } from '#contract/api/access.ts';
-  import { confirmationCode } from '#contract/api/cli-sign-in.ts';
+  import { CLI_CODE_MINUTES } from '#contract/api/cli-sign-in.ts';
 
   import type { CliStep } from '../../app/sign-in.ts';
   import { createAction } from '../../parts/action.svelte.ts';
@@ -11,7 +11,7 @@
   import Problem from '../../parts/Problem.svelte';
   import SignInFrame from './SignInFrame.svelte';
 
-  /** The browser's part of `corpgrid login --sso`: the user confirms the terminal's code, and signs in at the provider. */
+  /** The browser's part of `corpgrid login --sso`: the user signs in at the provider, and gets the code for the terminal. */
   interface Props {
     step: CliStep;
     methods: () => Promise<SignInMethods>;
@@ -32,15 +32,12 @@
   {#if step.request === null}
     <Notice tone="bad" role="alert"><p>This link is incomplete.</p><p>Copy all of it from your terminal.</p></Notice>
   {:else if user}
-    <Notice tone="good" role="status">
-      <p><b>You are signed in as {user.name}</b> ({user.role}, tenant {user.tenant}).</p>
-      <p>You can close this tab and return to your terminal.</p>
-    </Notice>
+    <p role="status"><b>You are signed in as {user.name}</b> ({user.role}, tenant {user.tenant}). Enter this code in your terminal within {CLI_CODE_MINUTES} minutes:</p>
+    <p class="code">{user.code}</p>
+    <Notice tone="warn"><p>Do not give this code to anyone. Whoever made the link can get a key in your name with it.</p></Notice>
   {:else}
     {@const request = step.request}
-    <p>Check that your terminal shows this code:</p>
-    <p class="code">{confirmationCode(request)}</p>
-    <Notice tone="warn"><p>Continue only if you have just run <code>corpgrid login --sso</code> yourself. Whoever ran it gets a key in your name.</p></Notice>
+    <p>Continue only if you have just run <code>corpgrid login --sso</code> yourself. You then get a code for your terminal.</p>
     <Button look="solid" busy={action.busy} onclick={() => action.run(() => onconfirm(request))}>Continue with {provider}</Button>
     {#if action.problem}<Problem problem={action.problem} title="The command line is not signed in." />{/if}
   {/if}
@@ -55,5 +52,6 @@
     font: 24px var(--font-mono);
     letter-spacing: 0.08em;
     text-align: center;
+    user-select: all;
   }
 </style>
