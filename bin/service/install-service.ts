@@ -13,11 +13,9 @@ import { systemd } from './systemd.ts';
 import { windowsTask } from './windows-task.ts';
 
 /** The variables that a service takes over from the shell that installs it (docs/reference/configuration.md). */
-const SETTINGS: Readonly<Record<ServiceRole, RegExp>> = {
-  agent: /^(?:CORPGRID_(?!SECRETS_KEY$)|OTEL_|CUDA_|GGML_|VK_|LD_LIBRARY_PATH$|SSL_CERT_(?:FILE|DIR)$|(?:HTTPS?|NO)_PROXY$)/i,
-  coordinator: /^(?:CORPGRID_|OTEL_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$|(?:HTTPS?|NO)_PROXY$)/i,
-};
-/** What decides the package sources of a builder. A coordinator passes these on to its local agent. */
+const AGENT_SETTINGS = /^(?:CORPGRID_(?!SECRETS_KEY$)|OTEL_|CUDA_|GGML_|VK_|LD_LIBRARY_PATH$|SSL_CERT_(?:FILE|DIR)$|(?:HTTPS?|NO)_PROXY$)/i;
+const COORDINATOR_SETTINGS = /^(?:CORPGRID_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$)/i;
+/** What decides the package sources of a builder. */
 const BUILDER_SETTINGS =
   /^(?:UV_|PIP_|(?:MAMBA|CONDA)_(?:EXE|ROOT_PREFIX|CHANNEL_ALIAS|SSL_VERIFY|(?:\w+LIST_)?CHANNELS)$|(?:MAMBA|CONDA|NET)RC$|DOCKER_CONFIG$|REGISTRY_AUTH_FILE$|(?:REQUESTS|CURL)_CA_BUNDLE$|npm_config_(?:registry|userconfig|globalconfig|cafile|noproxy|(?:https_)?proxy)$)/i;
 /** Credentials of the user, and what an agent has saved in its state folder. */
@@ -54,9 +52,9 @@ export function userFolder(): string {
 
 /** A file for Node's `--env-file`, whose quotes have no escapes. @throws GridError BAD_CONFIGURATION */
 export function environmentFile(role: ServiceRole, environment: NodeJS.ProcessEnv): string {
-  const settings = Object.entries(environment).filter(
-    ([name]) => (SETTINGS[role].test(name) || BUILDER_SETTINGS.test(name)) && !NOT_SETTINGS.test(name),
-  );
+  // A coordinator passes the settings of an agent on to its local one.
+  const patterns = [AGENT_SETTINGS, BUILDER_SETTINGS, ...(role === 'coordinator' ? [COORDINATOR_SETTINGS] : [])];
+  const settings = Object.entries(environment).filter(([name]) => patterns.some((each) => each.test(name)) && !NOT_SETTINGS.test(name));
   const lines = settings.map(([name, value = '']) => {
     const quote = ["'", '`'].find((mark) => !value.includes(mark));
     if (quote !== undefined) return `${name}=${quote}${value}${quote}\n`;
@@ -104,7 +102,7 @@ export async function refuseForeignService(manager: ServiceManager, role: Servic
   const { installed, definition } = await manager.status(role);
   if (!installed || existsSync(folder)) return;
   throw new GridError('CONFLICT', `${definition} belongs to another installation of CorpGrid`, {
-    fix: `run \`corpgrid service uninstall ${role}\` with that installation`,
+    fix: `run \`corpgrid service uninstall ${role}\` with that installation, or remove its package`,
   });
 }
 

@@ -9,7 +9,7 @@ import { mustRun, type Service, type ServiceContext, type ServiceManager, type S
 
 /** A unit competes for CPU time as a group, whatever its nice value, so the agent gets a slice with a low weight. */
 const SLICE = 'corpgrid.slice';
-const SLICE_UNIT = '[Unit]\nDescription=CorpGrid jobs and models\n\n[Slice]\nCPUWeight=10\n';
+const SLICE_UNIT = '[Unit]\nDescription=CorpGrid jobs and models\nStopWhenUnneeded=yes\n\n[Slice]\nCPUWeight=10\n';
 /** In a unit: lingering was off before CorpGrid turned it on, so the last service to be removed turns it off again. */
 const LINGER_MARK = '# CorpGrid enabled lingering for this user.\n';
 
@@ -61,7 +61,9 @@ export function systemd(context: ServiceContext): ServiceManager {
       'KillMode=mixed',
       'TimeoutStopSec=60',
       'KeyringMode=private',
-      ...(role === 'agent' ? ['Delegate=yes', `Slice=${SLICE}`] : []),
+      // Without it the agent has no cgroups, and systemd stops the whole service when the kernel kills one job for its memory.
+      ...(role === 'agent' || command.includes('--with-agent') ? ['Delegate=yes'] : []),
+      ...(role === 'agent' ? [`Slice=${SLICE}`] : []),
       '',
       '[Install]',
       `WantedBy=${target}`,
@@ -109,9 +111,12 @@ export function systemd(context: ServiceContext): ServiceManager {
     stop: (role) => systemctl('stop', unitOf(role)),
     start: (role) => systemctl('start', unitOf(role)),
     async status(role) {
-      const installed = existsSync(fileOf(role));
+      // The Debian package's unit has the same name, so one in /etc would hide it.
+      const packaged = path.join(root, 'lib/systemd/system', unitOf(role));
+      const definition = isSystem && !existsSync(fileOf(role)) && existsSync(packaged) ? packaged : fileOf(role);
+      const installed = existsSync(definition);
       const running = installed && (await run('systemctl', [...scope, 'is-active', unitOf(role)])).output === 'active';
-      return { installed, running, definition: fileOf(role) };
+      return { installed, running, definition };
     },
   };
 }

@@ -1,4 +1,4 @@
-import { readdir, readFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { parseEnv } from 'node:util';
 
@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 
 import { agentCommand } from '#bin/commands/agent-command.ts';
 import { upCommand } from '#bin/commands/up-command.ts';
-import { environmentFile, whileStopped } from '#bin/service/install-service.ts';
+import { environmentFile, refuseForeignService, whileStopped } from '#bin/service/install-service.ts';
 import { launchd } from '#bin/service/launchd.ts';
 import { argumentsExcept, parseOptionsOf } from '#bin/service/service-arguments.ts';
 import type { CommandResult, Service, ServiceContext } from '#bin/service/service.ts';
@@ -63,6 +63,21 @@ describe('systemd', () => {
     const unit = 'corpgrid-agent.service';
     const expected = ['daemon-reload', `enable ${unit}`, `restart ${unit}`, `disable --now ${unit}`, 'daemon-reload'];
     expect(calls).toEqual(expected.map((call) => `systemctl ${call}`));
+  });
+
+  it('delegates a cgroup to a coordinator with a local agent, which keeps its normal CPU weight', async () => {
+    const unit = systemd((await double(0)).context).render({ ...AGENT, role: 'coordinator', command: ['node', 'up', '--with-agent'] });
+    expect(unit).toContain('\nDelegate=yes\n');
+    expect(unit).not.toContain('Slice=');
+  });
+
+  it('does not let a unit of root hide that of the Debian package', async () => {
+    const { context, home } = await double(0);
+    await mkdir(path.join(home, 'lib/systemd/system'), { recursive: true });
+    await writeFile(path.join(home, 'lib/systemd/system/corpgrid-agent.service'), '');
+    const folder = path.join(home, 'service');
+    await expect(refuseForeignService(systemd(context), 'agent', folder)).rejects.toThrow('belongs to another installation');
+    await expect(refuseForeignService(systemd({ ...context, uid: 1000 }), 'agent', folder)).resolves.toBeUndefined();
   });
 
   it.each([
@@ -168,6 +183,11 @@ describe('the options and the environment of a service', () => {
     const shell = { ...settings, CORPGRID_KEY: 'cg_1', CORPGRID_TOKEN: 'cgt_1', GITHUB_TOKEN: 'x' };
     expect(parseEnv(environmentFile('coordinator', shell))).toEqual(settings);
     expect(parseEnv(environmentFile('agent', shell))).toEqual({ https_proxy: 'http://p:1' });
+  });
+
+  it('does not drop the GPU settings that the local agent of a coordinator needs', () => {
+    const settings = { CUDA_VISIBLE_DEVICES: '1', LD_LIBRARY_PATH: '/opt/cuda', GGML_VK_VISIBLE_DEVICES: '0', VK_DRIVER_FILES: '/a' };
+    expect(parseEnv(environmentFile('coordinator', settings))).toEqual(settings);
   });
 
   it.each(['agent', 'coordinator'] as const)('keeps the package sources of the shell for the builds of its %s', (role) => {
