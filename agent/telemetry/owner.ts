@@ -36,6 +36,7 @@ export interface OwnerOptions {
 const AWAY_AFTER_MS = 300_000;
 /** A returning user is noticed by the next reading. While a user is present, the check runs only this often. */
 const PRESENT_HOLDS_MS = 5_000;
+const MAX_SESSION_TRIES = 5;
 const SESSION_FIELDS = ['Seat', 'Class', 'Active', 'IdleHint', 'LockedHint'];
 
 export function watchOwner({ clock, platform, root = '/', ask = run, windows }: OwnerOptions): OwnerWatch {
@@ -77,15 +78,27 @@ export async function describeSessions(
   root = '/',
   ask: NonNullable<OwnerOptions['ask']> = run,
 ): Promise<string | null> {
+  for (let tries = 1; ; tries++) {
+    const sessions = await listSessions(root);
+    if (sessions === null) return null;
+    if (sessions.length === 0) return '';
+    try {
+      return await ask('loginctl', ['show-session', ...sessions, ...fields.map((field) => `--property=${field}`)]);
+    } catch (error) {
+      // loginctl fails if one of the sessions has ended meanwhile, as after any SSH command.
+      const left = (await listSessions(root)) ?? [];
+      if (tries === MAX_SESSION_TRIES || sessions.every((session) => left.includes(session))) throw error;
+    }
+  }
+}
+
+async function listSessions(root: string): Promise<string[] | null> {
   const names = await readdir(path.join(root, 'run/systemd/sessions')).catch((error: unknown) => {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null;
     throw error;
   });
-  if (names === null) return null;
   // A session may also have a pipe in this folder, which is skipped.
-  const sessions = names.filter((name) => /^[0-9a-z]+$/i.test(name));
-  if (sessions.length === 0) return '';
-  return ask('loginctl', ['show-session', ...sessions, ...fields.map((field) => `--property=${field}`)]);
+  return names?.filter((name) => /^[0-9a-z]+$/i.test(name)) ?? null;
 }
 
 /** The text has a block of `Field=value` lines for each session, with an empty line between blocks. */

@@ -1,4 +1,4 @@
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
@@ -53,6 +53,19 @@ describe('the user of a Linux machine', () => {
     answer = '';
     expect(await later()).toBe('unknown');
     expect(asked).toHaveLength(2);
+  });
+
+  it('does not become unknown when a remote session ends during the reading', async () => {
+    const root = await temporaryFolder('owner');
+    const folder = path.join(root, 'run/systemd/sessions');
+    await mkdir(folder, { recursive: true });
+    for (const name of ['7', '8']) await writeFile(path.join(folder, name), '');
+    const ask = async (_program: string, args: readonly string[]): Promise<string> => {
+      if (!args.includes('8')) return session('LockedHint=yes');
+      await rm(path.join(folder, '8'));
+      throw new Error("Failed to get session path: No session '8' known");
+    };
+    expect(await watchOwner({ clock: { now: () => 0, wall: () => 0 }, platform: 'linux', root, ask }).read()).toBe('away');
   });
 
   it('is noticed by the first reading after returning, and is checked rarely while present', async () => {
