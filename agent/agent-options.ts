@@ -1,3 +1,4 @@
+import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { OwnerAccess } from '#agent/access/job-access.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { GpuSelection } from '#agent/inference/gpu-plan.ts';
@@ -66,6 +67,8 @@ export interface AgentOptions {
   readonly whileInUse?: boolean;
   /** Whether jobs with `constraints.owner: any` may run while the user is present. It is saved with the user's limits. */
   readonly ownerAny?: 'allow' | 'forbid' | undefined;
+  /** Limits that apply beside those of the machine's user, who cannot change them. */
+  readonly adminLimits?: MachineLimits | undefined;
   /** The machine serves only the grid. This implies `whileInUse`, and models run at normal priority. */
   readonly dedicated?: boolean;
   readonly log: Log;

@@ -213,7 +213,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       // Only `agent set` replaces limits that cannot be read, which keep the machine paused.
       options.ownerAny && (await readLimits(folder.root)) && changeLimits(folder.root, { ownerAny: options.ownerAny });
     if (options.checkOnly !== true) await saveOwnerAny();
-    const limits = await control.readLimits(pausedBy(sensed, paused));
+    const limits = await control.readLimits(pausedBy(sensed, paused), options.adminLimits);
     const epochs = await openEpochs(folder.root);
     tracing = tracingOfProcess();
     const system = createSystem({

@@ -37,7 +37,11 @@ export async function saveAddress(folder: string, current: Membership): Promise<
  * The stored membership with the given address, or a new one from the token. A check saves the address only once it has connected there, so
  * that a wrong one does not disconnect a working service.
  */
-export async function join(folder: string, key: KeyPair, options: AgentOptions): Promise<Membership> {
+export async function join(
+  folder: string,
+  key: KeyPair,
+  options: Pick<AgentOptions, 'url' | 'more' | 'pin' | 'token' | 'name' | 'checkOnly'>,
+): Promise<Membership> {
   const { url, more = [], pin: givenPin, token, name } = options;
   const known = await readMembership(folder);
   const pin = givenPin === 'none' ? undefined : (givenPin ?? known?.pin);

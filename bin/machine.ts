@@ -1,18 +1,18 @@
 import { enableCompileCache } from 'node:module';
 import path from 'node:path';
 
-import { CACHE_FOLDER, INSTALL_FOLDER } from '#runtime/programs/locations.js';
+import { CACHE_FOLDER, INSTALL_FOLDER, IS_SYSTEM_PACKAGE, ownsSystemFolder } from '#runtime/programs/locations.js';
 
 import { nodeFlags } from './launcher/node-flags.js';
 
-/** The entry point of an agent package: the CLI that the join line and the login line install (docs/machines.md). */
+/** The entry point of an agent package: the CLI that the join line, the login line and the Debian package install (docs/machines.md). */
 
 // The service's definition outlives releases and versions of Node, so it contains no flags of V8.
 const flags = nodeFlags(process.argv.slice(2)).filter((flag) => !process.execArgv.includes(flag));
 if (flags.length > 0 && process.platform !== 'win32') {
   process.execve?.(process.execPath, [process.execPath, ...flags, ...process.argv.slice(1)]);
 }
-if (INSTALL_FOLDER !== null) enableCompileCache(path.join(CACHE_FOLDER, 'compile'));
+if (INSTALL_FOLDER !== null || (IS_SYSTEM_PACKAGE && ownsSystemFolder())) enableCompileCache(path.join(CACHE_FOLDER, 'compile'));
 
-const { runMachineCli } = await import('./machine/machine-cli.ts');
-await runMachineCli();
+if (IS_SYSTEM_PACKAGE) await (await import('./machine/system/system-cli.ts')).runSystemCli();
+else await (await import('./machine/machine-cli.ts')).runMachineCli();

@@ -7,17 +7,19 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 
 type Watch = (receive: (vitals: Vitals) => void) => () => void;
 
-/** Adds the limits of the machine's user and of its pools to its vitals, and reports a change of them at once. */
+/** Adds the limits of the machine's user, its admin and its pools to its vitals, and reports a change of them at once. */
 export class LimitsWatch {
   /** Wall clock, ms. */
   readonly #now: () => number;
   #sensed: Vitals;
   #own: MachineLimits | null;
+  readonly #admin: readonly LimitSet[];
   #pools: readonly LimitSet[] = [];
   #receive: ((vitals: Vitals) => void) | undefined;
 
   /** @param own null if the user's limits cannot be read. The machine is then paused, because they may have excluded this hour. */
-  constructor(now: () => number, sensed: Vitals, own: MachineLimits | null) {
+  constructor(now: () => number, sensed: Vitals, own: MachineLimits | null, admin?: MachineLimits) {
+    this.#admin = admin === undefined ? [] : [{ ...admin, admin: true }];
     this.#now = now;
     this.#sensed = sensed;
     this.#own = own;
@@ -28,7 +30,7 @@ export class LimitsWatch {
   }
 
   get sets(): LimitSet[] {
-    return [this.#own ?? {}, ...this.#pools];
+    return [this.#own ?? {}, ...this.#admin, ...this.#pools];
   }
 
   get vitals(): Vitals {

@@ -6,7 +6,7 @@ import { sharedObjects } from '#agent/bundle/object-cache.ts';
 import { ModelUsage } from '#agent/models/model-usage.ts';
 import type { SessionActivity, SessionRef } from '#agent/session/session.protocol.ts';
 import { poll } from '#agent/telemetry/watch-vitals.ts';
-import { ceilingsOf } from '#contract/agent/machine-limits.ts';
+import { ceilingsOf, type MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -88,9 +88,9 @@ export class LocalControl {
     this.#excess.mustEnd(writtenBytes, this.#exceededBytes === this.caches.limitBytes, this.#options.host.clock.now());
 
   /** @param sensed the vitals without limits */
-  async readLimits(sensed: Vitals): Promise<LimitsWatch> {
+  async readLimits(sensed: Vitals, admin?: MachineLimits): Promise<LimitsWatch> {
     const { host, folder } = this.#options;
-    return new LimitsWatch(() => host.clock.wall(), sensed, await readLimits(folder));
+    return new LimitsWatch(() => host.clock.wall(), sensed, await readLimits(folder), admin);
   }
 
   start(session: SessionRef, limits: LimitsWatch): void {

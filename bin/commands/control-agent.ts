@@ -79,8 +79,9 @@ export async function setLimits(options: LocalOptions & LimitOptions): Promise<v
   // The agent reads its limits before it answers, so they are in force when this command ends.
   const status = await ask<AgentStatus>(agent, 'status');
   const pools = status?.limits.filter(({ pool }) => pool !== undefined) ?? [];
-  if (options.json === true) return printJson({ name, device, limits, pools, applied: status !== undefined });
-  for (const line of limitLines([limits, ...pools])) print(line);
+  const admin = status?.limits.find((set) => set.admin === true);
+  if (options.json === true) return printJson({ name, device, limits, admin, pools, applied: status !== undefined });
+  for (const line of limitLines([limits, admin ?? {}, ...pools])) print(line);
   if (status === undefined) note(agent.isRunning ? `the limits are saved, but ${NO_REPLY}` : 'the limits apply when the agent starts');
 }
 

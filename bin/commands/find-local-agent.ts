@@ -7,8 +7,10 @@ import { agentIn } from '#agent/session/state-folder.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';
+import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 
 import { DATA_FOLDER, STATE_FOLDER } from './settings.ts';
+import { hasSystemAgent, SERVICE } from './system-agent.ts';
 
 /** Where `corpgrid agent` and `npm start` keep the state of an agent. */
 export const USUAL_FOLDERS = [STATE_FOLDER, path.join(DATA_FOLDER, 'local-agent')];
@@ -28,6 +30,9 @@ export interface LocalAgent {
 }
 
 export function notRunning(...folders: string[]): GridError {
+  if (IS_SYSTEM_PACKAGE && folders.includes(STATE_FOLDER)) {
+    return new GridError('NOT_FOUND', `the service ${SERVICE} is not running`, { fix: `\`sudo systemctl status ${SERVICE}\` says why` });
+  }
   return new GridError('NOT_FOUND', `no agent runs with ${folders.join(' or ')}`, {
     path: '--state',
     fix: 'give the folder that the agent was started with',
@@ -65,6 +70,15 @@ export async function findLocalAgent(state: string | undefined): Promise<LocalAg
   if (membership === null) throw new GridError('CONFLICT', 'the agent has not joined its grid yet', { fix: 'try again in a moment' });
   const { name, device } = membership;
   return { folder, name, device, paused: await readPause(folder, Date.now()), isRunning: running.length > 0 };
+}
+
+/** Whether a command is meant for the agent of the Debian package: it names no folder, and this user has no agent of their own. */
+export async function meansSystemAgent({ state }: LocalOptions): Promise<boolean> {
+  if (state !== undefined || !hasSystemAgent()) return false;
+  return (
+    IS_SYSTEM_PACKAGE ||
+    (await Promise.all(USUAL_FOLDERS.map((folder) => readMembership(folder).catch(() => null)))).every((own) => own === null)
+  );
 }
 
 async function ownerOf(folder: string): Promise<'we' | 'another' | null> {

@@ -11,7 +11,7 @@ import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
 import { releaseMemory } from '#runtime/os/release-memory.ts';
-import { MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
+import { IS_SYSTEM_PACKAGE, MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 import { parseMiB } from '#sdk/client/run-flags/units.ts';
 
@@ -19,6 +19,7 @@ import { type AccessOptions, ownerAccessOf } from './access-options.ts';
 import { installBubblewrap } from './install-bubblewrap.ts';
 import { parseOwnerAny } from './limit-options.ts';
 import { parseLevel, parseWhole, version } from './settings.ts';
+import { adminLimitsOf, CONFIGURATION_FILE } from './system-agent.ts';
 import { untilStopped } from './until-stopped.ts';
 
 export interface AgentOptions extends AccessOptions {
@@ -86,8 +87,11 @@ const REFUSED: Readonly<Record<string, string>> = {
   superseded: 'another agent runs with the same key',
 };
 
-const ENROL_AGAIN =
-  MACHINE_FOLDER === null ? 'enrol it again with a new --state folder and a token' : 'run `corpgrid uninstall`, and then a new join line';
+const ENROL_AGAIN = IS_SYSTEM_PACKAGE
+  ? `stop the service, remove ${STATE_FOLDER}, and set a new token in ${CONFIGURATION_FILE}`
+  : MACHINE_FOLDER === null
+    ? 'enrol it again with a new --state folder and a token'
+    : 'run `corpgrid uninstall`, and then a new join line';
 
 /** Runs an agent until it is stopped, or until the grid refuses it permanently. */
 export async function runAgent(options: AgentOptions): Promise<void> {
@@ -146,6 +150,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     newKey: options.newKey === true,
     whileInUse: options.whileInUse === true,
     ownerAny: options.ownerAny === undefined ? undefined : parseOwnerAny(options.ownerAny),
+    adminLimits: IS_SYSTEM_PACKAGE ? adminLimitsOf(process.env) : undefined,
     dedicated: options.dedicated === true,
     log,
     onRefused(reason) {

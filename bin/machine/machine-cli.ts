@@ -2,12 +2,12 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import { SELF_TEST } from '#bin/doctor/options.ts';
 import { type CommandModule, COMMANDS, type CommandTable, createProgram } from '#bin/program.ts';
 import { runCli } from '#bin/terminal/run-cli.ts';
 import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
 import { INSTALL_FOLDER, MACHINE_FOLDER } from '#runtime/programs/locations.js';
 
+import { doctorCommand } from './doctor-command.ts';
 import type { InstallOptions } from './install-cli.ts';
 import type { JoinOptions } from './join.ts';
 
@@ -38,12 +38,7 @@ function addLoginCommand(program: Command): void {
 }
 
 function addOwnCommands(program: Command, folder: string): void {
-  program
-    .command('doctor')
-    .description('check the sandbox, the GPUs and the sensors of this machine; changes nothing')
-    .option('--self-test', SELF_TEST)
-    .option('--json', 'print one JSON document')
-    .action(async (options: { selfTest?: boolean; json?: boolean }) => (await import('./doctor.ts')).doctor(options));
+  doctorCommand(program);
   const uninstall = program.command('uninstall');
   if (folder === MACHINE_FOLDER) {
     uninstall

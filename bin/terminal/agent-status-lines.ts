@@ -1,5 +1,5 @@
 import type { AgentState, AgentStatus } from '#agent/control/agent-status.ts';
-import { type LimitSet, limitsNothing, limitWords, mibWords } from '#contract/agent/machine-limits.ts';
+import { type LimitSet, limitsNothing, limitWords, mibWords, whoseLimits } from '#contract/agent/machine-limits.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -22,11 +22,11 @@ export function bytesWords(bytes: number): string {
   return bytes < MIB ? `${Math.ceil(bytes / 1024)} KiB` : mibWords(Math.round(bytes / MIB));
 }
 
-/** One line for the limits of the machine's user, and one for each pool's. */
+/** One line for each set that limits something. */
 export function limitLines(sets: readonly LimitSet[]): string[] {
   const lines = sets
     .filter((set) => !limitsNothing(set))
-    .map((set) => `limits of ${set.pool === undefined ? 'its user' : `pool ${onOneLine(set.pool)}`}: ${limitWords(set).join('; ')}`);
+    .map((set) => `limits of ${onOneLine(whoseLimits(set))}: ${limitWords(set).join('; ')}`);
   return lines.length === 0 ? ['limits: none'] : lines;
 }
 

@@ -51,12 +51,12 @@ export function limitsAfter(before: MachineLimits, change: LimitsChange): Machin
   return Object.fromEntries(Object.entries({ ...before, ...Object.fromEntries(given) }).filter(([, value]) => value !== null));
 }
 
-/** The limits of the machine's user or, with `pool`, those of that pool's policy. */
-export const LimitSet = z.object({ ...MachineLimits.shape, pool: Label.optional() });
+/** The limits of the machine's user; with `pool`, those of that pool's policy; with `admin`, those in the Debian package's configuration. */
+export const LimitSet = z.object({ ...MachineLimits.shape, pool: Label.optional(), admin: z.literal(true).optional() });
 export type LimitSet = z.infer<typeof LimitSet>;
 
 /** All limits of one machine. Each of them applies. */
-export const LimitSets = z.array(LimitSet).max(MAX_POOLS + 1);
+export const LimitSets = z.array(LimitSet).max(MAX_POOLS + 2);
 
 /** The strictest value of each quantity; Infinity where nobody has set one. */
 export interface Ceilings {
@@ -83,6 +83,11 @@ export function limitsNothing(limits: MachineLimits): boolean {
 
 export function mibWords(mib: number): string {
   return mib < 1024 ? `${mib} MiB` : `${Number((mib / 1024).toFixed(1))} GiB`;
+}
+
+/** Completes "the limits of". */
+export function whoseLimits({ pool, admin }: LimitSet): string {
+  return pool === undefined ? (admin === true ? 'its admin' : 'its user') : `pool ${pool}`;
 }
 
 /** One phrase for each limit. */

@@ -1,6 +1,6 @@
 // Where CorpGrid's code is, and where it writes. Plain JavaScript for Node 20: the launcher needs it before anything is installed.
 // locations.d.ts documents the exports.
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -14,7 +14,14 @@ export const IS_CLONE = existsSync(path.join(ROOT, 'package-lock.json'));
 const isRelease = path.basename(path.dirname(ROOT)) === 'releases' && existsSync(path.join(ROOT, '../../start.mjs'));
 export const INSTALL_FOLDER = isRelease ? path.resolve(ROOT, '../..') : null;
 const isOnMachine = isRelease && path.basename(INSTALL_FOLDER) !== 'cli';
-export const MACHINE_FOLDER = isOnMachine ? INSTALL_FOLDER : null;
+export const IS_SYSTEM_PACKAGE = ROOT === '/usr/lib/corpgrid-agent';
+export const SYSTEM_FOLDER = '/var/lib/corpgrid-agent';
+export const MACHINE_FOLDER = IS_SYSTEM_PACKAGE ? SYSTEM_FOLDER : isOnMachine ? INSTALL_FOLDER : null;
+
+export function ownsSystemFolder() {
+  const folder = statSync(SYSTEM_FOLDER, { throwIfNoEntry: false });
+  return folder !== undefined && folder.uid === process.getuid?.();
+}
 
 export function version() {
   return JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')).version;
@@ -49,7 +56,9 @@ function homeFolder() {
 function defaultFolders() {
   if (IS_CLONE) return { data: path.join(ROOT, 'data'), state: path.join(ROOT, 'agent-state'), cache: path.join(ROOT, '.programs') };
   const folders = userFolders(process.platform, process.env, homeFolder());
-  if (isOnMachine) return { ...folders, state: path.join(MACHINE_FOLDER, 'state'), cache: path.join(MACHINE_FOLDER, 'cache') };
+  // Other users keep their own cache. Above all, root must not load code from that of the service's user.
+  if (IS_SYSTEM_PACKAGE && !ownsSystemFolder()) return { ...folders, state: path.join(SYSTEM_FOLDER, 'state') };
+  if (MACHINE_FOLDER !== null) return { ...folders, state: path.join(MACHINE_FOLDER, 'state'), cache: path.join(MACHINE_FOLDER, 'cache') };
   if (isRelease) return { ...folders, cache: path.join(INSTALL_FOLDER, 'cache') };
   return process.env.CORPGRID_CACHE_DIR ? { ...folders, cache: path.resolve(process.env.CORPGRID_CACHE_DIR) } : folders;
 }

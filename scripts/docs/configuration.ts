@@ -115,6 +115,14 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_SOFTWARE_GPU: { meaning: 'For tests: `1` lets kernels run on a [software driver](../gpus.md#testing-without-a-gpu)' },
     CORPGRID_SYSTEM_ROOT: { meaning: "For tests: the folder that stands for `/` when the agent reads the machine's sensors and sessions" },
   },
+  'Debian package': {
+    CORPGRID_OPTIONS: { meaning: 'Options of `corpgrid agent`, in the [configuration file](../roll-out.md#settings)' },
+    CORPGRID_LIMIT_CORES: { meaning: 'The admin’s limit on cores, which the machine’s user cannot raise' },
+    CORPGRID_LIMIT_MEMORY: { meaning: 'The same for main memory, such as `8G`' },
+    CORPGRID_LIMIT_DISK: { meaning: 'The same for the caches' },
+    CORPGRID_LIMIT_HOURS: { meaning: 'When the machine may work, such as `Mon-Fri 19:00-07:00,Sat-Sun`' },
+    CORPGRID_OWNER_ANY: { meaning: '`allow`: jobs with `constraints.owner: any` may run while the machine is in use', default: 'forbid' },
+  },
   Launcher: {
     CORPGRID_CACHE_DIR: {
       meaning:

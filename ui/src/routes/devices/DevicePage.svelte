@@ -1,7 +1,7 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
-  import { limitWords } from '#contract/agent/machine-limits.ts';
+  import { limitWords, whoseLimits } from '#contract/agent/machine-limits.ts';
   import { isConnected, loadShare, statusOf } from '#contract/api/device-status.ts';
   import type { DeviceSummary } from '#contract/api/live.ts';
 
@@ -61,7 +61,7 @@
       Running: connected ? `${count(one.running)} of ${counted(one.slots ?? 0, 'slot')}` : 'nothing: it is not connected',
       ...(pause !== null && { 'Paused by its owner': pause }),
       ...(one.outsideHours && { 'Outside its hours': one.outsideHours.until === null ? 'always: the hours of its user and its pool do not overlap' : `until ${clock(one.outsideHours.until, now.current)}` }),
-      ...Object.fromEntries((one.limits ?? []).map((set) => [set.pool === undefined ? 'Limits of its user' : `Limits of pool ${set.pool}`, limitWords(set).join('; ')])),
+      ...Object.fromEntries((one.limits ?? []).map((set) => [`Limits of ${whoseLimits(set)}`, limitWords(set).join('; ')])),
       Load: withUnit(load === null ? null : load * 100, '%'),
       Temperature: withUnit(one.celsius, '°C'),
       'Power source': orDash(one.power),

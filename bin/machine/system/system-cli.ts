@@ -1,0 +1,68 @@
+import { readdir } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { Command } from 'commander';
+
+import { SERVICE } from '#bin/commands/system-agent.ts';
+import { COMMANDS, type CommandTable, createProgram } from '#bin/program.ts';
+import { runCli } from '#bin/terminal/run-cli.ts';
+import { GridError } from '#runtime/errors.ts';
+import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
+import { CACHE_FOLDER, ownsSystemFolder } from '#runtime/programs/locations.js';
+
+import { doctorCommand } from '../doctor-command.ts';
+
+/** The CLI of the Debian package (deploy/debian, docs/roll-out.md). */
+
+const { 'Run a grid:': LOCAL = [], ...OTHERS } = COMMANDS;
+const FOR_USERS: CommandTable = {
+  'This machine:': [
+    ...LOCAL.filter(([names]) => names === 'agent' || names === 'engines'),
+    ['doctor', () => Promise.resolve(doctorCommand)],
+  ],
+  ...OTHERS,
+};
+
+/** What the package's units run. The help does not show it. */
+function addUnitCommands(program: Command): void {
+  program
+    .command('enrol')
+    .argument('[options...]')
+    .action(async (args: string[]) => (await import('./enrol-machine.ts')).enrolMachine(args));
+  program.command('control').action(async () => (await import('./serve-control.ts')).serveControl());
+}
+const FOR_UNITS: CommandTable = { 'Units:': [['enrol control', () => Promise.resolve(addUnitCommands)]] };
+
+/** An upgrade may bring other versions of the engines. */
+async function removeOldEngines(): Promise<void> {
+  const { engineFolder, ENGINES } = await import('#agent/engines/engines.ts');
+  const folder = path.join(CACHE_FOLDER, 'engines');
+  const found = (await readdir(folder).catch(() => [])).map((name) => path.join(folder, name));
+  for (const each of found) if (!ENGINES.map(engineFolder).includes(each)) await removeTree(each);
+}
+
+/** For the commands that open the agent's folders. When root calls `doctor` or `engines`, the launcher runs them as the service's user. */
+async function prepareAgentCommand(name: string): Promise<void> {
+  if (!ownsSystemFolder()) {
+    if (name !== 'agent') throw new GridError('FORBIDDEN', 'this command needs root', { fix: 'run it with sudo' });
+    throw new GridError('FORBIDDEN', `the service ${SERVICE} runs the agent of this machine`, {
+      fix: `\`corpgrid agent status\` shows its state, and \`sudo systemctl restart ${SERVICE}\` starts it`,
+    });
+  }
+  if ((process.env['CORPGRID_PIN'] || 'none') === 'none') trustSystemAuthorities();
+  if (name === 'agent') await removeOldEngines();
+}
+
+export function runSystemCli(): Promise<void> {
+  const [first = ''] = process.argv.slice(2);
+  return runCli(async () => {
+    const program = await createProgram(first, ['enrol', 'control'].includes(first) ? FOR_UNITS : FOR_USERS);
+    program.hook('preAction', async (_, called) => {
+      // Not `agent status` and its siblings, which reach the agent through its control socket.
+      const name = called.parent?.name() === 'engines' ? 'engines' : called.name();
+      if (['agent', 'doctor', 'engines'].includes(name)) await prepareAgentCommand(name);
+    });
+    await program.parseAsync();
+  });
+}
