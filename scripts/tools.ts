@@ -91,6 +91,16 @@ const TOOLS: readonly Tool[] = [
     files: ['tests/integration/cgroup-guest.slow.test.ts'],
   },
   {
+    name: 'debian-guest',
+    command: '/bin/sh',
+    args: [
+      '-c',
+      'for name in qemu-system-x86_64 qemu-img ssh nc ansible-playbook lintian; do command -v $name || exit; done; test "$(uname -m)" = x86_64 && test -e "$CORPGRID_TEST_DEBIAN/root.img"',
+    ],
+    without: 'the Debian package and the services under systemd, in the virtual machine that CORPGRID_TEST_DEBIAN names (docs/testing.md)',
+    files: [machines('debian')],
+  },
+  {
     name: 'umoci',
     command: 'umoci',
     args: ['--version'],

@@ -1,0 +1,40 @@
+#!/bin/sh
+# Builds the Debian guest of tests/integration/machines/debian.slow.test.ts: FOLDER/{root.img,vmlinuz,initrd.img}. Needs root.
+# usage: scripts/build-debian-guest.sh FOLDER [SUITE]
+set -eu
+
+folder=$1
+suite=${2:-bookworm}
+# The guest reaches no mirror, so it also has the dependencies of the agent's package.
+packages=systemd,systemd-sysv,udev,dbus,dbus-user-session,libpam-systemd,polkitd,apparmor,kmod,initramfs-tools,procps,login
+packages=$packages,openssh-server,python3,python3-apt,xz-utils,curl,ca-certificates,adduser,bubblewrap,libatomic1,libgomp1
+
+root=$(mktemp -d)
+trap 'rm -rf --one-file-system "$root"' EXIT
+chmod 755 "$root"
+mkdir -p "$root/etc/dpkg/dpkg.cfg.d" "$root/etc/initramfs-tools/conf.d"
+echo force-unsafe-io >"$root/etc/dpkg/dpkg.cfg.d/guest"
+echo MODULES=list >"$root/etc/initramfs-tools/conf.d/guest"
+printf '%s\n' virtio_pci virtio_blk ext4 >"$root/etc/initramfs-tools/modules"
+# In a mount namespace of its own, so that an interrupted run leaves nothing mounted.
+unshare --mount debootstrap --variant=minbase --include="$packages,linux-image-amd64" "$suite" "$root"
+
+echo guest >"$root/etc/hostname"
+echo '127.0.0.1 localhost guest' >"$root/etc/hosts"
+: >"$root/etc/resolv.conf"
+echo '/dev/vda / ext4 defaults 0 0' >"$root/etc/fstab"
+printf '[Match]\nType=ether\n\n[Network]\nAddress=10.0.2.15/24\nLinkLocalAddressing=no\n' >"$root/etc/systemd/network/guest.network"
+chroot "$root" systemctl enable systemd-networkd
+chroot "$root" useradd --create-home --shell /bin/bash ann
+# Each test passes its own public key in the machine's firmware.
+echo qemu_fw_cfg >"$root/etc/modules-load.d/guest.conf"
+printf 'AuthorizedKeysCommand /bin/cat /sys/firmware/qemu_fw_cfg/by_name/opt/key/raw\nAuthorizedKeysCommandUser root\n' \
+  >"$root/etc/ssh/sshd_config.d/guest.conf"
+
+mkdir -p "$folder"
+cp "$root"/boot/vmlinuz-* "$folder/vmlinuz"
+cp "$root"/boot/initrd.img-* "$folder/initrd.img"
+rm -r "$root"/var/cache/apt/archives/*.deb "$root"/var/lib/apt/lists/*_Packages
+mkfs.ext4 -q -F -d "$root" "$folder/root.draft" 6G
+chmod a+r "$folder"/*
+mv "$folder/root.draft" "$folder/root.img"
