@@ -43,7 +43,7 @@ export interface Cgroups {
 export interface CgroupSearch {
   /** Where /proc and /sys are. */
   readonly root?: string | undefined;
-  /** Whether systemd has marked the cgroup at this path as delegated. */
+  /** Whether systemd has delegated the cgroup at this path. */
   readonly isMarked: (folder: string) => boolean;
 }
 
@@ -82,6 +82,20 @@ const HAS_MARK = `for (qw(user.delegate trusted.delegate)) {
 /** Reads the extended attribute that systemd 251 and later sets for `Delegate=yes`. Node has no call for that. */
 export function hasDelegationMark(folder: string, perl: string, arch: keyof typeof GETXATTR): boolean {
   return spawnSync(perl, ['-e', HAS_MARK, String(GETXATTR[arch]), folder], { env: {}, stdio: 'ignore' }).status === 0;
+}
+
+/** Asks systemd whether the cgroup is that of a service with `Delegate=yes`. A user's manager of Debian 12 sets no mark, nor does any before 251. */
+export function isDelegatedService(folder: string, ask = askSystemd): boolean {
+  const unit = path.basename(folder);
+  if (!unit.endsWith('.service')) return false;
+  const scope = /\/user@\d+\.service\//.test(folder) ? ['--user'] : [];
+  const lines = ask([...scope, 'show', '--property=Delegate,ControlGroup', '--', unit]).split('\n');
+  return lines.includes('Delegate=yes') && lines.includes(`ControlGroup=${folder.replace('/sys/fs/cgroup', '')}`);
+}
+
+function askSystemd(args: readonly string[]): string {
+  const { status, stdout } = spawnSync('systemctl', args, { encoding: 'utf8', timeout: 30_000 });
+  return status === 0 ? stdout : '';
 }
 
 /** Moves the agent, its launcher and its helpers. Repeats, because they may start more processes meanwhile. */

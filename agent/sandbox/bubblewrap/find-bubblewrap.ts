@@ -5,7 +5,7 @@ import { promisify } from 'node:util';
 
 import { messageOf } from '#runtime/errors.ts';
 
-import { type Cgroups, claimCgroups, hasDelegationMark } from '../cgroup.ts';
+import { type Cgroups, claimCgroups, hasDelegationMark, isDelegatedService } from '../cgroup.ts';
 import { type FoundSandbox, problemOf, type SandboxProblem, withoutCommands } from '../sandbox-problem.ts';
 import { bareProcess } from '../sandbox.ts';
 import { testImage, testLinuxProcess, testLinuxTree } from '../self-test.ts';
@@ -67,7 +67,12 @@ interface Host {
 
 function delegatedCgroups(perl: string | undefined, arch: FilteredArch): Pick<Host, 'cgroups' | 'cgroupFailure'> {
   try {
-    return { cgroups: claimCgroups({ isMarked: (folder) => perl !== undefined && hasDelegationMark(folder, perl, arch) }) ?? undefined };
+    return {
+      cgroups:
+        claimCgroups({
+          isMarked: (folder) => (perl !== undefined && hasDelegationMark(folder, perl, arch)) || isDelegatedService(folder),
+        }) ?? undefined,
+    };
   } catch (error) {
     return { cgroupFailure: messageOf(error) };
   }

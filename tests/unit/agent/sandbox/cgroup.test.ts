@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { claimCgroups } from '#agent/sandbox/cgroup.ts';
+import { claimCgroups, isDelegatedService } from '#agent/sandbox/cgroup.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 /** These tests use plain files. tests/integration/cgroup-guest.slow.test.ts uses the kernel's. */
@@ -52,5 +52,19 @@ describe.runIf(process.platform === 'linux')('the cgroup of an agent', () => {
       return cgroup.exceededMemory();
     });
     expect(answers).toEqual([false, true]);
+  });
+});
+
+describe('a cgroup without the mark of delegation', () => {
+  const GROUP = '/user.slice/user-1000.slice/user@1000.service/corpgrid.slice/corpgrid-agent.service';
+
+  it.each([
+    [`ControlGroup=${GROUP}\nDelegate=yes\n`, true],
+    [`ControlGroup=${GROUP}\nDelegate=no\n`, false],
+    ['ControlGroup=/another/corpgrid-agent.service\nDelegate=yes\n', false],
+    ['', false],
+  ])('is delegated only if the user’s manager says so: %j', (answer, expected) => {
+    const ask = (args: readonly string[]): string => (args[0] === '--user' && args.at(-1) === 'corpgrid-agent.service' ? answer : '');
+    expect(isDelegatedService(`/sys/fs/cgroup${GROUP}`, ask)).toBe(expected);
   });
 });
