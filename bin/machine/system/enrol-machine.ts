@@ -79,6 +79,11 @@ export async function ensureIdentity({ stateFolder, marks, environment, args }: 
     await writeDurably(file, JSON.stringify(marks));
     const address = { url, more, pin: environment['CORPGRID_PIN'] || undefined };
     await join(stateFolder, loadOrCreateKey(folder.keys, 'device'), { ...address, token, name: textOption(given, '--name') });
+  } catch (cause) {
+    if (!(cause instanceof GridError) || !/^--(?:url|pin|token)$/.test(cause.path ?? '')) throw cause;
+    // The admin has written variables, not flags.
+    const variable = `CORPGRID_${cause.path?.slice(2).toUpperCase()}`;
+    throw new GridError(cause.code, cause.message, { path: variable, ...(cause.fix !== undefined && { fix: cause.fix }), cause });
   } finally {
     await folder.release();
   }

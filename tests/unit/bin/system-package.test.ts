@@ -148,7 +148,8 @@ describe('the identity of a machine', () => {
 
   it('does not pass the key of a failed enrolment on to a clone', async () => {
     const { keys, start } = await machine();
-    for (const token of ['bad', 'bad']) await expect(start(ORIGINAL, token)).rejects.toMatchObject({ code: 'BAD_TOKEN' });
+    for (const token of ['bad', 'bad'])
+      await expect(start(ORIGINAL, token)).rejects.toMatchObject({ code: 'BAD_TOKEN', path: 'CORPGRID_TOKEN' });
     await start(CLONE, 'good');
     expect(keys.map((key) => key === keys[0])).toEqual([true, true, false]);
   });
