@@ -5,6 +5,7 @@ import { expect, it } from 'vitest';
 
 import { MAX_TENANT_SECRETS } from '#actors/secrets/secret-vault.ts';
 import { MAX_CONNECTIONS } from '#agent/network/proxy.ts';
+import { MAX_REQUEST_BYTES } from '#bin/machine/system/serve-control.ts';
 import { MAX_SHARED_FOLDERS } from '#contract/agent/access-order.ts';
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
 import { CLI_CODE_TRIES } from '#contract/api/cli-sign-in.ts';
@@ -88,6 +89,7 @@ const LIMITS = {
   'hosts of a job, a tenant or an agent': MAX_HOST_PATTERNS,
   'shared folders of a job': MAX_MOUNTS,
   'shared folders of an agent': MAX_SHARED_FOLDERS,
+  "request to the Debian package's control socket": MAX_REQUEST_BYTES,
   'value of a secret': MAX_SECRET_BYTES,
   'secrets of a job': MAX_JOB_SECRETS,
   'secrets of a tenant': MAX_TENANT_SECRETS,

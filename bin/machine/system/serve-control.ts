@@ -13,7 +13,7 @@ import { ROOT } from '#runtime/programs/locations.js';
  * request, so it can name only these five commands and their options. They change the user's own pause and limits, never the admin's.
  */
 
-const MAX_REQUEST_BYTES = 8_192;
+export const MAX_REQUEST_BYTES = 8_192;
 const REQUEST_MS = 10_000;
 
 const Text = z
