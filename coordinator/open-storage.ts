@@ -43,6 +43,8 @@ export async function openStorage(startup: Startup) {
   shutdown.add('lease connections', () => leases.close());
   const membership = trackStore(createPostgresClusterStore(leases.em.fork().getKysely<unknown>()));
   shutdown.add('leases', membership.idle);
+  // Connects now, because a slow machine can miss this pool's short timeout while the actors start. A failure shows at the next query.
+  await membership.store.nodes().catch(() => undefined);
   const ledger = createLedger<Change, Outcome>({
     host,
     commit: (batch) => store.commit(batch),
