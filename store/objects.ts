@@ -31,6 +31,8 @@ export interface Unwanted {
 export interface ObjectMethods {
   /** Marks the objects as needed now. They are stored already, or about to be. */
   recordObjects(objects: readonly ObjectRef[], at: number): Promise<void>;
+  /** Those of the hashes that have a row. */
+  objectsWithRows(hashes: readonly string[]): Promise<ReadonlySet<string>>;
   /** Adds rows, marked as needed now, for stored objects that have none. Returns the number of rows added. */
   adoptObjects(objects: readonly ObjectRef[], at: number): Promise<number>;
   /** The number and total size of the objects that a sweep would delete. */

@@ -1,5 +1,6 @@
 import type { WorkScope } from '#contract/pools/pool-rules.ts';
 import type { ObjectRef, Objects, SignedRequest } from '#runtime/objects/objects.ts';
+import type { ObjectMethods } from '#store/objects.ts';
 
 import { claimObjects, type OwnershipServices } from './claim-objects.ts';
 
@@ -25,6 +26,27 @@ export async function claimUploads(
   const proven = await claimObjects(services, { tenant: uploaderOf(scope) }, refs, at);
   if (proven.size > 0) await services.store.grantObjects(scope.tenant, [...proven.values()], at);
   return proven;
+}
+
+/**
+ * Like `claimUploads`, for the outputs of votes. A failover of the database may have lost the proof of an upload that has left the staging
+ * area, and the agent no longer has the output of an acknowledged vote. Such an object is stored but has no row, so nobody else has it.
+ */
+export async function claimVotedUploads(
+  services: OwnershipServices & { readonly store: Pick<ObjectMethods, 'objectsWithRows'> },
+  scope: WorkScope,
+  refs: readonly ObjectRef[],
+  at: number,
+): Promise<ReadonlyMap<string, ObjectRef>> {
+  const proven = await claimUploads(services, scope, refs, at);
+  const rest = refs.filter(({ sha256 }) => !proven.has(sha256));
+  if (rest.length === 0) return proven;
+  const recorded = await services.store.objectsWithRows(rest.map(({ sha256 }) => sha256));
+  for (const { sha256 } of rest) {
+    const stored = recorded.has(sha256) ? null : await services.objects.head(sha256);
+    if (stored !== null) await services.store.grantObjects(uploaderOf(scope), [stored], at);
+  }
+  return new Map([...proven, ...(await claimUploads(services, scope, rest, at))]);
 }
 
 /** The upload of an object that `claimUploads` has not found. */

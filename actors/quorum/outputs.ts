@@ -1,4 +1,4 @@
-import { claimUploads, presignUpload } from '#actors/ownership/device-uploads.ts';
+import { claimUploads, claimVotedUploads, presignUpload } from '#actors/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
@@ -35,7 +35,7 @@ export interface Outputs {
 
 /** Access to the outputs of votes, inline or in the object store. Without a `comparator`, outputs are compared byte by byte. */
 export function createOutputs(
-  { store, objects, retrying }: Pick<Services<'grantObjects' | 'ownedObjects'>, 'store' | 'objects' | 'retrying'>,
+  { store, objects, retrying }: Pick<Services<'grantObjects' | 'ownedObjects' | 'objectsWithRows'>, 'store' | 'objects' | 'retrying'>,
   scope: WorkScope,
   comparator: Comparator | null,
   now: () => number,
@@ -47,12 +47,12 @@ export function createOutputs(
 
   /** Pending lookups. Agents repeat votes while the object store is unavailable, and the repeats share one lookup. */
   const lookups = new Map<string, Promise<ReadonlyMap<string, ObjectRef>>>();
-  async function lookUp(outputs: readonly ObjectRef[]): Promise<ReadonlyMap<string, ObjectRef>> {
+  async function lookUp(outputs: readonly ObjectRef[], claim: typeof claimVotedUploads): Promise<ReadonlyMap<string, ObjectRef>> {
     if (outputs.length === 0) return new Map();
-    const key = outputs.map(({ sha256 }) => sha256).join();
+    const key = [claim === claimUploads, ...outputs.map(({ sha256 }) => sha256)].join();
     const known = lookups.get(key);
     if (known !== undefined) return known;
-    const found = retrying(() => claimUploads({ store, objects }, scope, outputs, now())).finally(() => lookups.delete(key));
+    const found = retrying(() => claim({ store, objects }, scope, outputs, now())).finally(() => lookups.delete(key));
     lookups.set(key, found);
     return found;
   }
@@ -64,7 +64,10 @@ export function createOutputs(
       return readComparable(comparator, message.bytes);
     },
     async measured(votes) {
-      const stored = await lookUp(votes.flatMap(({ bytes, output }) => (bytes === undefined ? output : [])));
+      const stored = await lookUp(
+        votes.flatMap(({ bytes, output }) => (bytes === undefined ? output : [])),
+        claimVotedUploads,
+      );
       const values = await valuesOf(Array.from(stored.values(), (output) => ({ output, bytes: null })));
       if (!areFileSets) return { stored, values };
       const problems = new Map<string, string | null>();
@@ -77,7 +80,7 @@ export function createOutputs(
       return { stored, values, problems };
     },
     async leaveToUpload(output) {
-      if ((await lookUp([output])).size > 0) return { hasRoom: true };
+      if ((await lookUp([output], claimUploads)).size > 0) return { hasRoom: true };
       // The upload itself reports a store that cannot be read.
       const hasRoom = await objects.hasRoom?.(output.size).catch(() => true);
       return { put: await presignUpload(objects, scope, output), hasRoom: hasRoom ?? true };

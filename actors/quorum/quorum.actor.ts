@@ -35,7 +35,7 @@ import { Turns } from './vote-order.ts';
 const RECHECK_MS = 5_000;
 
 export interface QuorumArgs extends Rows {
-  readonly services: Services<'votesOf' | 'grantObjects' | 'ownedObjects' | 'appendedDigests'>;
+  readonly services: Services<'votesOf' | 'grantObjects' | 'ownedObjects' | 'objectsWithRows' | 'appendedDigests'>;
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;

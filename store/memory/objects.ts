@@ -10,6 +10,7 @@ import type { Connection } from './transaction.ts';
 type Objects = Pick<
   ObjectMethods,
   | 'recordObjects'
+  | 'objectsWithRows'
   | 'adoptObjects'
   | 'unwantedObjects'
   | 'findUnwanted'
@@ -75,6 +76,7 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
     grantObjects: (tenant, objects, at) => record(objects, at, tenant),
     ownedObjects: (tenant, hashes) =>
       connection.read('ownedObjects', () => new Set(hashes.filter((sha256) => tables.objectOwners.get(sha256)?.has(tenant)))),
+    objectsWithRows: (hashes) => connection.read('objectsWithRows', () => new Set(hashes.filter((sha256) => tables.objects.has(sha256)))),
     adoptObjects: (objects, at) =>
       connection.transaction('adoptObjects', async (tx) => {
         await tx.statement();

@@ -12,6 +12,7 @@ import { type Database, inTransaction, type Tx } from './transaction.ts';
 type Objects = Pick<
   ObjectMethods,
   | 'recordObjects'
+  | 'objectsWithRows'
   | 'adoptObjects'
   | 'unwantedObjects'
   | 'findUnwanted'
@@ -81,6 +82,10 @@ export function objectMethods(db: Database): Objects & ObjectOwnerMethods {
       const { rows } = await sql<{ sha256: string }>`
         select sha256 from object_owners where sha256 = any(${[...hashes]}::text[]) and tenant = ${tenant}
       `.execute(db);
+      return new Set(rows.map(({ sha256 }) => sha256));
+    },
+    async objectsWithRows(hashes) {
+      const { rows } = await sql<{ sha256: string }>`select sha256 from objects where sha256 = any(${[...hashes]}::text[])`.execute(db);
       return new Set(rows.map(({ sha256 }) => sha256));
     },
     async adoptObjects(objects, at) {

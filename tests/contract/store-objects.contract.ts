@@ -42,6 +42,7 @@ export function storeObjectsContract(open: OpenStore): void {
       expect(await store.ownedObjects('ours', all)).toEqual(new Set([hash('a'), hash('b')]));
       expect(await store.ownedObjects('theirs', all)).toEqual(new Set([hash('b')]));
       expect(await store.ownedObjects('theirs', [])).toEqual(new Set());
+      expect(await store.objectsWithRows([hash('a'), hash('unknown')])).toEqual(new Set([hash('a')]));
       expect(await swept(scene)).toEqual([hash('a')]);
       expect(await store.ownedObjects('ours', all)).toEqual(new Set([hash('b')]));
     });

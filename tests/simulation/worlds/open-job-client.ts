@@ -13,11 +13,11 @@ const WAIT_MS = 300;
 const TIMEOUT_MS = 2_000;
 const LOST_RESPONSES = 0.1;
 
-/** The plan holds the spec as it is once the job is closed. Uploaded outputs are left to the scenario `grid`. */
+/** The plan holds the spec as it is once the job is closed. */
 export function asOpenJob(job: PlannedJob): PlannedJob {
   const { name, limits, quorum, maxFailures, priority } = job.spec;
   const spec = JobSpec.parse({ version: 1, name, run: ['work'], open: {}, limits, quorum, maxFailures, priority });
-  return { ...job, large: false, spec: { ...spec, shards: { count: 5 + mapShardCount(job.spec) } } };
+  return { ...job, spec: { ...spec, shards: { count: 5 + mapShardCount(job.spec) } } };
 }
 
 /**
