@@ -106,8 +106,8 @@ const unasked = (): never => {
   throw new Error('nobody asks');
 };
 /** Job messages that this stand-in ignores. */
-const UNASKED = { quorum: unasked, control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked, failedFiles: unasked };
-const NOT_OPEN = { append: unasked, close: unasked, finished: unasked };
+const OF_SHARDS = { append: unasked, close: unasked, finished: unasked, failedFiles: unasked };
+const UNASKED = { ...OF_SHARDS, quorum: unasked, control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked };
 const IGNORED = { leased: ignore, attempt: ignore, checkpoint: ignore, jobEnded: ignore, reopened: ignore, shardFailed: ignore };
 
 function answerOf(text: string): Answer {
@@ -170,7 +170,6 @@ const ownerActor = defineActor({
       decided: ({ provisional }) => provisional.forEach(({ index, output }) => observations.accepted.set(index, output)),
       abort: ({ reason }) => void (observations.failure ??= reason),
       ...UNASKED,
-      ...NOT_OPEN,
     };
   },
 });

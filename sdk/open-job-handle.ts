@@ -65,7 +65,7 @@ export function openJobHandle(client: GridClient, job: Job, idleSeconds = 300): 
   return {
     ...job,
     async append(shards) {
-      if (!Array.isArray(shards as unknown)) throw new GridError('BAD_REQUEST', 'expected an array of shards', { path: 'shards' });
+      if (!Array.isArray(shards)) throw new GridError('BAD_REQUEST', 'expected an array of shards', { path: 'shards' });
       const copy = [...shards];
       count = count.then((first) => appendAll(first, copy));
       return (await count) - copy.length;

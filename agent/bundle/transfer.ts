@@ -5,7 +5,7 @@ import { backoffMs } from '#runtime/actor/backoff.ts';
 import { messageOf } from '#runtime/errors.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { download, pause, type RetryPolicy, type Span } from '#runtime/net/resumable.ts';
-import { FOLLOWS_REDIRECTS } from '#runtime/objects/objects.ts';
+import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
 
 /** The context of an object transfer. URLs may be relative to `gridUrl`. */
 export interface Transfer extends Pick<RetryPolicy, 'signal' | 'after'> {

@@ -4,10 +4,11 @@ import { pipeline } from 'node:stream/promises';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
+import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
 
 import { parseRange } from './byte-range.ts';
 import { DownloadTurns, TURN_BYTES } from './download-turns.ts';
-import { FOLLOWS_REDIRECTS, type ObjectRef, type Objects, type SignedRequest } from './objects.ts';
+import type { ObjectRef, Objects, SignedRequest } from './objects.ts';
 import type { SignedTarget, UrlSigner } from './signed-url.ts';
 
 /**

@@ -49,9 +49,6 @@ export interface Objects {
   readonly presignRevocable?: Objects['presignGet'];
 }
 
-/** The request header with which a client accepts a redirect to another origin. Released agents with a certificate pin cannot follow one. */
-export const FOLLOWS_REDIRECTS = 'x-corpgrid-redirect';
-
 export type ObjectReader = Pick<Objects, 'open' | 'head' | 'isQuarantined'>;
 
 export interface ObjectRef {

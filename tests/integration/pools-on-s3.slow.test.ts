@@ -4,7 +4,7 @@ import path from 'node:path';
 import { CreateBucketCommand, S3Client } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
-import { FOLLOWS_REDIRECTS } from '#runtime/objects/objects.ts';
+import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
 import { connect } from '#sdk/index.ts';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { submitPicture } from '#tests/support/fault-job.ts';
