@@ -9,6 +9,7 @@ import { substitutionCheck } from '#contract/jobs/shard-command.ts';
 import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { MAX_INLINE_SHARDS, type ObjectRef } from '#contract/primitives.ts';
+import { ActorClosed } from '#runtime/actor/errors.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { emptyTally } from '#store/job-tally.ts';
@@ -226,7 +227,12 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       // The first notification may have been lost. Repeating it saves the wait for the coordinator's next poll.
       if (!isFinal(state)) jobs.created(id);
       const ref = await jobs.find(id, ASK);
-      if (ref !== null) return ref.control(action, ASK);
+      const summary = await ref?.control(action, ASK).catch(async (error: unknown) => {
+        // The actor of a job that has just ended may stop between the two asks.
+        if (!(error instanceof ActorClosed) || !isFinal((await rowOf(id, tenant)).state)) throw error;
+        return undefined;
+      });
+      if (summary !== undefined) return summary;
       const now = await rowOf(id, tenant);
       throw new GridError('CONFLICT', `the job is ${now.state}: it cannot ${action} any more`);
     },
