@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
@@ -107,12 +107,13 @@ describe('the identity of a machine', () => {
   async function machine() {
     const stateFolder = path.join(await temporaryFolder('identity'), 'state');
     const keys: string[] = [];
-    const server = createServer(async (request, response) => {
+    async function enrol(request: IncomingMessage, response: ServerResponse) {
       const { token, publicKey } = (await json(request)) as { token: string; publicKey: string };
       keys.push(publicKey);
       response.writeHead(token === 'good' ? 200 : 401, { connection: 'close' });
       response.end(JSON.stringify({ device: `dev-${publicKey.slice(0, 10)}`, gridKey: 'ab'.repeat(32) }));
-    });
+    }
+    const server = createServer((request, response) => void enrol(request, response));
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     onTestFinished(() => void server.close());
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
