@@ -1,7 +1,7 @@
-import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { writeDurably } from '#agent/session/durable-file.ts';
+import { readPolledFile } from '#agent/session/polled-file.ts';
 import { limitsAfter, type LimitsChange, MachineLimits } from '#contract/agent/machine-limits.ts';
 
 export const UNREADABLE_LIMITS = 'its file limits.json cannot be read; set the limits again with `corpgrid agent set`';
@@ -11,9 +11,10 @@ const fileIn = (folder: string): string => path.join(folder, 'limits.json');
 /** The limits of the machine's user; null if their file cannot be read. Never rejects. */
 export async function readLimits(folder: string): Promise<MachineLimits | null> {
   try {
-    return MachineLimits.parse(JSON.parse(await readFile(fileIn(folder), 'utf8')));
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'ENOENT' ? {} : null;
+    const text = await readPolledFile(fileIn(folder));
+    return text === null ? {} : MachineLimits.parse(JSON.parse(text));
+  } catch {
+    return null;
   }
 }
 

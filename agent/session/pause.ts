@@ -1,9 +1,10 @@
-import { readFile, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { Pause } from '#contract/agent/vitals.ts';
 
 import { writeDurably } from './durable-file.ts';
+import { readPolledFile } from './polled-file.ts';
 
 /** This file exists while the machine's owner has paused it. Only the owner can write to the state folder. */
 const fileIn = (folder: string): string => path.join(folder, 'pause.json');
@@ -15,10 +16,11 @@ const fileIn = (folder: string): string => path.join(folder, 'pause.json');
  */
 export async function readPause(folder: string, now: number): Promise<Pause | null> {
   try {
-    const pause = Pause.parse(JSON.parse(await readFile(fileIn(folder), 'utf8')));
+    const text = await readPolledFile(fileIn(folder));
+    if (text === null) return null;
+    const pause = Pause.parse(JSON.parse(text));
     return pause.until !== null && pause.until <= now ? null : pause;
-  } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null;
+  } catch {
     // An unreadable file still shows that a pause was requested.
     return { until: null };
   }

@@ -33,7 +33,7 @@ export interface FreeMemoryOptions {
 
 /** The bytes of memory that this agent can offer: the machine's, or its container's limit if that is lower. */
 export function memoryBytes({ total, limit }: MemoryCounts = SYSTEM): number {
-  return limit() === 0 ? total() : Math.min(total(), limit());
+  return Math.min(total(), limit() || Infinity);
 }
 
 /** The bytes available for new work; 0 if that cannot be read, which the coordinator treats as unknown. Never rejects. */

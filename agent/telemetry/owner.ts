@@ -1,8 +1,9 @@
-import { readdir, readFile } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Clock } from '#runtime/actor/host.ts';
+import { readKernelFile } from '#runtime/os/processes.ts';
 
 import { holdReading } from './held-reading.ts';
 import { run } from './run.ts';
@@ -64,12 +65,12 @@ function byIdleness(ms: number): Owner {
 }
 
 async function linuxOwner(root: string, ask: NonNullable<OwnerOptions['ask']>): Promise<Owner> {
-  const sessions = (await isWsl(root)) ? null : await describeSessions(SESSION_FIELDS, root, ask);
+  const sessions = isWsl(root) ? null : await describeSessions(SESSION_FIELDS, root, ask);
   return sessions === null ? 'unwatched' : ownerOfSessions(sessions);
 }
 
-export async function isWsl(root = '/'): Promise<boolean> {
-  return /microsoft/i.test(await readFile(path.join(root, 'proc/sys/kernel/osrelease'), 'utf8').catch(() => ''));
+export function isWsl(root = '/'): boolean {
+  return /microsoft/i.test(readKernelFile(path.join(root, 'proc/sys/kernel/osrelease')));
 }
 
 /** These fields of all sessions, as `loginctl` prints them; null on a machine without logind. */

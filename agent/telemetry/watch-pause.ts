@@ -1,7 +1,6 @@
 import type { Pause, Vitals } from '#contract/agent/vitals.ts';
-import type { Host } from '#runtime/actor/host.ts';
 
-import { poll } from './watch-vitals.ts';
+import { poll, type PollHost } from './watch-vitals.ts';
 
 /** A user who pauses the machine gets it back within a second. */
 const POLL_MS = 500;
@@ -20,7 +19,7 @@ export interface PauseOptions {
 }
 
 /** Adds the user's pause to the sensor readings, and reports a change of it at once. */
-export function watchPause(host: Pick<Host, 'scheduler'>, { sensors, read, ...last }: PauseOptions): Watch {
+export function watchPause(host: PollHost, { sensors, read, ...last }: PauseOptions): Watch {
   return (receive) => {
     let { sensed, paused } = last;
     const report = (): void => receive(pausedBy(sensed, paused));

@@ -1,5 +1,7 @@
 import type { Vitals } from '#contract/agent/vitals.ts';
-import type { Host } from '#runtime/actor/host.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
+
+export type PollHost = Pick<Host, 'scheduler' | 'clock'>;
 
 /** A returning user gets the machine back within a second. The rest of that second is for the round trip to the coordinator. */
 const EVERY_MS = 750;
@@ -10,30 +12,35 @@ const EVERY_MS = 750;
  * @param read never rejects
  * @returns a function that stops the polling
  */
-export function watchVitals(host: Pick<Host, 'scheduler'>, read: () => Promise<Vitals>, receive: (vitals: Vitals) => void): () => void {
+export function watchVitals(host: PollHost, read: () => Promise<Vitals>, receive: (vitals: Vitals) => void): () => void {
   return poll(host, EVERY_MS, read, receive);
 }
 
 /**
- * Polls with a delay between the end of one reading and the next.
+ * Polls one reading at a time. Readings start at multiples of `everyMs` on the clock, so that an idle agent wakes once for several polls.
+ * At least half a period passes between the end of a reading and the next.
  *
  * @param read never rejects
  * @returns a function that stops the polling
  */
 export function poll<T>(
-  { scheduler }: Pick<Host, 'scheduler'>,
+  { scheduler, clock }: PollHost,
   everyMs: number,
   read: () => Promise<T>,
   receive: (reading: T) => void,
 ): () => void {
   let ended = false;
-  let next = scheduler.after(everyMs, readOnce);
+  let next = readAfter(0);
+
+  function readAfter(restMs: number): Cancellable {
+    return scheduler.after(restMs + everyMs - ((clock.now() + restMs) % everyMs), readOnce);
+  }
 
   function readOnce(): void {
     void read().then((reading) => {
       if (ended) return;
       receive(reading);
-      next = scheduler.after(everyMs, readOnce);
+      next = readAfter(everyMs / 2);
     });
   }
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
+import { poll, watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
@@ -22,4 +22,22 @@ it('reports telemetry repeatedly, one reading at a time, until it is stopped', a
   readings[1]?.(UNKNOWN_VITALS);
   await host.advance(30_000);
   expect([readings.length, received.length, host.pendingTimers]).toEqual([2, 1, 0]);
+});
+
+it.each([
+  { takesMs: 30, starts: [500, 1_000, 1_500, 2_000] },
+  { takesMs: 300, starts: [500, 1_500] },
+])('starts readings of $takesMs ms at multiples of the period, with half a period between them', async ({ takesMs, starts }) => {
+  const host = virtualHost(1);
+  const started: number[] = [];
+  const origin = Math.ceil(host.clock.now() / 500) * 500;
+  await host.advance(origin - host.clock.now() + 123);
+  const read = () => {
+    started.push(host.clock.now() - origin);
+    return new Promise<void>((resolve) => host.scheduler.after(takesMs, resolve));
+  };
+  const end = poll(host, 500, read, () => {});
+  await host.advance(2_200);
+  end();
+  expect(started).toEqual(starts);
 });
