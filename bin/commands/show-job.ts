@@ -41,10 +41,10 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
     return null;
   });
   if (asJson) return printJson({ ...job, ...(description && { command: description.command, description }) });
-  // Neither a build nor an open job can be retried.
+  // Neither a build nor an open job can be retried, or submitted again with other flags.
   const hints = { quotesLog: true, isStep: description?.kind === 'build' || job.open !== undefined };
   const { lines: failures } = description === null ? { lines: [] } : await failureSummary(client, job, hints);
   const reasons = failures.length === 0 ? job.reasons : job.reasons.map((each) => ({ ...each, reason: causeOf(each.reason) }));
-  const [title = '', ...state] = jobLines({ ...job, reasons }, await whyWaiting(client, job));
+  const [title = '', ...state] = jobLines({ ...job, reasons }, await whyWaiting(client, job), !hints.isStep);
   for (const line of [title, ...(description === null ? [] : descriptionLines(description, job)), ...state, ...failures]) print(line);
 }

@@ -13,14 +13,20 @@ export function exitFor(summary: JobSummary): void {
   if (summary.state === 'failed' || summary.state === 'cancelled') process.exitCode = EXIT.failed;
 }
 
-const RAN_ONCE = ' (each ran once; `--quorum 2` compares two machines)';
+const COMPARE = '; `--quorum 2` compares two machines';
 const BEFORE_CHANGE = '; shards.json and the receipts say which ran with earlier files or limits';
 
-/** The lines that describe a job. `waiting` says why no shard is running. */
-export function jobLines(job: JobSummary, waiting: string | null = null): string[] {
+/**
+ * The lines that describe a job.
+ *
+ * @param waiting why no shard is running
+ * @param hasFlags false for a job that no command line has submitted, such as a build or the calls of a client library
+ */
+export function jobLines(job: JobSummary, waiting: string | null = null, hasFlags = job.open === undefined): string[] {
   const accepted = job.counts.sealed + job.counts.provisional;
   const rule = job.maxError === undefined ? `quorum ${job.quorum}` : `error at most ${job.maxError}`;
-  const checks = job.verified ? ` accepted, ${counted(job.votes, 'vote')}, ${rule}` : job.state === 'done' ? RAN_ONCE : ' accepted';
+  const ranOnce = ` (each ran once${hasFlags ? COMPARE : ''})`;
+  const checks = job.verified ? ` accepted, ${counted(job.votes, 'vote')}, ${rule}` : job.state === 'done' ? ranOnce : ' accepted';
   const reasons = job.reasons.map(({ reason, shards }) => `${shards > 1 && job.state !== 'failed' ? `${shards} shards: ` : ''}${reason}`);
   const details = [
     job.shardsUnknown === true
