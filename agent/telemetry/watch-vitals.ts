@@ -18,7 +18,7 @@ export function watchVitals(host: PollHost, read: () => Promise<Vitals>, receive
 
 /**
  * Polls one reading at a time. Readings start at multiples of `everyMs` on the clock, so that an idle agent wakes once for several polls.
- * At least half a period passes between the end of a reading and the next.
+ * After a slow reading the next one starts later, because the wait between two readings is at least half a period. It is at most one period.
  *
  * @param read never rejects
  * @returns a function that stops the polling
@@ -33,7 +33,7 @@ export function poll<T>(
   let next = readAfter(0);
 
   function readAfter(restMs: number): Cancellable {
-    return scheduler.after(restMs + everyMs - ((clock.now() + restMs) % everyMs), readOnce);
+    return scheduler.after(Math.max(restMs, everyMs - (clock.now() % everyMs)), readOnce);
   }
 
   function readOnce(): void {

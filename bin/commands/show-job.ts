@@ -42,9 +42,10 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
   });
   if (asJson) return printJson({ ...job, ...(description && { command: description.command, description }) });
   // Neither a build nor an open job can be retried, or submitted again with other flags.
-  const hints = { quotesLog: true, isStep: description?.kind === 'build' || job.open !== undefined };
+  const hasFlags = description?.kind !== 'build' && job.open === undefined;
+  const hints = { quotesLog: true, isStep: !hasFlags };
   const { lines: failures } = description === null ? { lines: [] } : await failureSummary(client, job, hints);
   const reasons = failures.length === 0 ? job.reasons : job.reasons.map((each) => ({ ...each, reason: causeOf(each.reason) }));
-  const [title = '', ...state] = jobLines({ ...job, reasons }, await whyWaiting(client, job), !hints.isStep);
+  const [title = '', ...state] = jobLines({ ...job, reasons }, await whyWaiting(client, job), hasFlags);
   for (const line of [title, ...(description === null ? [] : descriptionLines(description, job)), ...state, ...failures]) print(line);
 }

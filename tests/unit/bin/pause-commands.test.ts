@@ -1,4 +1,4 @@
-import { readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { Command } from 'commander';
@@ -90,6 +90,12 @@ it('a damaged pause file still pauses the agent', async () => {
   await writePause(folder, { until: 5 });
   await writeFile(path.join(folder, 'pause.json'), '{"until":');
   expect(await readPause(folder, 10)).toEqual({ until: null });
+});
+
+it('a pause file that cannot be read still pauses the agent', async () => {
+  const folder = await temporaryFolder('unreadable');
+  await mkdir(path.join(folder, 'pause.json'));
+  expect(await readPause(folder, 0)).toEqual({ until: null });
 });
 
 it('durations are a number with a unit', () => {

@@ -26,18 +26,22 @@ it('reports telemetry repeatedly, one reading at a time, until it is stopped', a
 
 it.each([
   { takesMs: 30, starts: [500, 1_000, 1_500, 2_000] },
-  { takesMs: 300, starts: [500, 1_500] },
-])('starts readings of $takesMs ms at multiples of the period, with half a period between them', async ({ takesMs, starts }) => {
-  const host = virtualHost(1);
-  const started: number[] = [];
-  const origin = Math.ceil(host.clock.now() / 500) * 500;
-  await host.advance(origin - host.clock.now() + 123);
-  const read = () => {
-    started.push(host.clock.now() - origin);
-    return new Promise<void>((resolve) => host.scheduler.after(takesMs, resolve));
-  };
-  const end = poll(host, 500, read, () => {});
-  await host.advance(2_200);
-  end();
-  expect(started).toEqual(starts);
-});
+  { takesMs: 300, starts: [500, 1_050, 1_600, 2_150] },
+  { takesMs: 520, starts: [500, 1_500] },
+])(
+  'starts readings of $takesMs ms after a wait of half a period to one period, at a multiple of it if possible',
+  async ({ takesMs, starts }) => {
+    const host = virtualHost(1);
+    const started: number[] = [];
+    const origin = Math.ceil(host.clock.now() / 500) * 500;
+    await host.advance(origin - host.clock.now() + 123);
+    const read = () => {
+      started.push(host.clock.now() - origin);
+      return new Promise<void>((resolve) => host.scheduler.after(takesMs, resolve));
+    };
+    const end = poll(host, 500, read, () => {});
+    await host.advance(2_200);
+    end();
+    expect(started).toEqual(starts);
+  },
+);
