@@ -75,7 +75,7 @@ const rules = [
         PROTOCOL,
         // Helpers that two actors share are kept beside their main user.
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
-        '^actors/(environments|ownership|pools)/',
+        '^actors/services/',
         '^actors/job/(grant-access|job-pools)\\.ts$',
         '^actors/model-download/range-hashes\\.ts$',
         '^actors/model-pool/(choose-context|model-need)\\.ts$',
@@ -101,7 +101,7 @@ const rules = [
     name: 'store-interface-only',
     comment: 'Actors and the gateway use the Store interface. The coordinator chooses the implementation.',
     from: { path: inside(['actors', 'gateway']) },
-    to: { path: '^store/(postgres|memory|entities|migrations)' },
+    to: { path: '^store/(postgres|entities|migrations)' },
   },
   {
     name: 'agent-runtime-parts',

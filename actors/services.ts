@@ -6,7 +6,7 @@ import type { Presence } from '#runtime/presence/presence.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import type { Store } from '#store/store.ts';
 
-import type { SecretVault } from './secrets/secret-vault.ts';
+import type { SecretVault } from './services/secrets/secret-vault.ts';
 
 /** The external services that the composition root gives to the actors. `Methods` are the store methods that an actor may call. */
 export interface Services<Methods extends keyof Store = keyof Store> {

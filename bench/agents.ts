@@ -5,7 +5,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';
 import { type Fleet, startFleet } from './fleet/fleet.ts';
-import { usageOf } from './process-usage.ts';
+import { usageOf } from './support/process-usage.ts';
 
 /** Lets the coordinator finish the work of the enrolments. */
 const SETTLE_MS = 5_000;

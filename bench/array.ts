@@ -11,8 +11,8 @@ import { connectSql } from '#runtime/database/sql-client.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';
-import { uploadWordCount } from './examples.ts';
-import { startInstantAgent, type InstantAgent } from './instant-agent.ts';
+import { uploadWordCount } from './support/examples.ts';
+import { startInstantAgent, type InstantAgent } from './fleet/instant-agent.ts';
 
 const DEVICES = 2;
 const SLOTS = 64;

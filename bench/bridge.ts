@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { type Benchmark, type Findings, median, rounded } from './benchmark.ts';
-import { withGreedyKey, Client, GREEDY_STREAMS, latencies, type Target, throughput } from './bridge-load.ts';
+import { withGreedyKey, Client, GREEDY_STREAMS, latencies, type Target, throughput } from './bridge/bridge-load.ts';
 
 const SUPPORT = path.resolve(import.meta.dirname, '../tests/support');
 const TOKENS = 64;

@@ -6,8 +6,8 @@ import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded } from './benchmark.ts';
-import { databaseOf, openCommitRate } from './commit-rate.ts';
-import { usageOf } from './process-usage.ts';
+import { databaseOf, openCommitRate } from './support/commit-rate.ts';
+import { usageOf } from './support/process-usage.ts';
 
 const FULL = { rounds: 3, seconds: 5, roundTrips: 1_000, kills: 5, entities: 100_000 };
 const QUICK = { rounds: 1, seconds: 2, roundTrips: 100, kills: 1, entities: 10_000 };

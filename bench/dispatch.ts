@@ -8,12 +8,12 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import { startGrid } from '#tests/support/grid.ts';
 
 import { type Benchmark, type Findings, median, rounded } from './benchmark.ts';
-import { databaseOf, openCommitRate, type CommitRate } from './commit-rate.ts';
+import { databaseOf, openCommitRate, type CommitRate } from './support/commit-rate.ts';
 import { bareSql } from './dispatch/bare-sql.ts';
 import { bullMq } from './dispatch/bullmq.ts';
 import { graphileWorker } from './dispatch/graphile.ts';
-import { uploadWordCount } from './examples.ts';
-import { startInstantAgent, type InstantAgent } from './instant-agent.ts';
+import { uploadWordCount } from './support/examples.ts';
+import { startInstantAgent, type InstantAgent } from './fleet/instant-agent.ts';
 
 const DEVICES = 100;
 const SLOTS = 16;

@@ -6,9 +6,9 @@ import type { UsageSum } from '#store/usage.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';
-import { type Endpoint, stream, type Streamed, textOf, writtenOf } from './failover-stream-answer.ts';
-import { CONTEXT, type Fault, FAULTS, type Fleet, MODEL, startFleet } from './failover-stream-fleet.ts';
-import { startReader } from './failover-stream-reader.ts';
+import { type Endpoint, stream, type Streamed, textOf, writtenOf } from './failover-stream/failover-stream-answer.ts';
+import { CONTEXT, type Fault, FAULTS, type Fleet, MODEL, startFleet } from './failover-stream/failover-stream-fleet.ts';
+import { startReader } from './failover-stream/failover-stream-reader.ts';
 
 const MACHINES = ['a', 'b', 'c'];
 const QUESTION = 'tell me of the grid';

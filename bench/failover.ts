@@ -12,12 +12,12 @@ import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 import { readCounter } from '#tests/support/counter-entity.ts';
 
-import { BENCH_PARTITIONS } from './bench-partitions.ts';
+import { BENCH_PARTITIONS } from './failover/bench-partitions.ts';
 import { type Benchmark, rounded, type Target } from './benchmark.ts';
-import type { Order, Report } from './cluster-process.ts';
+import type { Order, Report } from './failover/cluster-process.ts';
 
 const ENTITIES = Array.from({ length: 200 }, (_, n) => `entity-${n}`);
-const PROCESS = path.join(import.meta.dirname, 'cluster-process.ts');
+const PROCESS = path.join(import.meta.dirname, 'failover', 'cluster-process.ts');
 const quiet = { info: () => undefined, warn: () => undefined, error: () => undefined };
 
 /** How a node ends, and the size of its cluster. */

@@ -4,8 +4,8 @@ import { startGrid } from '#tests/support/grid.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
-import { withGreedyKey, Client, GREEDY_STREAMS, type Target } from './bridge-load.ts';
-import { untilLoaded } from './failover-stream-fleet.ts';
+import { withGreedyKey, Client, GREEDY_STREAMS, type Target } from './bridge/bridge-load.ts';
+import { untilLoaded } from './failover-stream/failover-stream-fleet.ts';
 import { MODEL } from './inference/completions-client.ts';
 import { CONTEXT } from './inference/contenders.ts';
 import { trainedModel } from './inference/trained-model.ts';

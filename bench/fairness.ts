@@ -3,10 +3,10 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { type Benchmark, median, rounded, type Target } from './benchmark.ts';
-import type { FairnessColumn, Lateness } from './fairness-cell.ts';
+import type { FairnessColumn, Lateness } from './fairness/fairness-cell.ts';
 
 const run = promisify(execFile);
-const CELL = path.join(import.meta.dirname, 'fairness-cell.ts');
+const CELL = path.join(import.meta.dirname, 'fairness', 'fairness-cell.ts');
 /** The dispatcher's slice. */
 const SLICE_MS = 2;
 /** The limit for the worst delay, which includes garbage collections. */

@@ -20,7 +20,7 @@ import { migrations } from '#store/migrations.ts';
 import { holdEpochs } from '#store/postgres/hold-epochs.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
-import { type Compared, compareWrites } from './fenced-writes.ts';
+import { type Compared, compareWrites } from './fencing/fenced-writes.ts';
 
 const ROWS = 2_000;
 const SECONDS = 120;

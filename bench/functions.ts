@@ -4,7 +4,7 @@ import { startProxy } from '#tests/support/proxy.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded } from './benchmark.ts';
 import { type Contender, CORES, startOnGrid, startPeer } from './functions/contender.ts';
-import { usageOf } from './process-usage.ts';
+import { usageOf } from './support/process-usage.ts';
 
 const FULL = { calls: 20_000, rounds: 3, roundTrips: 500, searchSeconds: 60, streamed: 1_000_000 };
 const QUICK = { calls: 1_000, rounds: 1, roundTrips: 100, searchSeconds: 4, streamed: 100_000 };

@@ -5,7 +5,7 @@ import { FIRST_BYTE_TOKEN } from '#tests/support/gguf/tiny-vocabulary.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
-import { untilLoaded } from './failover-stream-fleet.ts';
+import { untilLoaded } from './failover-stream/failover-stream-fleet.ts';
 
 const MODEL = 'tiny';
 const TOKENS = 64;

@@ -8,8 +8,8 @@ import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { type Benchmark, type Findings, rounded } from './benchmark.ts';
-import { uploadWordCount } from './examples.ts';
-import type { Fault, LeaseEvent, Order, Report } from './lease-agents.ts';
+import { uploadWordCount } from './support/examples.ts';
+import type { Fault, LeaseEvent, Order, Report } from './fleet/lease-agents.ts';
 
 const SLOTS = 2;
 /** The number of connections that are cut together, and the pause afterwards. */
@@ -138,7 +138,7 @@ class Fleet {
   }
 
   static async start(grid: Grid, token: string, count: number): Promise<Fleet> {
-    const program = path.join(import.meta.dirname, 'lease-agents.ts');
+    const program = path.join(import.meta.dirname, 'fleet', 'lease-agents.ts');
     const child = fork(program, [grid.url, token, String(count), String(SLOTS)], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
     const fleet = new Fleet(child);
     const ready = Promise.withResolvers<void>();

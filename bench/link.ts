@@ -10,7 +10,7 @@ export const link: Benchmark = {
 
   run: ({ quick }) =>
     new Promise((resolve, reject) => {
-      const client = fork(new URL('link-client.ts', import.meta.url), [quick ? 'quick' : 'whole'], { execArgv: nodeFlags(['agent']) });
+      const client = fork(new URL('link/link-client.ts', import.meta.url), [quick ? 'quick' : 'whole'], { execArgv: nodeFlags(['agent']) });
       client.once('message', (findings) => resolve(findings as Findings));
       client.once('close', (code, signal) => reject(new Error(`the client's process ended with ${code ?? signal} and reported no result`)));
     }),

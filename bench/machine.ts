@@ -10,7 +10,7 @@ import { childrenOf } from '#tests/support/process-list.ts';
 import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';
-import { type Usage, usageOf } from './process-usage.ts';
+import { type Usage, usageOf } from './support/process-usage.ts';
 
 const SETTLE_MS = 15_000;
 

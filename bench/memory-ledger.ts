@@ -1,7 +1,7 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { DeviceProtocol } from '#actors/device/device.protocol.ts';
-import { type Debit, type MemoryPool, splitByLayers } from '#actors/device/memory-pools.ts';
-import { ModelMemory } from '#actors/device/model-memory.ts';
+import { type Debit, type MemoryPool, splitByLayers } from '#actors/device/models/memory-pools.ts';
+import { ModelMemory } from '#actors/device/models/model-memory.ts';
 import { GenerationProtocol, type GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';

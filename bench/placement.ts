@@ -7,8 +7,8 @@ import { seededRandom } from '#runtime/simulation/random.ts';
 import type { Candidate } from '#store/claims.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
-import { simulateFairness } from './placement-fairness.ts';
-import { arrivals, fleetOf, jobOf, replay, replayBestFit, type TraceNode, type TraceTask } from './placement-replay.ts';
+import { simulateFairness } from './placement/placement-fairness.ts';
+import { arrivals, fleetOf, jobOf, replay, replayBestFit, type TraceNode, type TraceTask } from './placement/placement-replay.ts';
 
 /** The traces of a production cluster are kept outside the repository. */
 const TRACES = path.resolve(import.meta.dirname, '../../shared/traces');

@@ -10,7 +10,7 @@ import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
 import { mustRun, untilServing } from '#tests/support/split-grid.ts';
 
 import { type Benchmark, rounded, type Target } from './benchmark.ts';
-import { untilLoaded } from './failover-stream-fleet.ts';
+import { untilLoaded } from './failover-stream/failover-stream-fleet.ts';
 import { writeRandomModel } from './inference/random-model.ts';
 import { compareSingleStage } from './inference/single-stage.ts';
 import { trainedModel } from './inference/trained-model.ts';

@@ -5,7 +5,7 @@ import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
-import { upload, uploadWordCount } from './examples.ts';
+import { upload, uploadWordCount } from './support/examples.ts';
 
 const POLL_MS = 10;
 const LIMIT_MS = 60_000;

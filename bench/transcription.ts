@@ -8,7 +8,7 @@ import { wordErrorRate } from '#tests/support/speech/sentences.ts';
 import { familyOf, MODEL, speechWorkersOf, startSpeechGrid } from '#tests/support/speech/speech-grid.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from './benchmark.ts';
-import { usageOf } from './process-usage.ts';
+import { usageOf } from './support/process-usage.ts';
 
 /** 64 sentences give 12 pieces, which two agents share evenly. The long recording is ten times the short one. */
 const FULL = { sentences: 64, shortMinutes: 48, memoryPieces: 3 };

@@ -1,5 +1,5 @@
 import { type Benchmark, rounded, type Target } from './benchmark.ts';
-import { type Attack, runScenario, type WorldOptions, type WorldReport } from './trust-world.ts';
+import { type Attack, runScenario, type WorldOptions, type WorldReport } from './trust/trust-world.ts';
 
 /** The error that the jobs allow. */
 const MAX_ERROR = 1e-3;

@@ -3,7 +3,7 @@ import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import type { GridError } from '#runtime/errors.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 
 /** A coordinator listens before it has joined the cluster, because the others must reach it for that. Joining takes a few seconds at most. */
 const OWNER_WAIT_MS = 10_000;

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { DeploymentService } from '#actors/deployment/deployment-service.ts';
 import { createDeviceService } from '#actors/device/device-service.ts';
-import { PoolService } from '#actors/pools/pool-service.ts';
+import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { createGateway } from '#gateway/gateway.ts';
 

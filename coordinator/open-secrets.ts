@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { type SecretKeys, SecretVault, WRONG_KEY_FIX } from '#actors/secrets/secret-vault.ts';
+import { type SecretKeys, SecretVault, WRONG_KEY_FIX } from '#actors/services/secrets/secret-vault.ts';
 import { GridError } from '#runtime/errors.ts';
 import { deriveKey } from '#runtime/identity/encryption.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';

@@ -13,7 +13,7 @@ import type { ModelDownloadRef } from '#actors/model-download/model-download.pro
 import type { FoundModels } from '#actors/model-pool/found-models.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
-import type { PoolService } from '#actors/pools/pool-service.ts';
+import type { PoolService } from '#actors/services/pools/pool-service.ts';
 import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { KnownKeys } from '#actors/tenant/known-keys.ts';

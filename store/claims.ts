@@ -1,7 +1,7 @@
 import type { ClassBy, MachineClasses } from '#contract/jobs/machine-class.ts';
 import type { Fence } from '#contract/primitives.ts';
 
-import type { RemainingQuota } from './quota.ts';
+import type { RemainingQuota } from './rules/quota.ts';
 
 /** The request and the result of a claim, with which placement leases shards. */
 

@@ -1,4 +1,4 @@
-import { storableText } from './storable-text.ts';
+import { storableText } from './rules/storable-text.ts';
 
 const OWNER = 'owner:';
 

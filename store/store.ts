@@ -53,8 +53,8 @@ import type { UsageTotalsMethods } from './usage-totals.ts';
 import type { UsageMethods } from './usage.ts';
 
 /**
- * The interface to all durable state. Actors depend only on this file. `postgres/` implements it with one statement per file, `memory/`
- * implements it for the simulation, and one contract suite tests both.
+ * The interface to all durable state. Actors depend only on this file. `postgres/` implements it with one statement per file,
+ * tests/support/memory-store/ implements it for the simulation, and one contract suite tests both.
  *
  * Every write of a job carries the epoch of the job's partition. If the coordinator has lost the partition, the method writes nothing and
  * throws `StaleEpoch`. Methods that change shards first lock them in id order, so that two transactions never miss each other's votes

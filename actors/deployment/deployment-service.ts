@@ -1,8 +1,8 @@
-import { checkEnvironment } from '#actors/environments/check-environment.ts';
+import { checkEnvironment } from '#actors/services/environments/check-environment.ts';
 import { checkAccess } from '#actors/job/grant-access.ts';
 import { checkPools } from '#actors/job/job-pools.ts';
 import type { Submitter } from '#actors/job/jobs.protocol.ts';
-import { requireObjects } from '#actors/ownership/claim-objects.ts';
+import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { Call, CallOutcomes, DeploymentSummary, NewVersion } from '#contract/api/deployments.ts';
 import { MAX_VALUE_BYTES } from '#contract/deployments/limits.ts';
@@ -12,7 +12,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { GridError, isListed } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { currentVersion, type DeploymentRow, type EntityName } from '#store/deployments.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 
 import { kindOf } from './admission.ts';
 import type { CallResult, DeploymentRoutes } from './deployment.protocol.ts';

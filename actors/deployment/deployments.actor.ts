@@ -1,6 +1,6 @@
 import { type ActorDefinition, defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 
 import type { DeploymentArgs } from './deployment-parts.ts';
 import { type DeploymentProtocol, type DeploymentRef, DeploymentsProtocol } from './deployment.protocol.ts';

@@ -2,7 +2,7 @@ import { MAX_MAILBOX } from '#contract/deployments/limits.ts';
 import type { EntityKind, Outcome, Progress, Request, Turn } from '#contract/deployments/turns.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
-import { storableText } from '#store/storable-text.ts';
+import { storableText } from '#store/rules/storable-text.ts';
 
 import type { Admission } from './admission.ts';
 import type { DeploymentParts } from './deployment-parts.ts';

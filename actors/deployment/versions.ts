@@ -2,7 +2,7 @@ import type { EntityKind } from '#contract/deployments/turns.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { currentVersion, type VersionRow } from '#store/deployments.ts';
-import { storableText } from '#store/storable-text.ts';
+import { storableText } from '#store/rules/storable-text.ts';
 
 import type { VersionOrder } from './deployment.protocol.ts';
 

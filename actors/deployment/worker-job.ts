@@ -9,7 +9,7 @@ import { INLINE_LIMIT, MIB } from '#contract/primitives.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { VersionRow } from '#store/deployments.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
 import { parseReport } from './parse-report.ts';

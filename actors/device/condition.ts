@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isDiskFull, isTooHot, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 import type { Draining } from './draining.ts';
-import type { Stay } from './open-generations.ts';
+import type { Stay } from './models/open-generations.ts';
 
 /**
  * On a slow connection, a release may be queued behind results, and arrive after the heartbeat that reports the machine as available again.

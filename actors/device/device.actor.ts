@@ -18,11 +18,11 @@ import type { Session } from '#store/rows.ts';
 
 import { endForTenant } from './agent-features.ts';
 import { Condition } from './condition.ts';
-import { DeviceAttempts } from './device-attempts.ts';
+import { DeviceAttempts } from './attempts/device-attempts.ts';
 import { DeviceGate, withSettings } from './device-gate.ts';
 import { DeviceErasures } from './device-erasures.ts';
-import { DeviceModels } from './device-models.ts';
-import { DeviceStages } from './device-stages.ts';
+import { DeviceModels } from './models/device-models.ts';
+import { DeviceStages } from './models/device-stages.ts';
 import { DeviceUpdate } from './device-update.ts';
 import { deviceSummary, showsOtherVitals } from './device-view.ts';
 import { DeviceProtocol } from './device.protocol.ts';
@@ -30,12 +30,12 @@ import { BUSY_LEASE_MS, IDLE_LEASE_MS, SUSPECT_MS } from './device.state.ts';
 import type { DevicesRef } from './devices.protocol.ts';
 import { createDownlink } from './downlink.ts';
 import { Draining } from './draining.ts';
-import { generationHandlers } from './generation-commands.ts';
-import { OpenGenerations } from './open-generations.ts';
+import { generationHandlers } from './models/generation-commands.ts';
+import { OpenGenerations } from './models/open-generations.ts';
 import { PoolLimits } from './pool-limits.ts';
 import type { Assignment, PoolWatch } from './pool-watch.ts';
 import { featuresOf } from './shared-features.ts';
-import { takeBack } from './stray-leases.ts';
+import { takeBack } from './attempts/stray-leases.ts';
 import { throttle } from './throttle.ts';
 
 export interface DeviceArgs {

@@ -14,10 +14,10 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 
-import type { Grant } from './awaited-commands.ts';
+import type { Grant } from './attempts/awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
 import type { Assignment } from './pool-watch.ts';
-import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './stage-claim.ts';
+import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './models/stage-claim.ts';
 
 export interface LoadOrder {
   readonly model: string;

@@ -19,7 +19,7 @@ import { IDLE_LEASE_MS } from './device.state.ts';
 import { DevicesProtocol } from './devices.protocol.ts';
 import { DrainOrders } from './draining.ts';
 import { PoolWatch } from './pool-watch.ts';
-import { StrayLeases, takeBack } from './stray-leases.ts';
+import { StrayLeases, takeBack } from './attempts/stray-leases.ts';
 
 /** The heartbeats of all sessions are written in one statement at this interval. */
 const HEARTBEAT_FLUSH_MS = 5_000;

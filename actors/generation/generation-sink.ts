@@ -1,4 +1,4 @@
-import type { RouteStage } from '#actors/device/stage-claim.ts';
+import type { RouteStage } from '#actors/device/models/stage-claim.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { GridError } from '#runtime/errors.ts';
 

@@ -1,4 +1,4 @@
-import { SUBMIT_AGAIN } from '#actors/ownership/claim-objects.ts';
+import { SUBMIT_AGAIN } from '#actors/services/ownership/claim-objects.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MODULE_RULES } from '#contract/jobs/module-rules.ts';
 import type { ProgramArch } from '#contract/jobs/native-program.ts';

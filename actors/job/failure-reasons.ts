@@ -4,7 +4,7 @@ import type { Store } from '#store/store.ts';
 
 import type { ShardFailure } from './job.protocol.ts';
 import type { ShardTable } from './job.state.ts';
-import type { ShardCommands } from './shard-commands.ts';
+import type { ShardCommands } from './attempts/shard-commands.ts';
 
 type Inputs = Pick<ShardCommands, 'inputOf' | 'removeDamagedInput'>;
 

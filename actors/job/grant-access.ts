@@ -9,7 +9,7 @@ import { encryptFor } from '#runtime/identity/encryption.ts';
 import type { Lease } from '#store/claims.ts';
 import type { DeviceRow, JobRow } from '#store/rows.ts';
 
-import { rememberSigned } from './attempt-spec.ts';
+import { rememberSigned } from './attempts/attempt-spec.ts';
 
 /** Checks a job's hosts and secrets against its tenant, at submission and again for each attempt, and grants them to the attempt. */
 

@@ -2,8 +2,8 @@ import { isPlainCount, mapShardCount, quorumOf } from '#contract/jobs/job-spec.t
 import type { InheritedShard, JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { inheritedIndexes } from './proving-votes.ts';
-import { type EvidenceSource, readEvidence } from './read-evidence.ts';
+import { inheritedIndexes } from './evidence/proving-votes.ts';
+import { type EvidenceSource, readEvidence } from './evidence/read-evidence.ts';
 
 export async function revokedDevices(store: Pick<Store, 'listDevices'>): Promise<ReadonlySet<string>> {
   return new Set((await store.listDevices()).flatMap(({ id, state }) => (state === 'revoked' ? id : [])));

@@ -1,4 +1,4 @@
-import { revokedBuilder } from '#actors/environments/revoked-builder.ts';
+import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 

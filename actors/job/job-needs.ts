@@ -1,4 +1,4 @@
-import { isRevoked } from '#actors/environments/build-result.ts';
+import { isRevoked } from '#actors/services/environments/build-result.ts';
 import { awaitedSources } from '#contract/jobs/job-sources.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';

@@ -14,15 +14,15 @@ import type { ActiveJob } from '#store/rows.ts';
 
 import { AccessWithdrawn } from './grant-access.ts';
 import { type JobContext, JobRecord } from './job-record.ts';
-import { JobResults } from './job-results.ts';
+import { JobResults } from './views/job-results.ts';
 import { needsPreparation } from './job-start.ts';
-import { openJobTrust } from './job-trust.ts';
+import { openJobTrust } from './views/job-trust.ts';
 import { isFinal } from './job.state.ts';
 import type { JobServices } from './job.store.ts';
 import { AppendedInputs } from './open/appended-inputs.ts';
 import type { ReportWriter } from './report-writer.ts';
-import { inputDigest, moduleOf } from './attempt-spec.ts';
-import { createShardCommands, type ShardCommands } from './shard-commands.ts';
+import { inputDigest, moduleOf } from './attempts/attempt-spec.ts';
+import { createShardCommands, type ShardCommands } from './attempts/shard-commands.ts';
 
 const CLAIM_RULES: QuorumArgs['claimRules'] = {
   moduleOf: (spec, index) => moduleOf(spec, index).sha256,

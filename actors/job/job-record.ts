@@ -7,8 +7,8 @@ import type { Context } from '#runtime/actor/actor.ts';
 import type { ActiveJob, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { JobProgress } from './job-progress.ts';
-import { jobSummary } from './job-view.ts';
+import { JobProgress } from './views/job-progress.ts';
+import { jobSummary } from './views/job-view.ts';
 import type { JobProtocol } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
 

@@ -1,4 +1,4 @@
-import { revokedBuilder } from '#actors/environments/revoked-builder.ts';
+import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
@@ -7,10 +7,10 @@ import { failureSummary } from './failure-reasons.ts';
 import type { JobContext, JobRecord } from './job-record.ts';
 import { isFinal, nextStep } from './job.state.ts';
 import type { JobServices } from './job.store.ts';
-import { makeManifest, type Sealed } from './manifest.ts';
+import { makeManifest, type Sealed } from './evidence/manifest.ts';
 import type { ReportWriter } from './report-writer.ts';
 import { reviewPass } from './review-pass.ts';
-import type { ShardCommands } from './shard-commands.ts';
+import type { ShardCommands } from './attempts/shard-commands.ts';
 
 /** After this many reviews of a job, a result that is still in doubt goes to a trusted device at once. */
 const MAX_REVIEWS = 8;

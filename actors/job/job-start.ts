@@ -1,10 +1,10 @@
-import { lacksEnvironment, resolveEnvironment } from '#actors/environments/resolve-environment.ts';
+import { lacksEnvironment, resolveEnvironment } from '#actors/services/environments/resolve-environment.ts';
 import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
 
 import { checkNeeds, withInputs } from './job-needs.ts';
 import type { JobContext, JobRecord } from './job-record.ts';
 import type { JobServices } from './job.store.ts';
-import { receiveSources } from './receive-sources.ts';
+import { receiveSources } from './sources/receive-sources.ts';
 import { findReusable } from './reuse.ts';
 
 /** A job that needs other jobs polls them this often, even without a notification: they may belong to another coordinator. */

@@ -1,4 +1,4 @@
-import type { EnvironmentStoreMethods } from '#actors/environments/resolve-environment.ts';
+import type { EnvironmentStoreMethods } from '#actors/services/environments/resolve-environment.ts';
 import type { QuorumArgs } from '#actors/quorum/quorum.actor.ts';
 import type { Services } from '#actors/services.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';

@@ -7,7 +7,7 @@ import type { Admission } from '#runtime/actor/ref.ts';
 import { isRetryable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { OpenJob } from '#store/open-work.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import { isHandedOver } from '#store/stale-epoch.ts';
 

@@ -20,7 +20,7 @@ import type { Lease } from '#store/claims.ts';
 import type { HistoryQuery } from '#store/history.ts';
 import type { AttemptRow } from '#store/rows.ts';
 
-import type { LogRequest } from './read-logs.ts';
+import type { LogRequest } from './views/read-logs.ts';
 
 /** A committed lease, and the session that runs it. */
 export interface PlacedLease {

@@ -1,4 +1,4 @@
-import { claimUploads } from '#actors/ownership/device-uploads.ts';
+import { claimUploads } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
 import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import type { Settled, Timer } from '#runtime/actor/actor.ts';

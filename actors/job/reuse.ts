@@ -13,9 +13,9 @@ import type { Store } from '#store/store.ts';
 
 import { earlierRunOf } from './earlier-runs.ts';
 import { inheritableResults, type ProvenResult } from './inheritance.ts';
-import type { EvidenceSource } from './read-evidence.ts';
-import { inputDigest } from './attempt-spec.ts';
-import { TableRows } from './table-rows.ts';
+import type { EvidenceSource } from './evidence/read-evidence.ts';
+import { inputDigest } from './attempts/attempt-spec.ts';
+import { TableRows } from './attempts/table-rows.ts';
 
 /** Finds the shards of a job with `cache` whose command, environment and inputs equal those of an accepted shard of an earlier job. */
 

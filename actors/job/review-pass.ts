@@ -8,9 +8,9 @@ import type { Store } from '#store/store.ts';
 
 import { notedOf, withDecided } from './decided.ts';
 import { revokedDevices } from './inheritance.ts';
-import { isMergeStale, leafHashesOf, leavesOf, type Evidence, type Sealed } from './manifest.ts';
-import { inheritedIndexes } from './proving-votes.ts';
-import { type EvidenceSource, readEvidence } from './read-evidence.ts';
+import { isMergeStale, leafHashesOf, leavesOf, type Evidence, type Sealed } from './evidence/manifest.ts';
+import { inheritedIndexes } from './evidence/proving-votes.ts';
+import { type EvidenceSource, readEvidence } from './evidence/read-evidence.ts';
 
 /** A review reads evidence and may reopen many shards. */
 const REVIEW_MS = 600_000;

@@ -1,6 +1,6 @@
 import type { JobRow, ShardRange } from '#store/rows.ts';
 
-import { provingVotes, type VoteSource } from './proving-votes.ts';
+import { provingVotes, type VoteSource } from './evidence/proving-votes.ts';
 
 /** Small outputs are stored in their votes. Returns their bytes by digest. */
 export async function smallOutputs(store: VoteSource, job: JobRow, range: ShardRange): Promise<ReadonlyMap<string, Uint8Array>> {

@@ -1,5 +1,5 @@
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
-import { claimObjects } from '#actors/ownership/claim-objects.ts';
+import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { PreviewModel } from '#contract/inference/model-fit.ts';
 import type { JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import { defineActor } from '#runtime/actor/actor.ts';

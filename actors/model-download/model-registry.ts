@@ -1,6 +1,6 @@
 import { chooseContext } from '#actors/model-pool/choose-context.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
-import { claimObjects } from '#actors/ownership/claim-objects.ts';
+import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { Services } from '#actors/services.ts';

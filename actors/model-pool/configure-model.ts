@@ -1,5 +1,5 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
-import { requirePools } from '#actors/pools/require-pools.ts';
+import { requirePools } from '#actors/services/pools/require-pools.ts';
 import type { Services } from '#actors/services.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel } from '#contract/inference/models.ts';

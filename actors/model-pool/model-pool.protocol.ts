@@ -1,4 +1,4 @@
-import type { Backend, StageEvent, StageCapacity } from '#actors/device/stage-claim.ts';
+import type { Backend, StageEvent, StageCapacity } from '#actors/device/models/stage-claim.ts';
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';

@@ -2,7 +2,7 @@ import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 import type { Assignment, Candidate, Draw, Lease } from '#store/claims.ts';
-import type { RemainingQuota } from '#store/quota.ts';
+import type { RemainingQuota } from '#store/rules/quota.ts';
 
 import { anyMachine, bestMachine } from './choose-machine.ts';
 import { drawsOf } from './draws.ts';

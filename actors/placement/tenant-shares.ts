@@ -1,10 +1,10 @@
-import { allowsAttempt, minusAttempt, type RemainingQuota } from '#store/quota.ts';
+import { allowsAttempt, minusAttempt, type RemainingQuota } from '#store/rules/quota.ts';
 
 import { addUsage, dominantShare, noUsage, type Usage } from './fair-share.ts';
 import type { OpenJob } from './job-order.ts';
 
 /**
- * Each tenant's usage and weight on this coordinator. Quotas apply across coordinators, so the store counts them (store/quota.ts); this
+ * Each tenant's usage and weight on this coordinator. Quotas apply across coordinators, so the store counts them (store/rules/quota.ts); this
  * class knows the remaining quota from the last claim, minus what was placed since.
  */
 export class TenantShares {

@@ -1,4 +1,4 @@
-import { claimUploads, claimVotedUploads, presignUpload } from '#actors/ownership/device-uploads.ts';
+import { claimUploads, claimVotedUploads, presignUpload } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';

@@ -9,7 +9,7 @@ import type { JobKind } from '#contract/jobs/requirements.ts';
 import { deviceMayHave, NO_RULES, type WorkScope } from '#contract/pools/pool-rules.ts';
 import { insideText } from '#contract/pools/pool-words.ts';
 import type { Clock } from '#runtime/actor/host.ts';
-import { PRIOR_A, PRIOR_B } from '#store/reputation-rules.ts';
+import { PRIOR_A, PRIOR_B } from '#store/rules/reputation-rules.ts';
 import type { DeviceRow, ReputationRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 

@@ -1,4 +1,4 @@
-import { PRIOR_A } from '#store/reputation-rules.ts';
+import { PRIOR_A } from '#store/rules/reputation-rules.ts';
 
 import { mostBelieved, type Opinion } from './belief.ts';
 import { MAX_EXECUTIONS, type ShardBallot } from './quorum.state.ts';

@@ -1,5 +1,5 @@
 import type { FailedFilesEvent } from '#actors/job/jobs.protocol.ts';
-import { claimUploads, presignUpload } from '#actors/ownership/device-uploads.ts';
+import { claimUploads, presignUpload } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
 import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';

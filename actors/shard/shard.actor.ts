@@ -9,7 +9,7 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import type { Lease } from '#store/claims.ts';
 import { NOT_NEEDED } from '#store/history.ts';
 import type { JobRow } from '#store/rows.ts';
-import { OPEN_SHARD_STATES } from '#store/shard-rules.ts';
+import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
 import { isHandedOver, isStaleEpoch } from '#store/stale-epoch.ts';
 
 import { createCheckpointRegistry, MAX_REFUSALS, type CheckpointRegistry, type CheckpointServices } from './checkpoint-registry.ts';

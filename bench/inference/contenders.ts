@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
-import { untilLoaded } from '#bench/failover-stream-fleet.ts';
+import { untilLoaded } from '#bench/failover-stream/failover-stream-fleet.ts';
 import { startGrid } from '#tests/support/grid.ts';
 
 import { BAN, complete, type Completion, MODEL } from './completions-client.ts';

@@ -9,7 +9,7 @@ import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type Grid, type GridProcess, startGrid } from '#tests/support/grid.ts';
 import { startRedis } from '#tests/support/redis-server.ts';
 
-import { untilLoaded } from '../failover-stream-fleet.ts';
+import { untilLoaded } from '../failover-stream/failover-stream-fleet.ts';
 import { withRetries } from './with-retries.ts';
 
 export const MODEL = 'tiny';

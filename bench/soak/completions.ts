@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { stream } from '../failover-stream-answer.ts';
+import { stream } from '../failover-stream/failover-stream-answer.ts';
 import { MODEL, type SoakCluster } from './cluster.ts';
 import { withRetries } from './with-retries.ts';
 

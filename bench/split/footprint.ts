@@ -1,6 +1,6 @@
 import { readModelFrame, readSliceFacts } from '#agent/inference/gguf-header.ts';
 import { FIRST_WORD, WIDTH } from '#bench/inference/random-model.ts';
-import { usageOf } from '#bench/process-usage.ts';
+import { usageOf } from '#bench/support/process-usage.ts';
 import { sliceMemoryParts } from '#contract/gguf/slice-memory.ts';
 import { childrenOf } from '#tests/support/process-list.ts';
 import { agentOf, enginePidOf, mustRun, streamFrom, untilServing } from '#tests/support/split-grid.ts';

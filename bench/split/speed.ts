@@ -1,5 +1,5 @@
 import { median } from '#bench/benchmark.ts';
-import { usageOf } from '#bench/process-usage.ts';
+import { usageOf } from '#bench/support/process-usage.ts';
 import { agentOf, streamFrom } from '#tests/support/split-grid.ts';
 
 import { type Recorder, SPLIT, type SplitRig, WHOLE } from './split-rig.ts';

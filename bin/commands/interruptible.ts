@@ -1,7 +1,7 @@
 import { printError } from '#bin/terminal/print.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 
-import { outlivesTerminal } from './hangup.ts';
+import { outlivesTerminal } from './jobs/hangup.ts';
 import { STOP_SIGNALS, untilStopped } from './until-stopped.ts';
 
 /**

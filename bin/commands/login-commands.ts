@@ -9,7 +9,7 @@ import { trustAuthoritiesOf } from '#runtime/net/system-authorities.ts';
 import { credentialsFile, readCredentials, type StoredGrid, writeCredentials } from '#sdk/client/credentials.ts';
 import { checkGridUrls, createGridClient } from '#sdk/client/grid-client.ts';
 
-import { withGrid } from './job-commands.ts';
+import { withGrid } from './jobs/job-commands.ts';
 import { clientOf, type GridOptions, pinOption } from './settings.ts';
 
 export function loginCommands(program: Command): void {

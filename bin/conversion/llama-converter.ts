@@ -5,7 +5,7 @@ import path from 'node:path';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import type { CommandEnd } from '#agent/sandbox/process-tree.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
-import { installBubblewrap } from '#bin/commands/install-bubblewrap.ts';
+import { installBubblewrap } from '#bin/commands/agent/install-bubblewrap.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { MIB, MODEL_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -4,7 +4,7 @@ import { loadEngine, tryOwnEngine } from '#agent/inference/llama-cpp/engine-tria
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
-import { installBubblewrap } from '#bin/commands/install-bubblewrap.ts';
+import { installBubblewrap } from '#bin/commands/agent/install-bubblewrap.ts';
 import { gib } from '#contract/gib.ts';
 
 import { checkBuilder } from './builder.ts';

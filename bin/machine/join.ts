@@ -6,8 +6,8 @@ import path from 'node:path';
 import { readLimits } from '#agent/control/limits-file.ts';
 import { type Machine, readMachine, writeMachine } from '#agent/machine/machine-file.ts';
 import { readMembership } from '#agent/session/enrol.ts';
-import { agentCommand } from '#bin/commands/agent-command.ts';
-import { checkReleaseKey } from '#bin/commands/release-key.ts';
+import { agentCommand } from '#bin/commands/agent/agent-command.ts';
+import { checkReleaseKey } from '#bin/commands/agent/release-key.ts';
 import { confirmConnection } from '#bin/service/confirm-connection.ts';
 import {
   checkService,

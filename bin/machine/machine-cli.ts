@@ -50,7 +50,7 @@ function addOwnCommands(program: Command, folder: string): void {
 
 async function loadService(folder: string): Promise<(program: Command) => void> {
   const { addServiceCommands } = await import('#bin/service/service-commands.ts');
-  const { proxyServiceSetup } = await import('#bin/commands/proxy-service.ts');
+  const { proxyServiceSetup } = await import('#bin/commands/models/proxy-service.ts');
   const { machineServiceSetup } = await import('./machine-service.ts');
   const { proxyServiceFolder, recordProxyNode } = await import('./proxy-service-files.ts');
   const { startFile } = await import('./launchers.ts');

@@ -1,7 +1,7 @@
 import path from 'node:path';
 
 import { readMachine, writeMachine } from '#agent/machine/machine-file.ts';
-import { agentCommand } from '#bin/commands/agent-command.ts';
+import { agentCommand } from '#bin/commands/agent/agent-command.ts';
 import { nodeService } from '#bin/service/install-service.ts';
 import type { ServiceSetup } from '#bin/service/service-commands.ts';
 import type { Service } from '#bin/service/service.ts';

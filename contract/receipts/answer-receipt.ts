@@ -16,7 +16,7 @@ import type { Sha256Function } from './merkle.ts';
  *   receipt     the statement and its signature; the grid signs that the key was this device's, and what an audit found
  *
  * A statement has only hashes, so a receipt reveals nothing of the text. Signatures do not prove that the tokens are the model's own;
- * auditors check that (agent/inference/llama-cpp/audit-run.ts). This file is pure and browser-safe.
+ * auditors check that (agent/inference/llama-cpp/audit/audit-run.ts). This file is pure and browser-safe.
  */
 
 const encoder = new TextEncoder();

@@ -1,5 +1,5 @@
-import { poolLack } from '#actors/job/explain-pools.ts';
-import type { ExplainedWait } from '#actors/job/read-why.ts';
+import { poolLack } from '#actors/job/explain/explain-pools.ts';
+import type { ExplainedWait } from '#actors/job/explain/read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
 import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
 import { reputationBlock } from '#actors/placement/hard-filters.ts';

@@ -1,8 +1,8 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
-import { type JobOutline, outlineOf } from '#actors/job/job-outline.ts';
+import { type JobOutline, outlineOf } from '#actors/job/explain/job-outline.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
-import { readWhy } from '#actors/job/read-why.ts';
+import { readWhy } from '#actors/job/explain/read-why.ts';
 import { demandOf, type Demand } from '#actors/placement/demand.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { JobSummary } from '#contract/api/live.ts';

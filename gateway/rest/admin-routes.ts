@@ -2,7 +2,7 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import { ASK } from '#actors/ask-deadlines.ts';
-import { requirePools } from '#actors/pools/require-pools.ts';
+import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { ModelPattern, Role } from '#contract/api/access.ts';
 import { TenantName } from '#contract/api/tenant-policy.ts';
 import { PoolNames } from '#contract/pools/pool-names.ts';

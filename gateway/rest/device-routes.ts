@@ -2,7 +2,7 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import { GRACE_SECONDS } from '#actors/device/draining.ts';
-import { requireObjects } from '#actors/ownership/claim-objects.ts';
+import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { CONNECT_SECONDS, MAX_AGENT_PACKAGE_BYTES } from '#contract/agent/agent-update.ts';
 import { DeviceChange } from '#contract/api/pools.ts';

@@ -1,7 +1,7 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { createEnvironmentService } from '#actors/environments/environment-service.ts';
+import { createEnvironmentService } from '#actors/services/environments/environment-service.ts';
 import { type Builder, WantedEnvironment } from '#contract/api/environments.ts';
 import { Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -3,8 +3,8 @@ import { Readable } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 
-import { whyNotReused } from '#actors/job/explain-reuse.ts';
-import { pipelineOf } from '#actors/job/pipeline-of.ts';
+import { whyNotReused } from '#actors/job/explain/explain-reuse.ts';
+import { pipelineOf } from '#actors/job/sources/pipeline-of.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import { MAX_UPDATE_WAIT_MS } from '#contract/api/job-update.ts';

@@ -1,7 +1,7 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { claimObjects } from '#actors/ownership/claim-objects.ts';
+import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { verifyObjects } from '#actors/retention/verify-objects.ts';
 import { SweepOrder } from '#contract/api/sweep-report.ts';
 import { OBJECT_LIMIT, ObjectRef, Sha256 } from '#contract/primitives.ts';

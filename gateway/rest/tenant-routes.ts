@@ -1,7 +1,7 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { requirePools } from '#actors/pools/require-pools.ts';
+import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { PolicyChange, TenantName, type TenantSummary } from '#contract/api/tenant-policy.ts';
 import { poolsField } from '#store/pools.ts';
 import { DEFAULT_POLICY } from '#store/tenant-policy.ts';

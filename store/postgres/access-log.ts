@@ -3,7 +3,7 @@ import { type RawBuilder, sql } from 'kysely';
 import type { AuditEvent } from '#contract/api/access.ts';
 
 import type { AccessLogMethods, NewAuditEvent, SignInCodeRow } from '../access-log.ts';
-import { storableText } from '../storable-text.ts';
+import { storableText } from '../rules/storable-text.ts';
 import type { Database } from './transaction.ts';
 
 type StoredEvent = Omit<AuditEvent, 'details'> & { readonly details: string };

@@ -1,10 +1,10 @@
 import { sql } from 'kysely';
 
-import { applyUpdate, newReputation } from '../reputation-rules.ts';
-import { storableText } from '../storable-text.ts';
+import { applyUpdate, newReputation } from '../rules/reputation-rules.ts';
+import { storableText } from '../rules/storable-text.ts';
 import type { AnswerRow, FindingRow } from '../answers.ts';
 import type { ReputationRow } from '../rows.ts';
-import { lockReputationsOf, writeReputations } from './reputations.ts';
+import { lockReputationsOf, writeReputations } from './devices/reputations.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
 /** Rows are sorted so that concurrent writers of the same rows cannot deadlock. */

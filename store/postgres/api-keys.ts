@@ -2,7 +2,7 @@ import type { InferEntity, MikroORM } from '@mikro-orm/postgresql';
 import { sql } from 'kysely';
 
 import { ApiKey, Tenant } from '../entities/access.ts';
-import { storableText } from '../storable-text.ts';
+import { storableText } from '../rules/storable-text.ts';
 import type { ApiKeyRow } from '../rows.ts';
 import type { Database } from './transaction.ts';
 

@@ -2,7 +2,7 @@ import { type RawBuilder, sql } from 'kysely';
 
 import type { DeploymentCommit, Ownership } from '../deployments.ts';
 import { lostOwnership } from '../lost-ownership.ts';
-import { partitionOf } from '../partition.ts';
+import { partitionOf } from '../rules/partition.ts';
 import { numbers } from './arrays.ts';
 import type { Database } from './transaction.ts';
 

@@ -13,7 +13,7 @@ import {
   STATE_PAGE_BYTES,
 } from '../deployments.ts';
 import { lostOwnership } from '../lost-ownership.ts';
-import { partitionOf } from '../partition.ts';
+import { partitionOf } from '../rules/partition.ts';
 import { commitDeployment, holdsEpoch } from './commit-deployment.ts';
 import { holdEpochs } from './hold-epochs.ts';
 import { type Database, inTransaction } from './transaction.ts';

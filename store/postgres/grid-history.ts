@@ -4,7 +4,7 @@ import {
   addFigures, FIGURES, HOUR_MS, MINUTE_MS, NO_RECORD, rowsOfSample, WHOLE_GRID,
   type GridHistoryMethods, type HistoryBucket, type RunningAttempt, type TenantFigures,
 } from '../grid-history.ts'; // prettier-ignore
-import { chunkedAttempts } from './chunks.ts';
+import { chunkedAttempts } from './shards/chunks.ts';
 import type { Database } from './transaction.ts';
 
 const SUMS = ['samples', ...FIGURES].map((name) => ({

@@ -3,10 +3,10 @@ import { sql } from 'kysely';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import type { ObjectInventoryMethods } from '../object-inventory.ts';
-import { APPENDED_OBJECTS } from './appended-shards.ts';
-import { chunkedAttempts } from './chunks.ts';
+import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
+import { chunkedAttempts } from './shards/chunks.ts';
 import { WANTED } from './objects.ts';
-import { REUSED_OBJECTS } from './reused-shards.ts';
+import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import type { Database } from './transaction.ts';
 
 const USERS = sql`

@@ -4,9 +4,9 @@ import type { ObjectRef } from '#contract/primitives.ts';
 
 import { SINGLE_USER_TIME, type ObjectMethods } from '../objects.ts';
 import type { ObjectOwnerMethods } from '../object-owners.ts';
-import { APPENDED_OBJECTS } from './appended-shards.ts';
-import { chunkedAttempts } from './chunks.ts';
-import { REUSED_OBJECTS } from './reused-shards.ts';
+import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
+import { chunkedAttempts } from './shards/chunks.ts';
+import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
 type Objects = Pick<

@@ -1,7 +1,7 @@
 import { type MikroORM, raw } from '@mikro-orm/postgresql';
 
 import { ApiFile, ApiKeyLimits, Batch, BatchResult } from '../entities/serving.ts';
-import { storableText } from '../storable-text.ts';
+import { storableText } from '../rules/storable-text.ts';
 import type { BatchRow, FileRow } from '../rows.ts';
 import type { Store } from '../store.ts';
 

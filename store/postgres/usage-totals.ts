@@ -2,7 +2,7 @@ import { sql, type RawBuilder } from 'kysely';
 
 import { DAY_MS, type Prices } from '#contract/api/usage-totals.ts';
 
-import { storableText } from '../storable-text.ts';
+import { storableText } from '../rules/storable-text.ts';
 import { AMOUNTS, type DeviceWorkRow, type TotalsQuery, type TotalsRow, type UsageTotalsMethods } from '../usage-totals.ts';
 import { ADVISORY_LOCKS } from './advisory-locks.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';

@@ -1,6 +1,6 @@
 import { sql } from 'kysely';
 
-import { storableText } from '../storable-text.ts';
+import { storableText } from '../rules/storable-text.ts';
 import type { ModelRow } from '../rows.ts';
 import type { UsageQuery, UsageRow, UsageSum } from '../usage.ts';
 import { type Database, inTransaction } from './transaction.ts';

@@ -14,7 +14,7 @@ const EXCEPTIONS: Readonly<Record<string, string>> = {
   'sdk/client/grid-client.ts': '/api/objects',
   'ui/src/worker/upload-object.ts': '/api/objects',
   // The default of a batch's `endpoint` field.
-  'bin/commands/batch-commands.ts': "USUAL = '/v1/",
+  'bin/commands/jobs/batch-commands.ts': "USUAL = '/v1/",
 };
 
 function rawCalls(file: string, source: string): string[] {

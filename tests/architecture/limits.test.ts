@@ -4,7 +4,7 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { MAX_QUEUED, MAX_QUEUED_BYTES } from '#actors/deployment/mailboxes.ts';
-import { MAX_TENANT_SECRETS } from '#actors/secrets/secret-vault.ts';
+import { MAX_TENANT_SECRETS } from '#actors/services/secrets/secret-vault.ts';
 import { MAX_CONNECTIONS } from '#agent/network/proxy.ts';
 import { MAX_REQUEST_BYTES } from '#bin/machine/system/serve-control.ts';
 import { MAX_SHARED_FOLDERS } from '#contract/agent/access-order.ts';

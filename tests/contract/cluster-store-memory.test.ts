@@ -2,7 +2,7 @@ import { describe } from 'vitest';
 
 import { createMemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 
 import { clusterStoreContract, entityStoreContract, type OpenedCluster, type OpenedNodes } from './cluster-store.contract.ts';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { fenceText } from '#contract/primitives.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import type { Candidate } from '#store/claims.ts';
 
 import { greedy, JOB, jobId, object, type OpenStore, Scene } from './store-scene.ts';

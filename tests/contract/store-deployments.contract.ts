@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { type DeploymentCommit, type EntityChange, type MessageRow, STATE_PAGE_BYTES, type VersionRow } from '#store/deployments.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import { StaleEpoch } from '#store/store.ts';
 
 import { JOB, jobId, object, type OpenStore, Scene, spec } from './store-scene.ts';

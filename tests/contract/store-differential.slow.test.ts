@@ -3,8 +3,8 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
 import { realHost } from '#runtime/host.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
-import type { Pace } from '#store/memory/transaction.ts';
+import { createMemoryDatabase, type MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
+import type { Pace } from '#tests/support/memory-store/transaction.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 
 import { type Databases, openDatabases } from './store-databases.ts';

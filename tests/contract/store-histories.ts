@@ -1,7 +1,7 @@
 import { needsOf } from '#contract/jobs/job-spec.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import type { Decided } from '#store/rows.ts';
 import type { Change } from '#store/changes.ts';
 import type { Candidate, Lease } from '#store/claims.ts';

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { type ListedJob, SETTLED_MS } from '#store/job-list.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import type { ManifestRow } from '#store/rows.ts';
 import { StaleEpoch } from '#store/store.ts';
 import { takePartitions } from '#tests/support/take-partitions.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 
 import { CAPABILITIES, jobId, type OpenStore, Scene } from './store-scene.ts';
 

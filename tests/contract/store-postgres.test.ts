@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { migrate } from '#runtime/database/orm.ts';
 import { SETTLED_MS } from '#store/job-list.ts';
 import { migrations } from '#store/migrations.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import type { Change } from '#store/changes.ts';
 import type { Lease } from '#store/claims.ts';

@@ -3,7 +3,7 @@ import { expect, onTestFinished } from 'vitest';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import type { JobRow, ShardRow, VoteRow } from '#store/rows.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import type { Assignment, Candidate, ClaimRequest, Lease } from '#store/claims.ts';

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { openDatabase, type Database } from '#runtime/database/open-database.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import { paintAlone, submitPicture, untilMidJob, type Painted, type Picture } from '#tests/support/fault-job.ts';
 import type { Grid } from '#tests/support/grid.ts';
 import { hasRedis, startRedis } from '#tests/support/redis-server.ts';

@@ -12,7 +12,7 @@ import { connectSql } from '#runtime/database/sql-client.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { connect, type Deployment } from '#sdk/index.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import { Account, type AccountState, auditAccounts, OPENING_BALANCE } from '#tests/support/bank.ts';
 import { writeTree } from '#tests/support/environments.ts';
 import type { AgentProcess, Grid, GridProcess } from '#tests/support/grid.ts';

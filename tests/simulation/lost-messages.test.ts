@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { fenceText } from '#contract/primitives.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import type { Candidate } from '#store/claims.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import type { Answer } from '#tests/support/simulated-device.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { PoolService } from '#actors/pools/pool-service.ts';
+import { PoolService } from '#actors/services/pools/pool-service.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, FAILED_FILES } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';

@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 
 import { expect, it } from 'vitest';
 
-import type { PoolService } from '#actors/pools/pool-service.ts';
+import type { PoolService } from '#actors/services/pools/pool-service.ts';
 import type { ToAgent } from '#contract/agent/agent-link.ts';
 import { type Machine, SplitWorld, WHOLE_MODEL } from '#tests/support/split-world.ts';
 

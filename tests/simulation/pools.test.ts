@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 
 import { describe, expect, it } from 'vitest';
 
-import { PoolService } from '#actors/pools/pool-service.ts';
+import { PoolService } from '#actors/services/pools/pool-service.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 

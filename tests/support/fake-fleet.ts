@@ -9,7 +9,7 @@ import type { DeviceActivity } from '#contract/api/history.ts';
 import type { DeviceSummary, DeviceTrust, ProblemJson } from '#contract/api/live.ts';
 import { createClusterMap } from '#gateway/sockets/cluster-map.ts';
 import { realHost } from '#runtime/host.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 
 export interface FakeFleet {
   list(): DeviceSummary[];

@@ -16,7 +16,7 @@ import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
 import type { Change, Outcome } from '#store/changes.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { Store } from '#store/store.ts';
 
 import { expectBalance } from './actors.ts';

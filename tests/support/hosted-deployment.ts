@@ -12,7 +12,7 @@ import { createSystem } from '#runtime/actor/system.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { TurnRunner } from '#sdk/deployments/turn-runner.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 
 import { memoryObjects } from './memory-objects.ts';
 import { memoryStoreWithCluster, takePartitions } from './take-partitions.ts';

@@ -28,8 +28,8 @@ import type { PresenceRenewal } from '#runtime/presence/presence.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
 import type { Change, Outcome } from '#store/changes.ts';
-import type { MemoryConnection, MemoryDatabase } from '#store/memory/memory-store.ts';
-import type { Pace } from '#store/memory/transaction.ts';
+import type { MemoryConnection, MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
+import type { Pace } from '#tests/support/memory-store/transaction.ts';
 
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { simulatedPresence, type SimulatedPresence } from './simulated-presence.ts';

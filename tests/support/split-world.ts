@@ -9,7 +9,7 @@ import { generationActor } from '#actors/generation/generation.actor.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { configureModel } from '#actors/model-pool/configure-model.ts';
 import type { FoundModel, ReplicaReport, StageHost } from '#actors/model-pool/model-pool.protocol.ts';
-import { PoolService } from '#actors/pools/pool-service.ts';
+import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import type { Services } from '#actors/services.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
@@ -33,7 +33,7 @@ import { createLinkClient } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
-import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 
 import { inventHeader } from './gguf/invented-header.ts';
 import { memoryObjects } from './memory-objects.ts';

@@ -1,5 +1,5 @@
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
-import { createMemoryDatabase, type MemoryConnection, type MemoryStoreOptions } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase, type MemoryConnection, type MemoryStoreOptions } from '#tests/support/memory-store/memory-store.ts';
 import { PARTITIONS, type Store } from '#store/store.ts';
 
 const ALL_PARTITIONS = Array.from({ length: PARTITIONS }, (_, partition) => partition);

@@ -1,4 +1,4 @@
-import { SecretVault } from '#actors/secrets/secret-vault.ts';
+import { SecretVault } from '#actors/services/secrets/secret-vault.ts';
 import type { SecretMethods } from '#store/secrets.ts';
 
 /** A vault with one fixed key. */

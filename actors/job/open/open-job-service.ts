@@ -1,6 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 
-import { requireObjects } from '#actors/ownership/claim-objects.ts';
+import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import { type Append, type FinishedShard, MAX_INLINE_OUTPUT_BYTES, MAX_RESULTS, type ResultsPage } from '#contract/api/open-jobs.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';

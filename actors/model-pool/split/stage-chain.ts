@@ -1,4 +1,4 @@
-import type { Backend } from '#actors/device/stage-claim.ts';
+import type { Backend } from '#actors/device/models/stage-claim.ts';
 
 export interface DeviceBackend extends Backend {
   readonly device: string;

@@ -5,7 +5,7 @@ import { relevanceOf } from '#contract/inference/relevance.ts';
 
 import { shortReason, type TaskValues } from '../host-protocol.ts';
 import { unitVector, vectorBytes } from '../unit-vector.ts';
-import { embeddingInput, pairInputs } from './encoder-input.ts';
+import { embeddingInput, pairInputs } from './text/encoder-input.ts';
 import { Failure } from './failure.ts';
 import type { NumberContext } from './number-contexts.ts';
 import type { TaskOptions } from './task-options.ts';

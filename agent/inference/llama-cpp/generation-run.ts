@@ -7,7 +7,7 @@ import type { Ending } from '../host-protocol.ts';
 import { PenaltyHistory } from '../penalty-history.ts';
 import type { Place } from '../reasoning.ts';
 import type { TokenBatcher } from '../token-batcher.ts';
-import { createAnswerText } from './answer-text.ts';
+import { createAnswerText } from './text/answer-text.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import { likelihoodOf } from './likelihood.ts';
 import type { LoadedModel } from './loaded-model.ts';

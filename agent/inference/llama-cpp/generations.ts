@@ -11,13 +11,13 @@ import { createTokenBatcher } from '../token-batcher.ts';
 import { biasProblem } from '../token-sampler.ts';
 import type { LoadedModel } from './loaded-model.ts';
 import type { Evaluating } from './evaluating.ts';
-import { grammarFor } from './answer-text.ts';
+import { grammarFor } from './text/answer-text.ts';
 import { Failure } from './failure.ts';
 import { runGeneration } from './generation-run.ts';
 import type { GrammarState } from './sequence.ts';
-import { checkTokens, plainPrompt } from './plain-prompt.ts';
-import { chatPrompt, type PromptRequest, type PromptTokens } from './prompt.ts';
-import type { WrittenPrompt } from './written-prompt.ts';
+import { checkTokens, plainPrompt } from './text/plain-prompt.ts';
+import { chatPrompt, type PromptRequest, type PromptTokens } from './text/prompt.ts';
+import type { WrittenPrompt } from './text/written-prompt.ts';
 import { SequencePool } from './sequence-pool.ts';
 import { runTask } from './task-run.ts';
 

@@ -4,7 +4,7 @@ import { MAX_LIKELIHOODS } from '#contract/receipts/answer-receipt.ts';
 
 import type { Turns } from './rounds.ts';
 import type { Sequence } from './sequence.ts';
-import { FAR } from './token-deviation.ts';
+import { FAR } from './audit/token-deviation.ts';
 
 const LIKELIEST = { temperature: 1, topK: MAX_LIKELIHOODS, topP: 1, minP: 0 };
 /** Likelihoods are rounded to five decimal places, a thousandth of the difference that two machines may have. */

@@ -7,11 +7,11 @@ import { sha256 } from '#runtime/identity/digest.ts';
 
 import type { LoadOptions } from '../host-protocol.ts';
 import type { NumberContext } from './number-contexts.ts';
-import { type ChatTemplate, createChatTemplate } from './prompt.ts';
+import { type ChatTemplate, createChatTemplate } from './text/prompt.ts';
 import type { Turns } from './rounds.ts';
 import type { GrammarState, Sequence } from './sequence.ts';
-import { bytesOfPiece } from './token-bytes.ts';
-import { Tokenizer } from './tokenizer.ts';
+import { bytesOfPiece } from './text/token-bytes.ts';
+import { Tokenizer } from './text/tokenizer.ts';
 
 /** What follows from a model's header alone. */
 export interface ModelText {

@@ -1,7 +1,7 @@
 import type { TaskValues } from '../host-protocol.ts';
-import type { AuditOptions } from './audit-run.ts';
+import type { AuditOptions } from './audit/audit-run.ts';
 import type { LoadedModel } from './loaded-model.ts';
-import type { PromptRequest, PromptTokens } from './prompt.ts';
+import type { PromptRequest, PromptTokens } from './text/prompt.ts';
 import type { Turns } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';
 

@@ -4,15 +4,15 @@ import { MAX_TOKENIZED, type ModelTask } from '#contract/inference/generation.ts
 
 import type { GenerationEnd } from '../host-protocol.ts';
 import type { Distribution } from '../token-sampler.ts';
-import { audit, distributionsAtOnce } from './audit-run.ts';
+import { audit, distributionsAtOnce } from './audit/audit-run.ts';
 import { embed, rank } from './encoder-run.ts';
 import { Failure } from './failure.ts';
 import { likeliest, likelihoodOf, logprobOf, MAX_TOKEN_BYTES } from './likelihood.ts';
-import { plainPrompt } from './plain-prompt.ts';
+import { plainPrompt } from './text/plain-prompt.ts';
 import { prefill } from './prefill.ts';
 import { UNFILTERED } from './sequence.ts';
 import type { TaskOptions } from './task-options.ts';
-import { runTokenizerTask } from './tokenizer-task.ts';
+import { runTokenizerTask } from './text/tokenizer-task.ts';
 
 type ScoreTask = Extract<ModelTask, { kind: 'score' }>;
 type ScorePromptTask = Extract<ModelTask, { kind: 'score-prompt' }>;

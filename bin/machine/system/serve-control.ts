@@ -5,7 +5,7 @@ import { addAbortSignal, type Readable } from 'node:stream';
 
 import { z } from 'zod';
 
-import type { ControlReply } from '#bin/commands/system-agent.ts';
+import type { ControlReply } from '#bin/commands/agent/system-agent.ts';
 import { EXIT } from '#bin/terminal/print.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 

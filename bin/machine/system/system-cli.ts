@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import type { Command } from 'commander';
 
-import { SERVICE } from '#bin/commands/system-agent.ts';
+import { SERVICE } from '#bin/commands/agent/system-agent.ts';
 import { COMMANDS, type CommandTable, createProgram } from '#bin/program.ts';
 import { runCli } from '#bin/terminal/run-cli.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
-import { FAR } from '#agent/inference/llama-cpp/token-deviation.ts';
+import { FAR } from '#agent/inference/llama-cpp/audit/token-deviation.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { END_TOKEN, FIRST_BYTE_TOKEN, spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
 

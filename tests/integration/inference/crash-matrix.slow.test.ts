@@ -3,8 +3,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 
 import { describe, expect, it } from 'vitest';
 
-import { poolsOf } from '#actors/device/memory-pools.ts';
-import { ModelMemory } from '#actors/device/model-memory.ts';
+import { poolsOf } from '#actors/device/models/memory-pools.ts';
+import { ModelMemory } from '#actors/device/models/model-memory.ts';
 import type { EngineProcess } from '#agent/inference/engine.ts';
 import { hostEnvironment } from '#agent/inference/host-environment.ts';
 import type { ToHost } from '#agent/inference/host-protocol.ts';

@@ -12,7 +12,7 @@ import type { VirtualProcess } from '#runtime/simulation/virtual-process.ts';
 import { decodeValue } from '#sdk/deployments/message-values.ts';
 import { TurnRunner } from '#sdk/deployments/turn-runner.ts';
 import { currentVersion } from '#store/deployments.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import { account, type AccountState, auditAccounts, OPENING_BALANCE, type Transfer } from '#tests/support/bank.ts';
 
 import { anyOf, type Grid, type Workload } from './grid-model.ts';

@@ -5,7 +5,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createTrace } from '#runtime/simulation/trace.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { SimulatedAgent } from '#tests/support/simulated-agent.ts';

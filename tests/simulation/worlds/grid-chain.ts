@@ -1,7 +1,7 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 
 import type { Grid } from './grid-model.ts';

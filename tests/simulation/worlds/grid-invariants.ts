@@ -3,10 +3,10 @@ import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { System } from '#runtime/actor/system.ts';
 import { RECLAIMED } from '#store/history.ts';
-import type { MemoryDatabase } from '#store/memory/memory-store.ts';
-import type { MemoryJob } from '#store/memory/tables.ts';
-import type { Operation } from '#store/memory/transaction.ts';
-import { OPEN_SHARD_STATES } from '#store/shard-rules.ts';
+import type { MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
+import type { MemoryJob } from '#tests/support/memory-store/tables.ts';
+import type { Operation } from '#tests/support/memory-store/transaction.ts';
+import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
 
 import type { Violations } from './world.ts';
 

@@ -1,6 +1,6 @@
 import { pause } from '#runtime/actor/pause.ts';
 import { CLUSTER_TIMES } from '#runtime/cluster/cluster-options.ts';
-import { ConnectionLost, type Pace } from '#store/memory/transaction.ts';
+import { ConnectionLost, type Pace } from '#tests/support/memory-store/transaction.ts';
 import type { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 
 import type { Grid } from './grid-model.ts';

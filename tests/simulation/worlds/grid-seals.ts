@@ -5,8 +5,8 @@ import { fenceText } from '#contract/primitives.ts';
 import { verifyReceipt, type Receipt } from '#contract/receipts/receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
-import type { MemoryDatabase } from '#store/memory/memory-store.ts';
-import type { MemoryJob } from '#store/memory/tables.ts';
+import type { MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
+import type { MemoryJob } from '#tests/support/memory-store/tables.ts';
 import { checkpointOf } from '#tests/support/simulated-attempt.ts';
 
 import { outputsOf, type PlannedJob } from './grid-plan.ts';

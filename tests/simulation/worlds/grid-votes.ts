@@ -1,7 +1,7 @@
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText } from '#contract/primitives.ts';
-import type { MemoryDatabase } from '#store/memory/memory-store.ts';
-import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '#store/shard-rules.ts';
+import type { MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
+import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '#store/rules/shard-rules.ts';
 
 import type { Violations } from './world.ts';
 

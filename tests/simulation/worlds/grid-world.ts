@@ -12,7 +12,7 @@ import { seededRandom } from '#runtime/simulation/random.ts';
 import { createTrace, type Trace } from '#runtime/simulation/trace.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { virtualProcess } from '#runtime/simulation/virtual-process.ts';
-import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { receiptsOf as allReceipts } from '#tests/support/receipts-of.ts';

@@ -1,7 +1,7 @@
-import type { PoolService } from '#actors/pools/pool-service.ts';
+import type { PoolService } from '#actors/services/pools/pool-service.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import type { Tables } from '#store/memory/tables.ts';
+import type { Tables } from '#tests/support/memory-store/tables.ts';
 
 export const POOLS = ['a', 'b', 'c'];
 export const TENANTS = ['finance', 'sales', 'lab'];

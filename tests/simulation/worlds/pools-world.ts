@@ -1,4 +1,4 @@
-import { PoolService } from '#actors/pools/pool-service.ts';
+import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { readAttemptKey } from '#actors/tenant/attempt-key.ts';
 import { Credentials } from '#contract/agent/access-order.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
@@ -9,7 +9,7 @@ import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { createRecipient } from '#runtime/identity/encryption.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
 import { SimulatedAgent } from '#tests/support/simulated-agent.ts';

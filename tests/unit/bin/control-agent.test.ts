@@ -6,7 +6,7 @@ import { beforeEach, expect, it, vi } from 'vitest';
 
 import { readLimits } from '#agent/control/limits-file.ts';
 import { writeMembership } from '#agent/session/enrol.ts';
-import { cleanCaches, setLimits, showStatus } from '#bin/commands/control-agent.ts';
+import { cleanCaches, setLimits, showStatus } from '#bin/commands/agent/control-agent.ts';
 import { limitLines } from '#bin/terminal/agent-status-lines.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

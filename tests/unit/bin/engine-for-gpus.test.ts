@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
-import { installForGpus } from '#bin/commands/engine-for-gpus.ts';
+import { installForGpus } from '#bin/commands/agent/engine-for-gpus.ts';
 
 const gpu = (backend: FoundGpu['backend'], integrated = false) => ({ name: 'GPU', backend, integrated, pci: null }) as FoundGpu;
 

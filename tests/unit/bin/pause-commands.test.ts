@@ -7,8 +7,8 @@ import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { readPause, writePause } from '#agent/session/pause.ts';
 import { openStateFolder } from '#agent/session/state-folder.ts';
 import { writeMembership } from '#agent/session/enrol.ts';
-import { agentCommand } from '#bin/commands/agent-command.ts';
-import { pauseAgent, parseDuration, resumeAgent } from '#bin/commands/pause-commands.ts';
+import { agentCommand } from '#bin/commands/agent/agent-command.ts';
+import { pauseAgent, parseDuration, resumeAgent } from '#bin/commands/agent/pause-commands.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const HOUR_MS = 3_600_000;

@@ -11,7 +11,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { LimitsWatch } from '#agent/control/limits-watch.ts';
 import { readMembership } from '#agent/session/enrol.ts';
-import { adminLimitsOf } from '#bin/commands/system-agent.ts';
+import { adminLimitsOf } from '#bin/commands/agent/system-agent.ts';
 import { type Enrolment, ensureIdentity } from '#bin/machine/system/enrol-machine.ts';
 import { differingMarks, readMarks } from '#bin/machine/system/machine-marks.ts';
 import { controlServer, MAX_WAITING, readRequest } from '#bin/machine/system/serve-control.ts';

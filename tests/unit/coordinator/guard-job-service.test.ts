@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import { guardJobService } from '#coordinator/guard-job-service.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 
 const ID = 'c0ffee00-0000-4000-8000-000000000001';
 

@@ -8,7 +8,7 @@ import path from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { WebSocketServer } from 'ws';
 
-import { tlsOptionOf } from '#bin/commands/tls-options.ts';
+import { tlsOptionOf } from '#bin/commands/coordinator/tls-options.ts';
 import { automaticCertificate } from '#coordinator/automatic-certificate.ts';
 import { openTls } from '#coordinator/tls.ts';
 import { isExposed } from '#runtime/listen-url.ts';

@@ -1,8 +1,8 @@
 import { array, assert, constantFrom, integer, nat, property, record, uniqueArray } from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { admissible, anyMayRun } from '#store/claim-rules.ts';
-import { NO_QUOTAS } from '#store/quota.ts';
+import { admissible, anyMayRun } from '#store/rules/claim-rules.ts';
+import { NO_QUOTAS } from '#store/rules/quota.ts';
 
 const DEVICES = ['a', 'b', 'c', 'd'];
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import { PARTITIONS } from '#store/store.ts';
 
 describe('partitionOf', () => {

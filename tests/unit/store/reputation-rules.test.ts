@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { applyUpdate, newReputation } from '#store/reputation-rules.ts';
+import { applyUpdate, newReputation } from '#store/rules/reputation-rules.ts';
 import type { ReputationUpdate } from '#store/changes.ts';
 
 function after(...kinds: readonly ReputationUpdate['kind'][]) {

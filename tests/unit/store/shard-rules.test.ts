@@ -1,9 +1,9 @@
 import { array, assert, constant, constantFrom, integer, oneof, property, record } from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { partitionOf } from '#store/partition.ts';
-import { applyChange, type AttemptUnderChange, type WorkingSet, type ShardUnderChange } from '#store/shard-rules.ts';
-import { newReputation } from '#store/reputation-rules.ts';
+import { partitionOf } from '#store/rules/partition.ts';
+import { applyChange, type AttemptUnderChange, type WorkingSet, type ShardUnderChange } from '#store/rules/shard-rules.ts';
+import { newReputation } from '#store/rules/reputation-rules.ts';
 import type { VoteRow } from '#store/rows.ts';
 import type { Change } from '#store/changes.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { storableText } from '#store/storable-text.ts';
+import { storableText } from '#store/rules/storable-text.ts';
 
 describe('storableText', () => {
   it('leaves ordinary text unchanged, whatever its script', () => {

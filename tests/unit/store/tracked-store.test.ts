@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import { trackStore } from '#store/tracked-store.ts';
 
 it('is idle only when every call has settled, including failed ones', async () => {

@@ -17,8 +17,8 @@ import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts'
 import { type ReasoningForm, reasoningFormOf } from '../../reasoning.ts';
 import { Failure } from '../failure.ts';
 import { type PromptPiece, type TemplateOptions, templateText } from './template-text.ts';
-import type { PromptPart } from '../tokenizer.ts';
-import { tokensOf, type WrittenPrompt } from '../written-prompt.ts';
+import type { PromptPart } from '../text/tokenizer.ts';
+import { tokensOf, type WrittenPrompt } from '../text/written-prompt.ts';
 
 /**
  * For requests without `nativeTemplate`: those of older coordinators, and completions that an older agent began. Its prompts must stay

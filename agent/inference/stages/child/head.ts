@@ -14,7 +14,7 @@ import { Lane, Pipeline, type Turn } from './pipeline.ts';
 import { stageSequence } from './stage-sequence.ts';
 import { openTokenEmbeddings } from './token-embeddings.ts';
 
-export { openVocabulary } from '../../llama-cpp/open-vocabulary.ts';
+export { openVocabulary } from '../../llama-cpp/text/open-vocabulary.ts';
 
 export interface HeadOptions extends RingOutlet {
   readonly host: Host;

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
-import { storableText } from '#store/storable-text.ts';
+import { storableText } from '#store/rules/storable-text.ts';
 import type { BatchRow } from '#store/rows.ts';
 
 /** The completion window of a batch. */

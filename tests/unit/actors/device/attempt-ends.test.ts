@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { attemptEndOf } from '#actors/device/attempt-ends.ts';
+import { attemptEndOf } from '#actors/device/attempts/attempt-ends.ts';
 import { FailureCause } from '#contract/agent/attempt-report.ts';
 
 const OBJECT = `object ${'ab'.repeat(32)}`;

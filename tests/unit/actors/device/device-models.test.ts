@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { DeviceModels } from '#actors/device/device-models.ts';
+import { DeviceModels } from '#actors/device/models/device-models.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { DeviceModels } from '#actors/device/device-models.ts';
+import { DeviceModels } from '#actors/device/models/device-models.ts';
 import { needOf } from '#actors/model-pool/model-need.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';

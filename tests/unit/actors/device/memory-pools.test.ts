@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { freeInPools, gpuBytesOf, groupsOf, placeModel, poolsOf, splitByLayers } from '#actors/device/memory-pools.ts';
+import { freeInPools, gpuBytesOf, groupsOf, placeModel, poolsOf, splitByLayers } from '#actors/device/models/memory-pools.ts';
 
 const card = (memoryBytes: number, engine?: 'cuda' | 'vulkan') => ({
   name: 'card',

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import type { MemoryPool } from '#actors/device/memory-pools.ts';
-import { ModelMemory } from '#actors/device/model-memory.ts';
+import type { MemoryPool } from '#actors/device/models/memory-pools.ts';
+import { ModelMemory } from '#actors/device/models/model-memory.ts';
 
 const MACHINE: MemoryPool = { totalBytes: 100, gpu: null, engine: 'processor', overheadBytes: 0 };
 const gpu = (at: number, totalBytes: number, engine = 'cuda', overheadBytes = 0): MemoryPool => ({

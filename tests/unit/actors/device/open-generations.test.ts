@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { OpenGenerations } from '#actors/device/open-generations.ts';
+import { OpenGenerations } from '#actors/device/models/open-generations.ts';
 import { GenerationProtocol, type GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { ModelPoolProtocol, type ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { defineActor, type Handlers } from '#runtime/actor/actor.ts';

@@ -10,7 +10,7 @@ import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { NO_RULES } from '#contract/pools/pool-rules.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { HeldAttempts } from '#actors/device/held-attempts.ts';
+import { HeldAttempts } from '#actors/device/attempts/held-attempts.ts';
 import { withSystem } from '#tests/support/actors.ts';
 
 import { session } from './scene.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { OpenGenerations } from '#actors/device/open-generations.ts';
+import { OpenGenerations } from '#actors/device/models/open-generations.ts';
 import { generationActor } from '#actors/generation/generation.actor.ts';
 import type { Work } from '#actors/generation/generation-work.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';

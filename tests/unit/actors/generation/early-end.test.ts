@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { answersActor } from '#actors/audit/answers.actor.ts';
-import { OpenGenerations } from '#actors/device/open-generations.ts';
+import { OpenGenerations } from '#actors/device/models/open-generations.ts';
 import { LIMITS } from '#actors/generation/generation-work.ts';
 import type { Services } from '#actors/services.ts';
 import type { AnswerRow, FindingRow } from '#store/answers.ts';

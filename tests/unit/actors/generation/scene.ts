@@ -10,7 +10,7 @@ import type { Services } from '#actors/services.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { Stage } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 

@@ -8,7 +8,7 @@ import { openUsageJournal, type UsageJournal } from '#actors/generation/usage-jo
 import { usageActor } from '#actors/generation/usage.actor.ts';
 import type { UsageRef } from '#actors/generation/usage.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { UsageRow } from '#store/usage.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';

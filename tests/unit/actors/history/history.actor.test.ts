@@ -8,7 +8,7 @@ import { gridPlacement } from '#actors/placement/grid-placement.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { HOUR_MS, MINUTE_MS } from '#store/grid-history.ts';
-import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase, type MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { inventDevice } from '#tests/support/invented-jobs.ts';
 

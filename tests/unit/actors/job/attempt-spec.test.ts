@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { rememberSigned, attemptSpecOf } from '#actors/job/attempt-spec.ts';
+import { rememberSigned, attemptSpecOf } from '#actors/job/attempts/attempt-spec.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { readInputLine } from '#contract/jobs/input-list.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';

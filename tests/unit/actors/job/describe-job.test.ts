@@ -2,7 +2,7 @@ import { Readable } from 'node:stream';
 
 import { describe, expect, it } from 'vitest';
 
-import { describeJob } from '#actors/job/describe-job.ts';
+import { describeJob } from '#actors/job/views/describe-job.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { packWorkers } from '#sdk/workers/pack-workers.ts';
 import { writeTree } from '#tests/support/environments.ts';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { partitionOf } from '#store/partition.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { type Evidence, isMergeStale as isLeafStale, leavesOf } from '#actors/job/manifest.ts';
-import { inputDigest, moduleOf } from '#actors/job/attempt-spec.ts';
+import { type Evidence, isMergeStale as isLeafStale, leavesOf } from '#actors/job/evidence/manifest.ts';
+import { inputDigest, moduleOf } from '#actors/job/attempts/attempt-spec.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { MergeInput } from '#actors/job/merge-input.ts';
-import { inputDigest } from '#actors/job/attempt-spec.ts';
+import { MergeInput } from '#actors/job/attempts/merge-input.ts';
+import { inputDigest } from '#actors/job/attempts/attempt-spec.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';

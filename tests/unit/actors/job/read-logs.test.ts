@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { readLogs } from '#actors/job/read-logs.ts';
+import { readLogs } from '#actors/job/views/read-logs.ts';
 import { RESULT_LOG_BYTES } from '#contract/agent/attempt-report.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 

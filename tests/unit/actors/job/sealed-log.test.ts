@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { SealedLog } from '#actors/job/sealed-log.ts';
+import { SealedLog } from '#actors/job/evidence/sealed-log.ts';
 import { leafHash } from '#contract/receipts/merkle.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { TableRows } from '#actors/job/table-rows.ts';
+import { TableRows } from '#actors/job/attempts/table-rows.ts';
 import { ShardTable } from '#contract/jobs/shard-table.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 

@@ -14,7 +14,7 @@ import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 import { serveFile } from '#tests/support/file-server.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';

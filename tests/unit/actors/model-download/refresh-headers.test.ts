@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { inspectStoredModel } from '#actors/model-download/inspect-object.ts';
 import { refreshHeaders } from '#actors/model-download/refresh-headers.ts';
 import type { Services } from '#actors/services.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';

@@ -14,7 +14,7 @@ import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { convertKnownModel } from '#sdk/safetensors/convert.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import { type Repository, startHubDouble } from '#tests/support/hub-double.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';

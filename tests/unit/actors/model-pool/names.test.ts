@@ -8,7 +8,7 @@ import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import type { Services } from '#actors/services.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { buildSpec } from '#actors/environments/build-job.ts';
+import { buildSpec } from '#actors/services/environments/build-job.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { charge, readLoad, readVitals, refund } from '#actors/placement/fleet-node.ts';
 import { roomBlock, shardBlock, reputationBlock } from '#actors/placement/hard-filters.ts';

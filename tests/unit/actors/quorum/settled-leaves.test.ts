@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { leavesOf } from '#actors/job/manifest.ts';
-import { inputDigest } from '#actors/job/attempt-spec.ts';
+import { leavesOf } from '#actors/job/evidence/manifest.ts';
+import { inputDigest } from '#actors/job/attempts/attempt-spec.ts';
 import type { Verdict } from '#actors/quorum/quorum.state.ts';
 import { LEAF_WINDOW, SettledLeaves } from '#actors/quorum/settled-leaves.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';

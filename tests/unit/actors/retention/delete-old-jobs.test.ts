@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import { previewSweep, sweep } from '#actors/retention/sweep.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { createMemoryDatabase } from '#store/memory/memory-store.ts';
-import { partitionOf } from '#store/partition.ts';
+import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
+import { partitionOf } from '#store/rules/partition.ts';
 import type { Store } from '#store/store.ts';
 import { jobId, spec, USED } from '#tests/contract/store-scene.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';

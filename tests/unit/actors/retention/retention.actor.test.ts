@@ -4,7 +4,7 @@ import { EVERY_MS, retentionActor, CHECK_INTERVAL_MS } from '#actors/retention/r
 import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import { UNWANTED_MS } from '#actors/retention/sweep.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
-import { createMemoryDatabase, type MemoryDatabase } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase, type MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';

@@ -4,7 +4,7 @@ import { sweep, UNWANTED_MS } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { createMemoryDatabase } from '#store/memory/memory-store.ts';
+import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import type { Store } from '#store/store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 

@@ -5,7 +5,7 @@ import { KnownKeys } from '#actors/tenant/known-keys.ts';
 import { tenantActor } from '#actors/tenant/tenant.actor.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { Store } from '#store/store.ts';
 import { withSystem } from '#tests/support/actors.ts';
 

@@ -6,7 +6,7 @@ import { progressAfter } from '#agent/builds/build-progress.ts';
 import { condaPackagesOf } from '#agent/builds/conda.ts';
 import { mayRelay } from '#agent/builds/source-relay.ts';
 import { readCondaSources } from '#agent/builds/sources/conda-sources.ts';
-import { environmentId } from '#actors/environments/build-job.ts';
+import { environmentId } from '#actors/services/environments/build-job.ts';
 import { splitPackages } from '#contract/environments/environment-fields.ts';
 import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import { readScriptHeader } from '#sdk/client/pack/environment/script-header.ts';

@@ -6,7 +6,7 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { attemptEndOf } from '#actors/device/attempt-ends.ts';
+import { attemptEndOf } from '#actors/device/attempts/attempt-ends.ts';
 import { failureOf } from '#agent/attempt/attempt-failure.ts';
 import { appendObject, uploadFile } from '#agent/bundle/fetch-object.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { storeOperatorKey } from '#bin/commands/operator-credentials.ts';
+import { storeOperatorKey } from '#bin/commands/coordinator/operator-credentials.ts';
 import { completeConnection, credentialsFile, readCredentials, writeCredentials } from '#sdk/client/credentials.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

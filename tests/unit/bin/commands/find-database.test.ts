@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { findDatabase } from '#bin/commands/find-database.ts';
+import { findDatabase } from '#bin/commands/coordinator/find-database.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

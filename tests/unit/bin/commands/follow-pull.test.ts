@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { pullLine } from '#bin/commands/pull/follow-pull.ts';
+import { pullLine } from '#bin/commands/models/pull/follow-pull.ts';
 import type { PullReport } from '#contract/inference/models.ts';
 
 const PULL: PullReport = {

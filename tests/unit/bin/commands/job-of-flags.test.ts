@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
-import type { RunOptions } from '#bin/commands/run/run-options.ts';
+import type { RunOptions } from '#bin/commands/jobs/run/run-options.ts';
 import { parseMiB, parseSeconds } from '#sdk/client/run-flags/units.ts';
 import { GridError } from '#runtime/errors.ts';
 

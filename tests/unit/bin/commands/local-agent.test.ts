@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { startLocalAgent } from '#bin/commands/local-agent.ts';
+import { startLocalAgent } from '#bin/commands/coordinator/local-agent.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 it('an agent that is stopped before it has its token does not start', async () => {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { changeOf } from '#bin/commands/model-settings.ts';
+import { changeOf } from '#bin/commands/models/model-settings.ts';
 
 it('models set sends only what its flags name', () => {
   expect(changeOf({})).toEqual({});

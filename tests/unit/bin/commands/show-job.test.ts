@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { commandLines } from '#bin/commands/show-job.ts';
+import { commandLines } from '#bin/commands/jobs/show-job.ts';
 
 it('does not show the internal command of a build', () => {
   expect(commandLines({ kind: 'build', command: ['corpgrid-build'] })).toEqual(['runs: the build of an environment']);

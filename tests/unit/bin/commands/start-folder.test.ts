@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { beginIn } from '#bin/commands/start-folder.ts';
+import { beginIn } from '#bin/commands/coordinator/start-folder.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 it('a failed start removes only what it created', async () => {

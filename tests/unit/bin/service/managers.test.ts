@@ -4,9 +4,9 @@ import { parseEnv } from 'node:util';
 
 import { describe, expect, it } from 'vitest';
 
-import { agentCommand } from '#bin/commands/agent-command.ts';
-import { upCommand } from '#bin/commands/up-command.ts';
-import { proxyCommand } from '#bin/commands/proxy-command.ts';
+import { agentCommand } from '#bin/commands/agent/agent-command.ts';
+import { upCommand } from '#bin/commands/coordinator/up-command.ts';
+import { proxyCommand } from '#bin/commands/models/proxy-command.ts';
 import { environmentFile, refuseForeignService, whileStopped } from '#bin/service/install-service.ts';
 import { launchd } from '#bin/service/launchd.ts';
 import { argumentsExcept, parseOptionsOf } from '#bin/service/service-arguments.ts';

@@ -1,8 +1,8 @@
 import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
-import { type AuditTask, createReplay, type ReplayOptions } from '#agent/inference/llama-cpp/audit-replay.ts';
-import { engineDraw } from '#agent/inference/llama-cpp/engine-draw.ts';
+import { type AuditTask, createReplay, type ReplayOptions } from '#agent/inference/llama-cpp/audit/audit-replay.ts';
+import { engineDraw } from '#agent/inference/llama-cpp/audit/engine-draw.ts';
 import { positionSeed } from '#contract/inference/generation.ts';
 
 const VOCABULARY = 2000;

@@ -1,7 +1,7 @@
 import { GgmlType, type Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
-import { type RoundingOptions, unexplained } from '#agent/inference/llama-cpp/audit-rounding.ts';
+import { type RoundingOptions, unexplained } from '#agent/inference/llama-cpp/audit/audit-rounding.ts';
 import type { Row, Sequence } from '#agent/inference/llama-cpp/sequence.ts';
 
 const OPTIONS = {

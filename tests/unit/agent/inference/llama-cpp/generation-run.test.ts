@@ -2,7 +2,7 @@ import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
 import { Credit } from '#agent/inference/credit.ts';
-import { createAnswerText, type AnswerTextOptions } from '#agent/inference/llama-cpp/answer-text.ts';
+import { createAnswerText, type AnswerTextOptions } from '#agent/inference/llama-cpp/text/answer-text.ts';
 import { runGeneration, type RunOptions } from '#agent/inference/llama-cpp/generation-run.ts';
 import type { Sequence } from '#agent/inference/llama-cpp/sequence.ts';
 

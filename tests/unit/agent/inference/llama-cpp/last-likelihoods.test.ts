@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { distanceBetween } from '#agent/inference/llama-cpp/last-likelihoods.ts';
-import { FAR } from '#agent/inference/llama-cpp/token-deviation.ts';
+import { FAR } from '#agent/inference/llama-cpp/audit/token-deviation.ts';
 
 describe('the distance between log probabilities', () => {
   it('is the root mean square', () => {

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { readOverlong } from '#agent/inference/llama-cpp/overlong.ts';
-import { createTextDecoder } from '#agent/inference/llama-cpp/text-decoder.ts';
+import { readOverlong } from '#agent/inference/llama-cpp/text/overlong.ts';
+import { createTextDecoder } from '#agent/inference/llama-cpp/text/text-decoder.ts';
 
 const sixBits = (code: number, from: number): number => 0x80 | ((code >> from) & 0x3f);
 const inThree = (code: number): number[] => [0xe0, sixBits(code, 6), sixBits(code, 0)];

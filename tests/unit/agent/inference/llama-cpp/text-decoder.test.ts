@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { createTextDecoder } from '#agent/inference/llama-cpp/text-decoder.ts';
+import { createTextDecoder } from '#agent/inference/llama-cpp/text/text-decoder.ts';
 
 /** Single-byte tokens and these longer ones, as both kinds of vocabulary have them. */
 const PIECES = ['hello', ' 世', 'é', '\u{1F600}x', 'a\u00e9'].map((text) => Buffer.from(text));

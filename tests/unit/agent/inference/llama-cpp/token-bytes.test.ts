@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { bytesOfPiece } from '#agent/inference/llama-cpp/token-bytes.ts';
+import { bytesOfPiece } from '#agent/inference/llama-cpp/text/token-bytes.ts';
 
 const text = (piece: string, kind: string): string => Buffer.from(bytesOfPiece(piece, kind) ?? []).toString('utf8');
 

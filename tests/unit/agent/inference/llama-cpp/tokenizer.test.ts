@@ -1,7 +1,7 @@
 import type { LlamaModel, Token } from 'node-llama-cpp';
 import { describe, expect, it } from 'vitest';
 
-import { Tokenizer } from '#agent/inference/llama-cpp/tokenizer.ts';
+import { Tokenizer } from '#agent/inference/llama-cpp/text/tokenizer.ts';
 import { spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
 
 /** Kinds of tokens, as GGUF files have them. */

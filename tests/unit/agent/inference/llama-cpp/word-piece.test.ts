@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { WordPiece } from '#agent/inference/llama-cpp/word-piece.ts';
+import { WordPiece } from '#agent/inference/llama-cpp/text/word-piece.ts';
 
 const PIECES = ['[UNK]', '[SEP]', '▁a', 'a', '▁cafe', '▁Café', '▁ᄒ', 'ᅡ', 'ᆫ', '▁क', 'ि', '▁中', '▁[', '▁]', '▁sep', '▁ο', 'σ', '▁$'];
 

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { processSpecOf } from '#actors/job/process-spec.ts';
+import { processSpecOf } from '#actors/job/attempts/process-spec.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
 import { bundlesOf, folderWith, packIn, refusalOf, rowsOf } from '#tests/support/packed-jobs.ts';
 

@@ -5,7 +5,7 @@ import { Readable } from 'node:stream';
 
 import { describe, expect, it } from 'vitest';
 
-import { readJobFiles } from '#actors/job/job-files.ts';
+import { readJobFiles } from '#actors/job/views/job-files.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import type { ObjectReader } from '#runtime/objects/objects.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';

@@ -12,7 +12,7 @@ import { AdmissionControl } from '#gateway/inference/admission.ts';
 import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { createMemoryStore } from '#store/memory/memory-store.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { BatchRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 import { logRecord } from '#tests/support/log-record.ts';

@@ -1,0 +1,320 @@
+import type { AttemptEvent, IncomingVote, JobRoutes } from '#actors/job/jobs.protocol.ts';
+import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { AgentHello, FromAgent, AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
+import { ATTEMPT_REPORTS, type AttemptReportMessage } from '#contract/agent/attempt-report.ts';
+import type { JobScope } from '#contract/pools/job-scope.ts';
+import { fenceText, type Fence, type ObjectRef } from '#contract/primitives.ts';
+import { MAX_VOTE_BATCH } from '#contract/receipts/vote-batch.ts';
+import { RECLAIMED } from '#store/history.ts';
+import type { LeasedAttempt } from '#store/open-work.ts';
+import { partitionOf } from '#store/rules/partition.ts';
+import type { AttemptRow } from '#store/rows.ts';
+
+import { commandFor, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
+import { attemptEndOf } from './attempt-ends.ts';
+import { AwaitedCommands, type Grant } from './awaited-commands.ts';
+import { type CommandBatcher, createCommandBatcher } from './command-batcher.ts';
+import { type DeviceGate, NOT_ALLOWED } from '../device-gate.ts';
+import type { DeviceRef, StopOrder, VoteOutcome } from '../device.protocol.ts';
+import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
+import { ReportRelay } from './report-relay.ts';
+import { SeenEpochs } from '../seen-epochs.ts';
+import { createVoteRelay, type VoteRelay } from './vote-relay.ts';
+
+/** The job that a slot was leased for may be restarting; after this time the slot is released to other jobs. */
+const COMMAND_TIMEOUT_MS = 10_000;
+/** An agent lists its attempts before its finished results, which need no stop, and no machine has more slots than this. */
+const MAX_UNLEASED_STOPS = 4_096;
+
+type AttemptMessage = Extract<FromAgent, { type: 'vote' | 'votes' | 'offer' | 'attemptReport' | 'checkpoint' | 'offerFailedFiles' }>;
+type EndMessage = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
+
+export interface DeviceAttemptsOptions {
+  readonly self: DeviceRef;
+  readonly sessionEpoch: number;
+  readonly hello: AgentHello;
+  readonly features: ReadonlySet<string>;
+  /** The device's identity, which accompanies its votes. */
+  readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from' | 'trusted'>;
+  readonly gate: () => DeviceGate;
+  readonly jobs: () => JobRoutes;
+  readonly placement: () => PlacementRef;
+  readonly send: (message: ToAgent) => void;
+  readonly after: (ms: number, run: () => void) => unknown;
+  /** Called after attempts were started or released, with the number that the device held before. */
+  readonly onChange: (heldBefore: number) => void;
+}
+
+/**
+ * The shard attempts of one session, between the agent, the jobs and placement.
+ *
+ *   awaited (placement leased a slot) ──the job's command──▶ held ──vote answered, failed, stopped──▶ released
+ *   awaited ──timeout, reclaimed, or the job ended──▶ released
+ *   held ──reclaimed, and the agent confirms that it has not started──▶ released
+ *   awaited, held ──the device may no longer have the job──▶ released
+ */
+export class DeviceAttempts {
+  readonly #options: DeviceAttemptsOptions;
+  readonly #held: HeldAttempts;
+  readonly #awaited = new AwaitedCommands();
+  /** The fences of each `reclaim` that the agent has not answered. */
+  readonly #reclaims: ReadonlySet<string>[] = [];
+  /** The jobs of which the agent may keep a persistent worker. It ends those of earlier sessions itself. */
+  readonly #workerJobs = new Map<string, JobScope>();
+  readonly #epochs: SeenEpochs;
+  readonly #batcher: CommandBatcher;
+  readonly #votes: VoteRelay;
+  readonly #reports: ReportRelay | null;
+
+  constructor(options: DeviceAttemptsOptions) {
+    const { self, sessionEpoch, hello, features, voter, jobs, placement, send, after } = options;
+    const { device } = voter;
+    this.#options = options;
+    this.#held = new HeldAttempts(hello.held);
+    this.#epochs = new SeenEpochs(hello.epochs);
+    this.#batcher = createCommandBatcher({ features, send, after });
+    this.#reports = features.has(ATTEMPT_REPORTS) ? new ReportRelay(device, jobs) : null;
+    this.#votes = createVoteRelay({
+      attempts: this.#held,
+      jobs,
+      sender: () => ({ ...voter, trusted: options.gate().trusted, from: self }),
+      slots: hello.capabilities.slots,
+      vacated: (fences) => void placement().vacated({ device, sessionEpoch, fences }),
+    });
+  }
+
+  get held(): Pick<HeldAttempts, 'size' | 'working' | 'fences' | 'all'> {
+    return this.#held;
+  }
+
+  /** At the start of a session: holds the stored leases that the agent still has, and reports all of them to their jobs. */
+  adopt(leased: readonly AttemptRow[]): void {
+    const { hello, self, jobs } = this.#options;
+    const atAgent = new Set(hello.held.map(fenceText));
+    const found = leased.map((attempt) => ({ attempt, held: atAgent.has(fenceText(attempt.fence)), device: self }));
+    for (const { attempt, held } of found) {
+      const { job, index, fence } = attempt;
+      if (held) this.#hold({ job, index, fence, gpus: hello.heldGpus?.[fenceText(fence)] });
+    }
+    if (found.length > 0) jobs().report(found);
+  }
+
+  /**
+   * After `adopt`: stops the agent's attempts that have no lease any more. The stop of an eviction may have been lost with its session, or
+   * the shard was finished elsewhere meanwhile. Their jobs are unknown, so the stops repeat an epoch that the agent has reported.
+   */
+  stopUnleased(): void {
+    const { hello, features, send } = this.#options;
+    const [seen] = Object.entries(hello.epochs);
+    if (seen === undefined || !features.has(STOP_EPOCHS)) return;
+    const [partition, epoch] = [Number(seen[0]), seen[1]];
+    for (const fence of hello.held.filter((one) => !this.#held.has(one)).slice(0, MAX_UNLEASED_STOPS))
+      send({ type: 'stop', partition, fence, epoch, reason: 'cancelled' });
+  }
+
+  /** Asks the agent for the votes of leases that this session does not know: a database failover may have lost them. */
+  recall(leased: readonly Fence[]): void {
+    const unknown = leased.filter((fence) => !this.#holds(fence));
+    if (unknown.length === 0 || !this.#options.features.has(RECALL)) return;
+    this.#held.recalled(unknown);
+    // An acknowledgement that arrived after the recall would make the agent archive the vote again.
+    this.#batcher.sendAccepted();
+    for (let n = 0; n < unknown.length; n += MAX_VOTE_BATCH)
+      this.#options.send({ type: 'recall', fences: unknown.slice(n, n + MAX_VOTE_BATCH) });
+  }
+
+  /** Returns the stored leases that this session neither holds nor awaits, and recalls their votes. */
+  strays(leased: readonly LeasedAttempt[]): LeasedAttempt[] {
+    const strays = leased.filter(({ fence }) => !this.#holds(fence));
+    this.recall(strays.map(({ fence }) => fence));
+    return strays;
+  }
+
+  leased(grants: readonly Grant[]): void {
+    this.#awaited.add(grants);
+    this.#options.after(COMMAND_TIMEOUT_MS, () => this.#abandon(grants.map(({ fence }) => fence)));
+  }
+
+  reclaim(fences: readonly Fence[]): void {
+    this.#abandon(fences);
+    const held = fences.filter((fence) => this.#held.has(fence));
+    if (held.length === 0) return;
+    this.#reclaims.push(new Set(held.map(fenceText)));
+    this.flush();
+    this.#options.send({ type: 'reclaim', fences: held });
+  }
+
+  /** The agent answers each request once, in order. It cannot hand back other attempts, or these at a later time. */
+  reclaimed(fences: readonly Fence[]): void {
+    const request = this.#reclaims.shift();
+    const asked = fences.filter((fence) => request?.has(fenceText(fence)));
+    for (const { job, index, fence } of this.#release(asked, 'none'))
+      this.#options.jobs().attempt({ job, index, fence, event: 'released', reason: RECLAIMED });
+  }
+
+  jobEnded(job: string): void {
+    this.#abandon(this.#awaited.ofJob(job));
+    this.#endWorkers(job);
+  }
+
+  /** The commands are sent by the next `flush`. */
+  run(commands: readonly AttemptSpec[]): void {
+    const { features, jobs, onChange, gate } = this.#options;
+    const heldBefore = this.#held.size;
+    for (const command of commands) {
+      const { fence, job, shard: index } = command;
+      const grant = this.#awaited.take(fence);
+      if (grant === undefined) {
+        jobs().attempt({ job, index, fence, event: 'released', reason: RECLAIMED });
+        continue;
+      }
+      const { scope, ...granted } = grant;
+      if (!gate().allows(scope)) {
+        this.#free([fence], 'none');
+        jobs().attempt({ job, index, fence, event: 'released', reason: NOT_ALLOWED });
+        continue;
+      }
+      // A command that the agent cannot parse would end the session, and with it every attempt on the device.
+      const refusal = refusalOf(command, features);
+      if (refusal !== null) {
+        this.#free([fence], 'failed');
+        jobs().attempt({ job, index, fence, event: 'failed', reason: refusal });
+        continue;
+      }
+      this.#hold({ job, index, fence, scope });
+      if (command.process?.worker !== undefined) this.#workerJobs.set(job, scope);
+      this.#epochs.admit(command.partition, fence.epoch);
+      this.#batcher.run(commandFor({ ...command, ...granted }, features));
+    }
+    if (this.#held.size !== heldBefore) onChange(heldBefore);
+  }
+
+  flush(): void {
+    this.#batcher.sendRuns();
+  }
+
+  stop({ partition, fence, epoch = fence.epoch, reason, failed }: StopOrder): void {
+    if (this.#awaited.has(fence)) return this.#abandon([fence]);
+    const sender = this.#options.features.has(STOP_EPOCHS) ? { epoch } : {};
+    // The agent would ignore a stop of a lower epoch, so the slot stays occupied.
+    if (!this.#epochs.admit(partition, sender.epoch ?? fence.epoch)) return;
+    this.flush();
+    this.#options.send({ type: 'stop', partition, fence, ...sender, reason });
+    this.#release([fence], failed === true ? 'failed' : 'none');
+  }
+
+  /** The jobs of the attempts from earlier sessions, whose scopes are unknown. */
+  get adoptedJobs(): string[] {
+    return [...new Set(this.#held.all().flatMap(({ job, scope }) => (scope === undefined ? job : [])))];
+  }
+
+  /**
+   * Stops the running and queued attempts that the device may no longer have, and returns whether there were any. One that has its result
+   * may still deliver it, since that sends nothing of the job to the device.
+   */
+  evict(adopted: ReadonlyMap<string, JobScope | null> = new Map()): boolean {
+    const { gate, jobs } = this.#options;
+    const barred = this.#held.all().filter(({ job, voted, scope = adopted.get(job) }) => !voted && scope != null && !gate().allows(scope));
+    for (const { job, index, fence } of barred) {
+      const partition = partitionOf(job);
+      this.stop({ partition, fence, epoch: Math.max(fence.epoch, this.#epochs.highest(partition) ?? 0), reason: 'cancelled' });
+      jobs().attempt({ job, index, fence, event: 'released', reason: NOT_ALLOWED });
+    }
+    for (const [job, scope] of this.#workerJobs) if (!gate().allows(scope)) this.#endWorkers(job);
+    return barred.length > 0;
+  }
+
+  votesAccepted(fences: readonly Fence[]): void {
+    this.#batcher.accept(fences);
+    this.#release(fences, 'accepted');
+  }
+
+  voteAnswered({ fence, outcome, reason }: VoteOutcome): void {
+    this.#options.send({ type: 'voteSettled', fence, outcome, ...(reason === undefined ? {} : { reason: reason.slice(0, 500) }) });
+    this.#release([fence], outcome === 'accepted' ? 'accepted' : 'none');
+  }
+
+  offerAnswered(fence: Fence): void {
+    this.#held.answered(fence);
+  }
+
+  failedFilesPermitted(fence: Fence, files: ObjectRef): void {
+    this.#reports?.permitted(fence, files);
+  }
+
+  /** Passes a message of the agent to its job. */
+  relay(message: AttemptMessage): void {
+    if (message.type === 'attemptReport') return this.#reported(message);
+    if (message.type !== 'checkpoint' && message.type !== 'offerFailedFiles') return this.#votes.received(message);
+    const attempt = this.#held.get(message.fence);
+    const { voter, self, jobs } = this.#options;
+    if (attempt === undefined) return;
+    if (message.type === 'offerFailedFiles') jobs().failedFiles({ job: attempt.job, from: self, message });
+    else jobs().checkpoint({ job: attempt.job, index: attempt.index, device: voter.device, from: self, message });
+  }
+
+  /** The agent ended an attempt without a result. `mayRelease` is described at `attemptEndOf`. */
+  ended(message: EndMessage, mayRelease: boolean): void {
+    const { outcome, ...end } = attemptEndOf(message, mayRelease);
+    for (const { job, index, fence, seconds } of this.#release([message.fence], outcome))
+      this.#options.jobs().attempt({ job, index, fence, ...end, reason: message.reason, ...(seconds !== undefined && { seconds }) });
+  }
+
+  /** A job has restarted: reports its attempts, and repeats the messages that it has not answered. */
+  reportTo(job: string): void {
+    if (this.#held.size === 0) return;
+    const { jobs, self } = this.#options;
+    const held = this.#held.all().filter((attempt) => attempt.job === job);
+    if (held.length > 0) jobs().report(held.map((attempt) => ({ attempt, held: true, device: self })));
+    this.#votes.repeat(job);
+  }
+
+  /** Reports one event for every held attempt to its job. */
+  notifyJobs(event: AttemptEvent['event'], reason: string): void {
+    for (const { job, index, fence } of this.#held.all()) this.#options.jobs().attempt({ job, index, fence, event, reason });
+  }
+
+  #reported(message: AttemptReportMessage): void {
+    const [attempt, seconds = null] = [this.#held.get(message.fence), message.usage?.seconds];
+    if (attempt !== undefined && seconds !== null) attempt.seconds = seconds;
+    this.#reports?.received(message);
+  }
+
+  #endWorkers(job: string): void {
+    if (!this.#workerJobs.delete(job)) return;
+    this.flush();
+    this.#options.send({ type: 'endWorkers', job });
+  }
+
+  #holds(fence: Fence): boolean {
+    return this.#held.has(fence) || this.#awaited.has(fence);
+  }
+
+  #hold(attempt: HeldAttempt): void {
+    this.#held.add(attempt);
+    this.#reports?.held(attempt);
+  }
+
+  #release(fences: readonly Fence[], outcome: AttemptOutcome): readonly HeldAttempt[] {
+    const released = this.#held.remove(fences);
+    if (released.length === 0) return released;
+    for (const attempt of released) this.#reports?.released(attempt, outcome !== 'accepted');
+    this.#free(
+      released.map(({ fence }) => fence),
+      outcome,
+    );
+    this.#options.onChange(this.#held.size + released.length);
+    return released;
+  }
+
+  /** Frees the slots of those leases whose commands have not arrived. */
+  #abandon(fences: readonly Fence[]): void {
+    const awaited = fences.filter((fence) => this.#awaited.take(fence) !== undefined);
+    this.#free(awaited, 'none');
+  }
+
+  #free(fences: readonly Fence[], outcome: AttemptOutcome): void {
+    const { placement, voter, sessionEpoch } = this.#options;
+    if (fences.length > 0) placement().freed({ device: voter.device, sessionEpoch, fences, outcome });
+  }
+}

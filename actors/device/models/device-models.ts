@@ -1,0 +1,250 @@
+import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { MemoryShare, TakenMemory } from '#actors/placement/fleet-node.ts';
+import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { ceilingsOf } from '#contract/agent/machine-limits.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
+import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
+import { MIB } from '#contract/primitives.ts';
+
+import type { LoadOrder } from '../device.protocol.ts';
+import { type Grant, MIN_GPU_SHARE } from './load-choices.ts';
+import { type PlannedLoad, planLoad } from './load-plan.ts';
+import { type Debit, freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
+import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
+import { ADAPTERS } from '../agent-features.ts';
+import { modelOfStageKey } from './stage-claim.ts';
+
+type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;
+
+/** The ledger's events for the stages of split models, by the model's name. */
+type StageEvents = Omit<ModelMemoryEvents, 'taken'>;
+
+interface Served {
+  readonly pool: ModelPoolRef;
+  readonly order: LoadCommand;
+  readonly planFor: PlannedLoad['planFor'];
+  state: DeviceSummary['models'][number];
+}
+
+/** A reload with other settings waits this long for running completions. Those that remain resume on the new replica. */
+const RELOAD_WAIT_MS = 120_000;
+
+export interface DeviceModelsArgs {
+  readonly device: string;
+  readonly capabilities: Capabilities;
+  /** The telemetry at the start of the session. */
+  readonly vitals: Vitals;
+  /** False: the device is not reachable. */
+  readonly command: (message: ToAgent) => boolean;
+  /** The agent reports a loaded model that was not requested in this session. */
+  readonly found: (model: string) => void;
+  /** The memory that is unavailable to jobs has changed. */
+  readonly taken: (share: TakenMemory) => void;
+  /** Monotonic, ms. */
+  readonly now: () => number;
+}
+
+/** The models of one device. It connects the agent, the memory ledger and the model pools. */
+export class DeviceModels {
+  readonly #device: string;
+  readonly #capabilities: Capabilities;
+  readonly #now: () => number;
+  /** Orders that wait for the completions on the replica that they replace. */
+  readonly #reloads = new Map<string, { readonly order: LoadOrder; readonly since: number }>();
+  readonly #gpus: Capabilities['gpus'];
+  readonly #takesAdapters: boolean;
+  readonly #command: DeviceModelsArgs['command'];
+  readonly #found: DeviceModelsArgs['found'];
+  readonly #served = new Map<string, Served>();
+  readonly #memories: readonly MemoryPool[];
+  readonly #memory: ModelMemory;
+  /** Without models and GPUs there is nothing to account for: placement reads the machine's own memory from the heartbeat. */
+  readonly #keepsAccounts: boolean;
+  /** The latest telemetry. Heartbeats include it only when it has changed. */
+  #vitals: Vitals;
+  #stages: StageEvents | undefined;
+  #limitBytes = Infinity;
+
+  constructor({ device, capabilities, vitals, command, found, taken, now }: DeviceModelsArgs) {
+    this.#vitals = vitals;
+    this.#device = device;
+    this.#capabilities = capabilities;
+    this.#now = now;
+    this.#gpus = capabilities.gpus;
+    this.#takesAdapters = capabilities.features?.includes(ADAPTERS) === true;
+    this.#keepsAccounts = capabilities.kinds.includes('inference') || capabilities.gpus.length > 0;
+    this.#command = command;
+    this.#found = found;
+    this.#memories = poolsOf(capabilities);
+    this.#memory = new ModelMemory(
+      this.#memories,
+      {
+        load: (key, gpus, grant) => {
+          const stage = modelOfStageKey(key);
+          if (stage === undefined) this.#order(key, gpus, grant);
+          else this.#stages?.load(stage, gpus, grant);
+        },
+        askToGo: (key) => {
+          const stage = modelOfStageKey(key);
+          if (stage !== undefined) return this.#stages?.askToGo(stage);
+          const pool = this.#served.get(key)?.pool;
+          // Loaded for an earlier session and not requested since, or no requester is left.
+          if (pool === undefined || pool.makeRoom(device) === 'closed') this.unload(key);
+        },
+        refuse: (key, reason) => {
+          const stage = modelOfStageKey(key);
+          if (stage === undefined) this.notLoaded(key, reason);
+          else this.#stages?.refuse(stage, reason);
+        },
+        taken: (bytes) => {
+          const held = this.#memories.map(({ gpu }) => this.#memory.onGpu(gpu));
+          taken({ ...this.#shareOf(bytes), ...(held.some((part) => part > 0) && { models: this.#shareOf(held) }) });
+        },
+      },
+      now,
+    );
+    this.limit(vitals);
+  }
+
+  /** Applies the machine's memory limit to further loads. */
+  limit({ limits }: Vitals): void {
+    this.#limitBytes = ceilingsOf(limits).memoryMiB * MIB;
+    this.#memory.limit(this.#limitBytes);
+  }
+
+  /** The main memory that a model may have if nothing else runs. */
+  get memoryBytes(): number {
+    return Math.min(this.#capabilities.memoryBytes, this.#limitBytes);
+  }
+
+  /** Stages are accounted in the same ledger, under `stageKeyOf`. */
+  shareLedger(events: StageEvents): { readonly memory: ModelMemory; readonly pools: readonly MemoryPool[] } {
+    this.#stages = events;
+    return { memory: this.#memory, pools: this.#memories };
+  }
+
+  #shareOf(bytes: Debit): MemoryShare {
+    const mib = (gpu: number | null): number => Math.ceil((bytes[this.#memories.findIndex((pool) => pool.gpu === gpu)] ?? 0) / MIB);
+    return { memoryMiB: mib(null), vramMiB: this.#gpus.map((_, gpu) => mib(gpu)) };
+  }
+
+  get summaries(): DeviceSummary['models'] {
+    return Array.from(this.#served.values(), ({ state }) => state);
+  }
+
+  get pools(): ModelPoolRef[] {
+    return Array.from(this.#served.values(), ({ pool }) => pool);
+  }
+
+  /** The memory of the GPUs that one model can be split over; 0 without a GPU. */
+  get gpuBytes(): number {
+    return gpuBytesOf(this.#memories);
+  }
+
+  /** The largest model that can run partly on the GPUs; 0 if the agent cannot divide one. */
+  get offloadBytes(): number {
+    const { features = [] } = this.#capabilities;
+    return features.includes(LOAD_PLANS) ? Math.min(this.gpuBytes / MIN_GPU_SHARE, this.gpuBytes + this.memoryBytes) : 0;
+  }
+
+  load(order: LoadOrder): void {
+    const { model, sha256, pool } = order;
+    const served = this.#served.get(model);
+    const isReload = served !== undefined && served.pool !== pool && served.order.sha256 === sha256;
+    if (isReload && this.#memory.isBusy(model)) this.#reloads.set(model, { order, since: this.#reloads.get(model)?.since ?? this.#now() });
+    else this.#start(order);
+  }
+
+  #start(given: LoadOrder): void {
+    const { model, sha256, pool, file } = given;
+    const { need, planFor } = planLoad(given, this.#capabilities);
+    this.#reloads.delete(model);
+    // The name now belongs to another file or other settings. Unload the old replica first, so that its memory counts as free.
+    if ((this.#served.get(model)?.pool ?? pool) !== pool) this.unload(model);
+    const order = { type: 'loadModel', model, sha256, ...(file === undefined ? {} : { file }) } as const;
+    this.#served.set(model, { pool, order, planFor, state: { name: model, state: 'loading', memoryBytes: 0 } });
+    if (file?.adapter !== undefined && !this.#takesAdapters)
+      return this.notLoaded(model, 'its agent is too old for models with an adapter');
+    this.#memory.want(model, need);
+  }
+
+  /** Does nothing if `by` is given and the name belongs to another pool. */
+  unload(model: string, by?: ModelPoolRef): void {
+    if (by !== undefined && this.#reloads.get(model)?.order.pool === by) {
+      this.#reloads.delete(model);
+      return void by.state({ device: this.#device, state: 'unloaded', memoryBytes: 0 });
+    }
+    if (by !== undefined && (this.#served.get(model)?.pool ?? by) !== by) return;
+    if (this.#memory.leaves(model)) this.#command({ type: 'unloadModel', model });
+    else this.#served.get(model)?.pool.state({ device: this.#device, state: 'unloaded', memoryBytes: 0 });
+  }
+
+  /** Reports a load as failed before the agent has allocated anything. */
+  notLoaded(model: string, reason: string): void {
+    this.#memory.leaves(model);
+    this.#memory.state(model, 'failed', 0);
+    this.#served.get(model)?.pool.state({ device: this.#device, state: 'failed', memoryBytes: 0, reason });
+  }
+
+  /** Called when the model's pool declines to free memory because the model is busy. */
+  keeps(model: string): void {
+    this.#memory.keeps(model);
+  }
+
+  /** Counts a generation of the model that starts (1) or ends (-1). */
+  use(model: string, by: 1 | -1): void {
+    this.#memory.use(model, by);
+    this.#startReloads();
+  }
+
+  #startReloads(): void {
+    for (const [model, { order, since }] of this.#reloads)
+      if (!this.#memory.isBusy(model) || this.#now() - since >= RELOAD_WAIT_MS) this.#start(order);
+  }
+
+  /** Sets the total memory that placement has granted to jobs. */
+  jobs({ memoryMiB, vramMiB }: MemoryShare): void {
+    this.#memory.jobs(this.#memories.map(({ gpu }) => (gpu === null ? memoryMiB : (vramMiB[gpu] ?? 0)) * MIB));
+  }
+
+  beat(message: Extract<FromAgent, { type: 'beat' }>): void {
+    if (!this.#keepsAccounts) return;
+    this.#startReloads();
+    this.#vitals = message.vitals ?? this.#vitals;
+    this.#memory.reading(freeInPools(this.#memories, { memoryFreeBytes: message.memoryFreeBytes, vitals: this.#vitals }));
+  }
+
+  state({ model, state, memoryBytes, reason, gpus, receivedBytes, sequences, cpuBytes }: Extract<FromAgent, { type: 'modelState' }>): void {
+    const served = this.#served.get(model);
+    const isNews = this.#memory.state(model, state, memoryBytes, gpus, cpuBytes);
+    if (served === undefined) return state === 'ready' ? this.#found(model) : undefined;
+    served.state = { name: model, state, memoryBytes, ...(gpus === undefined ? {} : { gpus }) };
+    if (!isNews) return;
+    const engine = this.#gpus[gpus?.[0] ?? -1]?.engine ?? null;
+    served.pool.state({
+      device: this.#device,
+      state,
+      memoryBytes,
+      engine,
+      receivedBytes,
+      sequences,
+      cpuBytes,
+      ...(reason === undefined ? {} : { reason }),
+    });
+  }
+
+  /** The bytes of one GPU's memory that are reserved for models. */
+  onGpu(gpu: number): number {
+    return this.#memory.onGpu(gpu);
+  }
+
+  #order(model: string, gpus: readonly number[], grant: Omit<Grant, 'debit'>): void {
+    const served = this.#served.get(model);
+    if (served === undefined) return;
+    const plan = served.planFor(grant);
+    const order = { ...served.order, ...(plan && { plan }) };
+    const sent = this.#command(this.#memories.length > 1 ? { ...order, gpus: [...gpus] } : order);
+    if (!sent) this.notLoaded(model, 'the device is not reachable');
+  }
+}

@@ -1,0 +1,58 @@
+import { EARLY_ENDS, PROMPT_REPORTS } from '#contract/inference/generation.ts';
+import type { Handlers } from '#runtime/actor/actor.ts';
+
+import {
+  canAudit,
+  GENERATION_2,
+  lacksSearchTasks,
+  lacksTokenizer,
+  receiptOrderFor,
+  requestFor,
+  taskFor,
+  tenantFor,
+} from '../agent-features.ts';
+import type { DeviceProtocol } from '../device.protocol.ts';
+import type { Downlink } from '../downlink.ts';
+import { type OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
+
+type GenerationHandlers = Pick<Handlers<typeof DeviceProtocol>, 'generate' | 'compute' | 'cancelGeneration' | 'orphaned'>;
+
+/** The DeviceActor's handlers that start and cancel completions and model tasks, in the form that the agent's version accepts. */
+export function generationHandlers(generations: OpenGenerations, downlink: Downlink, features: ReadonlySet<string>): GenerationHandlers {
+  const { send } = downlink;
+  return {
+    generate({ generation, model, request, tenant, pools, owner, home, note, receipt, announceEnd }) {
+      const adapted = requestFor(request, features);
+      if (adapted === null) return refuseAsTooOld(generation, owner);
+      const options = {
+        ...tenantFor(tenant, features),
+        ...(note !== undefined && features.has(GENERATION_2) && { note }),
+        ...(request.messages !== undefined && features.has(PROMPT_REPORTS) && { reportsPrompt: true as const }),
+        ...(receipt && receiptOrderFor(request, features)),
+        ...(announceEnd === true && features.has(EARLY_ENDS) && { announceEnd }),
+      };
+      generations.begin(
+        { owner, scope: { tenant: tenant ?? '', pools } },
+        { type: 'generate', generation, model, ...adapted, ...options },
+        send,
+        home,
+      );
+    },
+    compute({ generation, model, task, tenant, pools, owner }) {
+      if (lacksTokenizer(task, features) || lacksSearchTasks(task, features)) return refuseAsTooOld(generation, owner);
+      if (task.kind === 'audit' && !canAudit(task.request, features, task))
+        return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
+      generations.begin(
+        { owner, scope: { tenant: tenant ?? '', pools } },
+        { type: 'compute', generation, model, task: taskFor(task, features), ...tenantFor(tenant, features) },
+        send,
+      );
+    },
+    cancelGeneration(generation) {
+      generations.close(generation);
+      const wasUnsent = downlink.remove((m) => (m.type === 'generate' || m.type === 'compute') && m.generation === generation);
+      if (!wasUnsent) send({ type: 'cancelGeneration', generation });
+    },
+    orphaned: (generation) => generations.orphaned(generation, send),
+  };
+}

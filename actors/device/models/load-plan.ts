@@ -1,0 +1,41 @@
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { DEFAULT_SEQUENCES, sequenceCounts } from '#contract/gguf/default-context.ts';
+import { LOAD_PLANS, type LoadPlan } from '#contract/inference/model-settings.ts';
+
+import type { LoadOrder } from '../device.protocol.ts';
+import type { Grant, LoadNeed } from './load-choices.ts';
+
+export interface PlannedLoad {
+  readonly need: LoadNeed;
+  /** What the agent is told once the ledger has granted memory. Undefined for an agent that takes no plan. */
+  readonly planFor: (grant: Omit<Grant, 'debit'>) => LoadPlan | undefined;
+}
+
+/** What an order takes on a device. An older agent ignores the model's settings: it loads its own number of sequences with a 16-bit cache. */
+export function planLoad(
+  { needsBytes, layers, sizing }: Pick<LoadOrder, 'needsBytes' | 'layers' | 'sizing'>,
+  { features = [], sequences: own = DEFAULT_SEQUENCES }: Pick<Capabilities, 'features' | 'sequences'>,
+): PlannedLoad {
+  if (!features.includes(LOAD_PLANS)) {
+    const bytes = sizing === undefined ? needsBytes : needsBytes - sizing.cacheBytes + own * sizing.f16SequenceBytes;
+    return { need: { bytes, layers }, planFor: () => undefined };
+  }
+  const { kvCache = 'f16', sequences: fixed = null, cacheBytes = 0, sequenceBytes = 0 } = sizing ?? {};
+  const bytesWith = (sequences: number): number => needsBytes - cacheBytes + sequences * sequenceBytes;
+  const wanted = fixed ?? own;
+  const fewer = fixed === null && sequenceBytes > 0 ? sequenceCounts(own).slice(1) : [];
+  return {
+    need: {
+      bytes: bytesWith(wanted),
+      layers,
+      fewer: fewer.map((sequences) => ({ sequences, bytes: bytesWith(sequences) })),
+      mayOffload: true,
+    },
+    planFor: ({ sequences = wanted, gpuBytes }) => ({
+      kvCache,
+      isFixed: fixed !== null,
+      ...(sizing === undefined ? {} : { sequences }),
+      ...(gpuBytes === undefined ? {} : { gpuBytes }),
+    }),
+  };
+}

@@ -1,0 +1,114 @@
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import { type DataTerms, DEFAULT_CACHE_SECONDS } from '#contract/agent/erasure-link.ts';
+import type { ShardInput } from '#contract/api/shard-reports.ts';
+import { hasAccess } from '#contract/jobs/job-access.ts';
+import { shardInputOf } from '#contract/jobs/shard-command.ts';
+import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { type PoolRules, scopeOfJob } from '#contract/pools/pool-rules.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import type { Objects } from '#runtime/objects/objects.ts';
+import type { AppendedShard } from '#store/appended-shards.ts';
+import type { Lease } from '#store/claims.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import { withCheckpoint } from './checkpoints.ts';
+import { deleteDamaged } from '../damaged-object.ts';
+import { createAccessGranter } from '../grant-access.ts';
+import type { JobServices } from '../job.store.ts';
+import type { MergeInput } from './merge-input.ts';
+import { type CommandTools, isMergeShard, rememberSigned, attemptSpecOf, withAppended } from './attempt-spec.ts';
+import { restrictUrls } from './restrict-urls.ts';
+import { smallOutputs } from '../small-outputs.ts';
+import { TableRows } from './table-rows.ts';
+
+/** A change of the tenant's cache time reaches the attempts of an open job after this time. */
+const TERMS_MS = 60_000;
+/** Attempts that start within this time share one read of the pools. */
+const RULES_MS = 1_000;
+
+export interface ShardCommandsArgs {
+  readonly services: JobServices;
+  readonly clock: Clock;
+  /** The job as it is now: its spec changes once if it works on the outputs of another job. */
+  readonly job: () => JobRow;
+  readonly mergeInput: MergeInput;
+  readonly isTrusted: (device: string) => boolean;
+}
+
+/** Makes the commands of one job's attempts, and knows what each of its shards works on. */
+export interface ShardCommands {
+  /** The shard of an open job needs `appended`. @throws GridError OBJECT_MISSING if the shard table is lost; AccessWithdrawn */
+  commandOf(lease: Lease, appended?: AppendedShard): Promise<AttemptSpec>;
+  /** Never rejects: an input that cannot be read is empty. */
+  inputOf(index: number): Promise<ShardInput>;
+  /** If an attempt failed on an object that is damaged in the store, deletes that object and returns true. Never rejects. */
+  removeDamagedInput(index: number, sha256: string | undefined): Promise<boolean>;
+}
+
+export function createShardCommands({ services, clock, job, mergeInput, isTrusted }: ShardCommandsArgs): ShardCommands {
+  const { store, objects, log } = services;
+  let rows: TableRows | undefined;
+  async function rowOf(index: number): Promise<TableRow | null> {
+    const { spec } = job();
+    if (!('table' in spec.shards) || isMergeShard(spec, index)) return null;
+    return (rows ??= new TableRows(objects, spec.shards.table)).row(index);
+  }
+  const grant = createAccessGranter(services, clock);
+  const terms = rememberSigned<DataTerms>(() => clock.now(), TERMS_MS);
+  const toolsWith = (presignGet: Objects['presignGet'], isRevocable: boolean): CommandTools => ({
+    objects: { ...objects, presignGet },
+    isRevocable,
+    rowOf,
+    shared: rememberSigned(() => clock.now()),
+    mergedInputs: rememberSigned(() => clock.now()),
+    smallOutputs: (range) => smallOutputs(store, job(), range),
+    record: (object) => store.recordObjects([object], clock.wall()),
+  });
+  const presignGet: Objects['presignGet'] = (ref, ttlSeconds) => objects.presignGet(ref, ttlSeconds);
+  const [direct, revocable] = [toolsWith(presignGet, false), toolsWith(objects.presignRevocable ?? presignGet, true)];
+  const rules = rememberSigned<PoolRules>(() => clock.now(), RULES_MS);
+
+  /** Revocable URLs cost a request to the coordinator with S3, and a merge's list for each device. A grid without pools needs neither. */
+  async function toolsFor(isMerge: boolean): Promise<CommandTools> {
+    if (!isMerge && objects.presignRevocable === undefined) return direct;
+    const { admitted, bound } = await rules('', () => services.retrying(() => store.poolRules()));
+    return admitted.size + bound.size > 0 ? revocable : direct;
+  }
+
+  async function readTerms(): Promise<DataTerms> {
+    const scope = scopeOfJob(job());
+    const policy = (await services.retrying(() => store.tenantPolicies())).get(scope.tenant);
+    return { scope, cacheSeconds: policy?.cacheSeconds ?? DEFAULT_CACHE_SECONDS };
+  }
+
+  /**
+   * The object is verified first, so a device's report alone deletes nothing. A table's file is part of a pack, which is the stored object.
+   */
+  async function removeDamaged(index: number, sha256: string): Promise<boolean> {
+    const { shards } = job().spec;
+    const data = (await rowOf(index))?.data;
+    const pack = data?.sha256 === sha256 && 'table' in shards ? shards.table.packs[data.pack] : undefined;
+    return deleteDamaged(objects, pack?.sha256 ?? sha256);
+  }
+
+  return {
+    async commandOf(lease, appended) {
+      const isMerge = isMergeShard(job().spec, lease.index);
+      const tools = await toolsFor(isMerge);
+      const common = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
+      const command = job().spec.open === undefined ? common : await withAppended(common, appended, tools);
+      command.terms = await terms('', readTerms);
+      if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
+      const source = { store, objects: tools.objects, log, job: job(), trusted: isTrusted };
+      return restrictUrls(await withCheckpoint(source, lease, command), lease.device);
+    },
+    inputOf: async (index) => shardInputOf(job().spec, index, await rowOf(index).catch(() => null)),
+    async removeDamagedInput(index, sha256) {
+      if (sha256 === undefined) return false;
+      return removeDamaged(index, sha256).catch((error: unknown) => {
+        log.warn({ job: job().id, sha256, error }, 'an object that may be damaged could not be checked');
+        return false;
+      });
+    },
+  };
+}

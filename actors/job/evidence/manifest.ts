@@ -1,0 +1,177 @@
+import { toHex } from '#contract/hex.ts';
+import { classByOf, comparatorOf, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { fenceText, type ObjectRef } from '#contract/primitives.ts';
+import {
+  emptyLeafHashOf,
+  leafHashOf,
+  leafOf,
+  Manifest,
+  manifestBytes,
+  specDigestOf,
+  type ReceiptLeaf,
+  voteBytes,
+} from '#contract/receipts/receipt.ts';
+import { pathOf, signedBytes } from '#contract/receipts/vote-batch.ts';
+import { canonicalJson } from '#runtime/identity/canonical.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+import type { KeyPair } from '#runtime/identity/keys.ts';
+import { verify } from '#runtime/identity/verify.ts';
+import { programOf } from '#store/program.ts';
+import type { JobRow, ManifestRow, ShardRow, VoteRow } from '#store/rows.ts';
+
+import { signedSpecOf } from '../earlier-runs.ts';
+import { originOf } from './proving-votes.ts';
+import { inputDigest, isMergeShard, moduleOf } from '../attempts/attempt-spec.ts';
+
+/** Evidence of some shards of a job, or of all. Rows may come in any order. */
+export interface Evidence {
+  readonly job: JobRow;
+  /** The outputs of the map shards in order. Needed only with the merge shard. */
+  readonly mapOutputs: readonly ObjectRef[];
+  readonly shards: readonly ShardRow[];
+  readonly votes: readonly VoteRow[];
+  /** Public keys of the devices that voted. */
+  readonly publicKeys: ReadonlyMap<string, string>;
+  /** The earlier keys of devices that have changed theirs, oldest first. */
+  readonly formerKeys?: ReadonlyMap<string, readonly string[]>;
+  /** The result group of each vote, by the text of its fence. Only for a job with a comparator, where outputs differ in their bytes. */
+  readonly groups?: ReadonlyMap<string, string>;
+  /** The input digest of each shard. Only for an open job, whose spec does not determine it. */
+  readonly inputDigests?: ReadonlyMap<number, string>;
+}
+
+/** The digest of a vote's result: that of its own output, or of the output that represents its comparator group. */
+export function resultOf({ fence, output }: Pick<VoteRow, 'fence' | 'output'>, groups: ReadonlyMap<string, string> | null): string {
+  return groups?.get(fenceText(fence)) ?? output.sha256;
+}
+
+/** One leaf per shard that has a result, in shard order. A function of rows that never change after sealing, so leaves need not be stored. */
+export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
+  const { job, mapOutputs, shards, votes, groups } = evidence;
+  const byIndex = new Map<number, VoteRow[]>();
+  for (const vote of votes) {
+    if (vote.refusal !== null) continue;
+    const list = byIndex.get(vote.index) ?? [];
+    list.push(vote);
+    byIndex.set(vote.index, list);
+  }
+  const ordered = shards.toSorted((a, b) => a.index - b.index);
+  return ordered.flatMap((shard) => {
+    const { output } = shard;
+    if (shard.state === 'failed' || shard.state === 'blocked') return [];
+    if (output === null) throw new Error(`shard ${shard.index} of job ${job.id} has no accepted output`);
+    const agreeing = (byIndex.get(shard.index) ?? []).filter((v) => resultOf(v, groups ?? null) === output.sha256);
+    const [first] = agreeing;
+    const stored = evidence.inputDigests?.get(shard.index) ?? first?.signed?.inputDigest;
+    const digest = stored ?? inputDigest(signedSpecOf(job.spec, first?.job ?? job.id), shard.index, mapOutputs);
+    const sealed = agreeing.map((v) => {
+      const publicKey = keyOf(evidence, v, digest);
+      return {
+        device: v.device,
+        publicKey,
+        fence: v.fence,
+        inputDigest: digest,
+        signature: v.signature,
+        ...(v.output.sha256 === output.sha256 ? {} : { output: v.output }),
+        ...(v.batch === undefined ? {} : { batch: pathOf(v.batch, sha256) }),
+        ...(v.machineClass === undefined ? {} : { machineClass: v.machineClass }),
+      };
+    });
+    const leaf = leafOf(shard.index, output, sealed, shard.decided);
+    return first === undefined || first.job === job.id ? leaf : { ...leaf, ...originOf(job.id, first) };
+  });
+}
+
+/** What the job's tree holds for each of these shards, in their order. `leaves` are those of the shards that have a result. */
+export function leafHashesOf(shards: readonly Pick<ShardRow, 'index'>[], leaves: readonly ReceiptLeaf[]): Uint8Array[] {
+  const byShard = new Map(leaves.map((leaf) => [leaf.shard, leaf]));
+  return shards.map(({ index }) => {
+    const leaf = byShard.get(index);
+    return leaf === undefined ? emptyLeafHashOf(index, sha256) : leafHashOf(leaf, sha256);
+  });
+}
+
+/** The key that the device had when it voted: the one among all its keys that verifies the signature. */
+function keyOf({ job, publicKeys, formerKeys }: Evidence, vote: VoteRow, inputDigest: string): string {
+  const current = publicKeys.get(vote.device);
+  if (current === undefined) throw new Error(`no key of device ${vote.device}, which voted on shard ${vote.index} of job ${job.id}`);
+  const former = formerKeys?.get(vote.device) ?? [];
+  if (former.length === 0) return current;
+  const { index, fence, output, batch, signature } = vote;
+  const module = moduleOf(signedSpecOf(job.spec, vote.job), index).sha256;
+  const bytes = signedBytes(
+    voteBytes({ job: vote.job, shard: vote.signed?.shard ?? index, fence, module, inputDigest, output }),
+    batch && pathOf(batch, sha256),
+    sha256,
+  );
+  return former.find((key) => bytes !== null && verify(signature, bytes, key)) ?? current;
+}
+
+/**
+ * Whether the merge shard's votes are for other map results than the accepted ones, because a result was corrected after the merge had run.
+ */
+export function isMergeStale({ id, spec }: Pick<JobRow, 'id' | 'spec'>, leaf: ReceiptLeaf): boolean {
+  const [vote] = leaf.votes;
+  if (vote === undefined || spec.merge === undefined || !isMergeShard(spec, leaf.shard)) return false;
+  const { fence, inputDigest: digest, batch, signature, publicKey, output = leaf.output } = vote;
+  const module = spec.merge.module.sha256;
+  const bytes = signedBytes(voteBytes({ job: id, shard: leaf.shard, fence, module, inputDigest: digest, output }), batch, sha256);
+  return bytes === null || !verify(signature, bytes, publicKey);
+}
+
+/** The parts of a manifest that do not come from the job's spec. */
+export interface Sealed {
+  /** Merkle root over the leaves of all shards. */
+  readonly root: Uint8Array;
+  /** A fixed quorum decided all results, so the receipts omit how each was decided, as in the first receipt format. */
+  readonly plain: boolean;
+}
+
+/**
+ * The small outputs of a leaf whose votes differ in their bytes, so that a verifier can compare them again; undefined if there is nothing
+ * to compare.
+ */
+export function comparedOutputs(leaf: ReceiptLeaf, votes: readonly VoteRow[]): Record<string, string> | undefined {
+  const names = new Set(leaf.votes.flatMap(({ output }) => output?.sha256 ?? []));
+  if (names.size === 0) return undefined;
+  names.add(leaf.output.sha256);
+  return Object.fromEntries(
+    votes.flatMap(({ index, output, bytes, refusal }) =>
+      index === leaf.shard && refusal === null && bytes !== null && names.has(output.sha256)
+        ? [[output.sha256, Buffer.from(bytes).toString('base64')] as const]
+        : [],
+    ),
+  );
+}
+
+/** The signed summary of a whole job: its root covers every leaf. */
+export function makeManifest(job: JobRow, { root, plain }: Sealed, epoch: number, { key, at }: { key: KeyPair; at: number }): ManifestRow {
+  const comparator = comparatorOf(job.spec);
+  const homogeneous = classByOf(job.spec);
+  const earlierRuns = job.spec.earlierRuns?.map(({ job: id }) => ({ job: id, module: programOf(signedSpecOf(job.spec, id)).sha256 }));
+  const manifest: Manifest = {
+    ...(plain
+      ? { version: 1 }
+      : {
+          version: 2,
+          maxError: maxErrorOf(job.spec),
+          ...(comparator === null ? {} : { comparator }),
+          ...(homogeneous === null ? {} : { homogeneous }),
+        }),
+    job: job.id,
+    tenant: job.tenant,
+    module: programOf(job.spec).sha256,
+    mergeModule: job.spec.merge?.module.sha256 ?? null,
+    ...(job.spec.builtEnvironment && { environment: job.spec.builtEnvironment.id }),
+    ...(job.spec.received && { sources: [...job.spec.received.sources] }),
+    ...(earlierRuns && { earlierRuns }),
+    spec: specDigestOf(job.spec, sha256),
+    shards: shardCount(job.spec),
+    quorum: quorumOf(job.spec),
+    root: toHex(root),
+    epoch,
+    sealedAt: at,
+    gridKey: key.publicKey,
+  };
+  return { job: job.id, body: canonicalJson(manifest), signature: toHex(key.sign(manifestBytes(manifest))), sealedAt: at };
+}

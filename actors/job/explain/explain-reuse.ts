@@ -1,0 +1,84 @@
+import { isDeepStrictEqual } from 'node:util';
+
+import type { Services } from '#actors/services.ts';
+import { bundlesOf } from '#contract/jobs/job-sources.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { FileSetError, readFileSet } from '#runtime/files/file-set.ts';
+import { commandHashOf } from '#store/reused-shards.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import { MAX_EARLIER_JOBS, unusableBecause } from '../reuse.ts';
+
+type Source = Pick<Services<'findJob' | 'finishedJobsOf' | 'listJobs'>, 'store' | 'objects'>;
+
+/** How many of the tenant's jobs before this one are searched for one of its name. */
+const SEARCHED_JOBS = 200;
+const MAX_NAMED_FILES = 3;
+
+const SETTINGS: Readonly<Record<string, (spec: JobSpec) => unknown>> = {
+  'the command': ({ run }) => run,
+  'the variables': ({ env }) => env,
+  'the standard input': ({ stdin }) => stdin,
+  'the environment': ({ builtEnvironment }) => builtEnvironment?.id,
+  'the declared outputs': ({ outputs }) => outputs,
+  'the accepted exit codes': ({ okExitCodes }) => okExitCodes,
+  'the network, shared folders or secrets': ({ network, mounts, secrets }) => [network, mounts, secrets],
+};
+
+/** Why a started job with `cache` reused nothing, by comparing it with the most similar earlier job. Null for any other job. */
+export async function whyNotReused({ store, objects }: Source, job: JobRow, at: number): Promise<string | null> {
+  const { spec, tenant } = job;
+  if (spec.reusedShards !== 0) return null;
+  const command = commandHashOf(spec) ?? '';
+  const listed = await store.listJobs({ tenant, limit: SEARCHED_JOBS, before: job }, at);
+  const namesakes = listed.filter(({ outline }) => outline.name === spec.name).slice(0, MAX_EARLIER_JOBS);
+  let similar: JobRow | undefined;
+  for (const id of [...(await store.finishedJobsOf(tenant, command, MAX_EARLIER_JOBS)), ...namesakes.map((each) => each.id)]) {
+    const earlier = await store.findJob(id);
+    if (earlier?.spec.run === undefined || earlier.id === job.id || earlier.submittedAt > job.submittedAt) continue;
+    if (commandHashOf(earlier.spec) === command)
+      return `job ${id} has the same command and files, but ${await obstacle(earlier, job, objects)}`;
+    similar ??= earlier;
+    if (!isDeepStrictEqual(earlier.spec.run, spec.run)) continue;
+    similar = earlier;
+    break;
+  }
+  if (similar === undefined) return 'no earlier job has this command';
+  const { spec: before } = similar;
+  const settings = Object.entries(SETTINGS).flatMap(([name, read]) =>
+    isDeepStrictEqual(read(before), read(spec)) ? [] : `${name} changed`,
+  );
+  const changes = [...settings, ...(isDeepStrictEqual(bundlesOf(before), bundlesOf(spec)) ? [] : await fileChanges(before, spec, objects))];
+  return `since job ${similar.id}, ${changes.join(', ') || 'the settings changed'}`;
+}
+
+async function obstacle(earlier: JobRow, job: JobRow, objects: Source['objects']): Promise<string> {
+  if (earlier.finishedAt === null || earlier.finishedAt > job.submittedAt) return 'it had not finished';
+  return (await unusableBecause(earlier.spec, job.spec, objects)) ?? 'it has no usable result for the inputs of these shards';
+}
+
+async function fileChanges(before: JobSpec, after: JobSpec, objects: Source['objects']): Promise<string[]> {
+  const [old, now] = [await entriesOf(before, objects), await entriesOf(after, objects)];
+  const paths =
+    old === null || now === null ? [] : [...new Set([...now.keys(), ...old.keys()])].filter((path) => old.get(path) !== now.get(path));
+  if (paths.length === 0) return ['the working directory or the shared inputs changed'];
+  const verb = (path: string): string => (old?.has(path) !== true ? 'was added' : now?.has(path) === true ? 'changed' : 'was removed');
+  const named = paths.slice(0, MAX_NAMED_FILES).map((path) => `${path} ${verb(path)}`);
+  return paths.length > named.length ? [...named, `and ${paths.length - named.length} more of the uploaded files differ`] : named;
+}
+
+/** Each entry of the job's bundles as text, by its path. Null if a bundle cannot be read any more. */
+async function entriesOf(spec: JobSpec, objects: Source['objects']): Promise<Map<string, string> | null> {
+  const found = new Map<string, string>();
+  for (const { object } of bundlesOf(spec)) {
+    const opened = await objects.open(object.sha256);
+    if (opened === null) return null;
+    try {
+      for (const entry of await readFileSet(opened.stream, ({ entries }) => entries)) found.set(entry.path, JSON.stringify(entry));
+    } catch (error) {
+      if (error instanceof FileSetError) return null;
+      throw error;
+    }
+  }
+  return found;
+}

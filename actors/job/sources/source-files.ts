@@ -1,0 +1,125 @@
+import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
+import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
+import { stdoutName } from '#contract/jobs/results-layout.ts';
+import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import { type Entry, FileSetError, readFileSet, sortEntries } from '#runtime/files/file-set.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import type { VoteSource } from '../evidence/proving-votes.ts';
+import { smallOutputs } from '../small-outputs.ts';
+import { LostOutput, type SourceBytes, type Stored, UnusableSources } from './source-bytes.ts';
+
+/** Lists the output files of a job's sources, and finds the paths that clash. */
+
+/** The accepted output of one shard of a source. */
+export interface SourceOutput {
+  readonly job: JobRow;
+  readonly shard: number;
+  readonly ref: ObjectRef;
+  /** The number of its entries; 0 for standard output, which is no file set. */
+  readonly entries: number;
+}
+
+export interface SourceFile extends Stored {
+  readonly path: string;
+  readonly entry: Entry;
+  readonly output: SourceOutput;
+}
+
+/** Smaller outputs are joined into one object per window. Many exist only in their votes, and an object for each would be slow. */
+const SMALL_OUTPUT_BYTES = 32 * 1024;
+const WINDOW = (16 * MIB) / SMALL_OUTPUT_BYTES;
+const CONCURRENT_READS = 16;
+
+/** In path order, each path once. @throws UnusableSources */
+export async function listSourceFiles(store: VoteSource, bytes: SourceBytes, sources: readonly JobRow[]): Promise<SourceFile[]> {
+  const byPath = new Map<string, SourceFile>();
+  for (const job of sources) {
+    for (let from = job.spec.merge ? mapShardCount(job.spec) : 0; from < shardCount(job.spec); from += WINDOW) {
+      for await (const file of filesIn(store, bytes, job, { from, to: from + WINDOW })) {
+        const other = byPath.get(file.path);
+        if (other === undefined) byPath.set(file.path, file);
+        else if (JSON.stringify(other.entry) !== JSON.stringify(file.entry)) throw clash(other, file);
+        if (byPath.size <= MAX_SOURCE_FILES) continue;
+        throw new UnusableSources(`its sources have more than ${MAX_SOURCE_FILES} files: let them write fewer, or archives`);
+      }
+    }
+  }
+  for (const file of byPath.values()) {
+    for (const parent of parentsOf(file.path)) {
+      const other = byPath.get(parent);
+      if (other === undefined || other.entry.type === 'folder') continue;
+      throw new UnusableSources(`${writerOf(other)} wrote the file ${parent}, and ${writerOf(file)} a folder of that name: rename one`);
+    }
+  }
+  return sortEntries(Array.from(byPath.values(), ({ entry }) => entry)).flatMap(({ path }) => byPath.get(path) ?? []);
+}
+
+async function* filesIn(
+  store: VoteSource,
+  bytes: SourceBytes,
+  job: JobRow,
+  range: { readonly from: number; readonly to: number },
+): AsyncGenerator<SourceFile> {
+  const [shards, inline] = await Promise.all([store.shardsOf(job.id, range), smallOutputs(store, job, range)]);
+  const explained = <T>(shard: number, work: Promise<T>): Promise<T> =>
+    work.catch((error: unknown) => {
+      if (!(error instanceof LostOutput || error instanceof FileSetError)) throw error;
+      throw new UnusableSources(`the output of shard ${shard} of ${nameOf(job)} is damaged or missing in the store: run that job again`);
+    });
+  const outputs = await mapBounded(shards, CONCURRENT_READS, async ({ index: shard, output: ref }) => {
+    if (ref === null) throw new Error(`shard ${shard} of job ${job.id} has no output`);
+    const small = inline.get(ref.sha256) ?? (ref.size > SMALL_OUTPUT_BYTES ? null : await explained(shard, bytes.whole(ref)));
+    return { shard, ref, small };
+  });
+  const joined = Buffer.concat(outputs.flatMap(({ small }) => small ?? []));
+  const window = joined.length === 0 ? { sha256: sha256Hex(joined), size: 0 } : await bytes.put([joined]);
+  let next = 0;
+  for (const { shard, ref, small } of outputs) {
+    const [object, start] = small === null ? [ref, 0] : [window, next];
+    next += small?.length ?? 0;
+    if (job.spec.outputs === undefined) {
+      const path = stdoutName(shard, job.spec.merge !== undefined);
+      const entry = { type: 'file', path, size: ref.size, sha256: ref.sha256, executable: false } as const;
+      yield { path, entry, object, offset: start, output: { job, shard, ref, entries: 0 } };
+      continue;
+    }
+    const { entries, listingBytes } = await explained(
+      shard,
+      readFileSet(small === null ? bytes.stream(ref) : [small], (listing) => listing),
+    );
+    const output = { job, shard, ref, entries: entries.length };
+    let offset = start + listingBytes;
+    for (const entry of entries) {
+      yield { path: entry.path, entry, object, offset, output };
+      if (entry.type === 'file') offset += entry.size;
+    }
+  }
+}
+
+function nameOf({ spec, id }: JobRow): string {
+  return `job ${spec.name} (${id})`;
+}
+
+function writerOf({ output }: SourceFile): string {
+  return `shard ${output.shard} of ${nameOf(output.job)}`;
+}
+
+function clash(first: SourceFile, second: SourceFile): UnusableSources {
+  const { job } = first.output;
+  const what = `both wrote ${first.path}, with different contents`;
+  if (job === second.output.job) {
+    const { shards } = job.spec;
+    const own = 'table' in shards && shards.table.placeFiles === true ? '{stem}' : 'array' in shards ? '{index}' : '{shard}';
+    const writers = `shards ${first.output.shard} and ${second.output.shard} of ${nameOf(job)}`;
+    return new UnusableSources(`${writers} ${what}: give each shard's file its own name, for example with ${own}`);
+  }
+  const fix =
+    first.output.entries === 0 || second.output.entries === 0
+      ? 'that is the name of standard output, so let each job write files and declare them in `outputs`'
+      : 'let each job write to a folder of its own';
+  return new UnusableSources(`${nameOf(job)} and ${nameOf(second.output.job)} ${what}: ${fix}`);
+}

@@ -1,0 +1,103 @@
+import type { Services } from '#actors/services.ts';
+import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
+import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
+import type { AttemptReportRow } from '#store/attempt-reports.ts';
+import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
+
+import { earlierRunOf } from '../earlier-runs.ts';
+import { originOf, provingVotes } from '../evidence/proving-votes.ts';
+import { TableRows } from '../attempts/table-rows.ts';
+
+/** A client pages through the shards of a job, and each page needs the index of the same table. */
+const MAX_CACHED_TABLES = 8;
+
+interface Range {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Reads the input, the outcome and the resource usage of shards. */
+export class ShardReports {
+  readonly #services: Pick<Services, 'store' | 'objects'>;
+  readonly #tables = new Map<string, TableRows>();
+
+  constructor(services: Pick<Services, 'store' | 'objects'>) {
+    this.#services = services;
+  }
+
+  async of(job: JobRow, range: Range): Promise<ShardReport[]> {
+    const { store } = this.#services;
+    const shards = await store.shardsOf(job.id, range);
+    const [votes, attempts, devices] = await Promise.all([
+      provingVotes(store, job, range),
+      store.attemptsOf(job.id, range),
+      store.listDevices(),
+    ]);
+    const jobs = new Set([job.id, ...votes.flatMap((vote) => (vote.signed === undefined ? vote.job : []))]);
+    const usage = (await Promise.all(Array.from(jobs, (id) => store.attemptReports(id, range)))).flat();
+    const known = {
+      votes: Map.groupBy(votes, ({ index }) => index),
+      attempts: Map.groupBy(attempts, ({ index }) => index),
+      usage: new Map(usage.map((row) => [row.attempt, row])),
+      names: new Map(devices.map(({ id, name }) => [id, name])),
+    };
+    const rows = this.#rowsOf(job);
+    const reports: ShardReport[] = [];
+    for (const shard of shards) {
+      const row = rows === null || shard.index >= mapShardCount(job.spec) ? null : await rows.row(shard.index);
+      reports.push(reportOf(job, shard, row, known));
+    }
+    return reports;
+  }
+
+  #rowsOf({ id, spec }: JobRow): TableRows | null {
+    if (!('table' in spec.shards)) return null;
+    const rows = this.#tables.get(id) ?? new TableRows(this.#services.objects, spec.shards.table);
+    this.#tables.delete(id);
+    this.#tables.set(id, rows);
+    evictOldest(this.#tables, MAX_CACHED_TABLES);
+    return rows;
+  }
+}
+
+interface Known {
+  readonly votes: ReadonlyMap<number, readonly VoteRow[]>;
+  readonly attempts: ReadonlyMap<number, readonly AttemptRow[]>;
+  readonly usage: ReadonlyMap<number, AttemptReportRow>;
+  readonly names: ReadonlyMap<string, string>;
+}
+
+const NO_USAGE = { exitCode: null, seconds: null, peakMemoryBytes: null, progress: null };
+
+function reportOf({ id, spec }: JobRow, { index, state, output }: ShardRow, row: TableRow | null, known: Known): ShardReport {
+  const vote = known.votes.get(index)?.find((each) => each.refusal === null && each.output.sha256 === output?.sha256);
+  const attempts = known.attempts.get(index) ?? [];
+  const failed = attempts.findLast((attempt) => attempt.state === 'failed');
+  const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? attempts.at(-1);
+  const { exitCode, seconds, peakMemoryBytes, progress } = (attempt && known.usage.get(attempt.fence.seq)) ?? NO_USAGE;
+  const failedOutput = output === null ? failed && known.usage.get(failed.fence.seq)?.failedFiles : undefined;
+  const { okExitCodes = [0] } = spec;
+  const outputPatterns = spec.outputs && shardCommandOf(spec, index, row).outputs;
+  return {
+    shard: index,
+    state,
+    input: shardInputOf(spec, index, row),
+    device: attempt?.device ?? null,
+    deviceName: attempt === undefined ? null : (known.names.get(attempt.device) ?? attempt.device),
+    // A reused result has no report, and a restart can lose one.
+    exitCode: exitCode ?? (output !== null && spec.run !== undefined && okExitCodes.length === 1 ? (okExitCodes[0] ?? null) : null),
+    seconds,
+    peakMemoryBytes,
+    progress: output === null ? progress : 1,
+    reason: output === null ? (failed?.reason ?? null) : null,
+    output,
+    ...(vote?.bytes && { outputBase64: Buffer.from(vote.bytes).toString('base64') }),
+    ...(outputPatterns && { outputPatterns }),
+    ...(outputPatterns && failedOutput && { failedOutput }),
+    ...(vote && originOf(id, vote)),
+    ...(vote && earlierRunOf(spec, vote.job) && { beforeChange: true }),
+  };
+}

@@ -1,0 +1,158 @@
+import type { Services } from '#actors/services.ts';
+import type { BuiltEnvironment, EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+import { cudaOfLock } from '#contract/environments/cuda-version.ts';
+import { environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { deviceMayHave, scopeOfJob } from '#contract/pools/pool-rules.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { EnvironmentRow } from '#store/environments.ts';
+import { partitionOf } from '#store/rules/partition.ts';
+import type { DeviceRow, JobRow } from '#store/rows.ts';
+
+import { buildJobId, buildSpec, commonestPlatform, delays, demandedPlatform, environmentId } from './build-job.ts';
+import { type BuildServices, isRevoked, settleBuild } from './build-result.ts';
+import { storedLock } from './check-environment.ts';
+
+/**
+ * Turns the `environment` of a queued job into its `builtEnvironment`.
+ *
+ *   asked ──the cache has it──────────────────────────────────▶ ready
+ *     └────claims the row, creates the build job──▶ waiting ──▶ ready | broken
+ *
+ * The row of the environment names the one build job, so coordinators need no lock. A coordinator that finds that job missing
+ * creates it, which is idempotent. A waiting job records its build in its spec, so that it fails with that build while a later job starts
+ * a new one. A job does not wait behind the stricter constraints or the lower priority of the job that asked first: if that build is not
+ * running, it starts another one. The earlier build remains for the jobs that wait for it.
+ */
+
+export type EnvironmentStoreMethods =
+  | keyof BuildServices['store']
+  | 'claimEnvironment'
+  | 'createJob'
+  | 'findJob'
+  | 'listDevices'
+  | 'poolRules';
+
+/** The job that asks for an environment. */
+export type Asker = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec'>;
+
+export interface Resolver {
+  readonly services: Pick<Services<EnvironmentStoreMethods>, 'store' | 'objects' | 'epochs'>;
+  /** The wall clock, ms. */
+  readonly at: number;
+  readonly random: () => number;
+  /** Wakes the actor of a new job. */
+  readonly created: (job: string) => void;
+}
+
+/** `spec` is the job's own unless it has to be stored again. */
+export type Resolution =
+  | { readonly type: 'ready'; readonly spec: JobSpec }
+  | { readonly type: 'waiting' | 'broken'; readonly spec: JobSpec; readonly reason: string };
+
+/** A finished build. Its builder is null if the cache does not name it. */
+interface Found {
+  readonly built: BuiltEnvironment;
+  readonly builder: string | null;
+}
+
+/** One stale row is normal; more need other jobs that keep leaving one. The next poll tries again. */
+const MAX_CLAIMS = 3;
+
+export function lacksEnvironment({ environment, builtEnvironment }: JobSpec): boolean {
+  return environment !== undefined && builtEnvironment === undefined;
+}
+
+export async function resolveEnvironment(resolver: Resolver, job: Asker): Promise<Resolution> {
+  const { services, at } = resolver;
+  const { spec } = job;
+  if (spec.environment === undefined || spec.builtEnvironment !== undefined) return { type: 'ready', spec };
+  const awaited = spec.environmentBuild;
+  const build = awaited === undefined ? null : await services.store.findJob(awaited.job);
+  if (awaited === undefined || build === null) return claim(resolver, job, spec.environment);
+  const result = await settleBuild(services, awaited.environment, build, at);
+  if (result.type === 'ready') return ready(resolver, spec, awaited, result);
+  if (result.type === 'failed') return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
+  const isDelayed =
+    build.state === 'running' && delays(build.spec, spec) && (await services.store.shardsOf(build.id, 0))[0]?.state === 'pending';
+  if (!isDelayed) return waiting(spec, build.id);
+  await services.store.deleteEnvironment(awaited.environment, build.id);
+  return claim(resolver, job, spec.environment, [build.spec]);
+}
+
+/**
+ * The spec records the builder, because a retry may come after the build job and the cached environment were deleted. For a job with GPUs it
+ * records the CUDA version of the packages, which placement compares with the machines' drivers.
+ */
+async function ready(
+  { services }: Resolver,
+  spec: JobSpec,
+  build: NonNullable<JobSpec['environmentBuild']>,
+  { built, builder }: Found,
+): Promise<Resolution> {
+  const lock = spec.resources?.gpu === undefined ? null : await storedLock(services.objects, built);
+  const cuda = lock === null ? undefined : cudaOfLock(lock);
+  return {
+    type: 'ready',
+    spec: { ...spec, builtEnvironment: built, environmentBuild: { ...build, ...(builder !== null && { builder }), ...(cuda && { cuda }) } },
+  };
+}
+
+function waiting(spec: JobSpec, build: string): Resolution {
+  return { type: 'waiting', spec, reason: `waits for the build of its environment (job ${build})` };
+}
+
+/** A new build is also at least as permissive as those in `replaced`, so that jobs do not replace each other's builds in turn. */
+async function claim(resolver: Resolver, job: Asker, request: EnvironmentRequest, replaced: readonly JobSpec[] = []): Promise<Resolution> {
+  const { services, at, random } = resolver;
+  const { store } = services;
+  const scope = scopeOfJob(job);
+  async function devices(): Promise<DeviceRow[]> {
+    const [all, rules] = await Promise.all([store.listDevices(), store.poolRules()]);
+    return all.filter((device) => deviceMayHave(rules, device, scope));
+  }
+  const platform: EnvironmentPlatform = demandedPlatform(request, job.spec) ?? commonestPlatform(request, job, await devices());
+  const order = { request, platform };
+  const newBuild = async (): Promise<JobSpec> => buildSpec(order, [job.spec, ...replaced], await devices());
+  const wanted = { id: environmentId(scope, order), tenant: job.tenant, name: environmentName(request), platform };
+  for (let n = 0; n < MAX_CLAIMS; n++) {
+    const row = await store.claimEnvironment({ ...wanted, build: buildJobId(`${job.id} ${at} ${random()}`) }, at);
+    const environmentBuild = { environment: row.id, job: row.build };
+    const found = row.built === null ? await joinBuild(resolver, job, newBuild, row) : await reuse(resolver, row);
+    if (found === 'building') return waiting({ ...job.spec, environmentBuild }, row.build);
+    if (found !== null) return ready(resolver, job.spec, environmentBuild, found);
+    await store.deleteEnvironment(row.id, row.build);
+  }
+  throw new Error(`the environment ${wanted.id} was replaced ${MAX_CLAIMS} times in a row`);
+}
+
+/** Null if its builder was revoked, or if the archive is lost, as after the import of a database without its objects. */
+async function reuse({ services, at }: Resolver, { tenant, built, builder }: EnvironmentRow): Promise<Found | null> {
+  if (built === null || (builder !== null && (await isRevoked(services.store, builder)))) return null;
+  await services.store.grantObjects(tenant, [built.archive], at);
+  return (await services.objects.head(built.archive.sha256)) === null ? null : { built, builder };
+}
+
+/** Null if the row's build has failed or was deleted before this job asked. */
+async function joinBuild(
+  { services, at, created }: Resolver,
+  { tenant, submittedBy }: Asker,
+  newBuild: () => Promise<JobSpec>,
+  row: EnvironmentRow,
+): Promise<Found | 'building' | null> {
+  const build = await services.store.findJob(row.build);
+  if (build !== null) {
+    const result = await settleBuild(services, row.id, build, at);
+    return result.type === 'ready' ? result : result.type === 'building' ? 'building' : null;
+  }
+  const epoch = services.epochs.get(partitionOf(row.build));
+  if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the build yet');
+  try {
+    await services.store.createJob({ id: row.build, tenant, submittedBy, spec: await newBuild(), at }, epoch);
+  } catch (error) {
+    if (error instanceof GridError && error.code === 'CONFLICT') return null;
+    throw error;
+  }
+  created(row.build);
+  return 'building';
+}

@@ -1,0 +1,124 @@
+import type { Token } from 'node-llama-cpp';
+
+import { type GenerationRequest, type ModelTask, positionSeed } from '#contract/inference/generation.ts';
+
+import { PenaltyHistory } from '../../penalty-history.ts';
+import { type Distribution, uniform } from '../../token-sampler.ts';
+import { createAnswerText } from '../text/answer-text.ts';
+import { engineDraw } from './engine-draw.ts';
+import type { LoadedModel } from '../loaded-model.ts';
+import type { GrammarState } from '../sequence.ts';
+import type { PromptTokens } from '../text/prompt.ts';
+import { besideDraw, type Candidate, candidatesOf, deviationOf, FAR } from './token-deviation.ts';
+
+export type AuditTask = Extract<ModelTask, { kind: 'audit' }>;
+
+export interface ReplayOptions {
+  readonly loaded: LoadedModel;
+  /** @throws Failure */
+  readonly grammarOf: (request: GenerationRequest, place: PromptTokens['place']) => GrammarState | undefined;
+}
+
+/** A share of the probability mass that is too small to affect a draw. */
+const NEGLIGIBLE = 1e-7;
+/** If the grammar rejected the author's draw but not this machine's, that draw is among so many top tokens, or beside this machine's. */
+const REFUSED = 64;
+
+/** The number of end tokens that are considered, the likeliest first. */
+const MAX_ENDS = 8;
+
+/** Checks a completion position by position, including the position after its last token. */
+export interface Replay {
+  /** Whether the drawn token is the completion's token at this position, or an acceptable end after its last token. */
+  expects(place: number, drawn: number): boolean;
+  /**
+   * The deviation of the next token from what the model would have chosen. Call it once per position, in order.
+   *
+   * @param raw the distribution at the position; not needed if the sampler drew the expected token
+   */
+  gap(drawn: number | null, raw: Distribution | undefined): number;
+}
+
+export function createReplay(
+  { request, tokens, outcome }: AuditTask,
+  { loaded, grammarOf }: ReplayOptions,
+  { tokens: prompt, place }: PromptTokens,
+): Replay {
+  const { sampling } = request;
+  const ofAnswer = grammarOf(request, place);
+  const text = createAnswerText({ loaded, request, place });
+  let grammar = text.thinking ? undefined : ofAnswer;
+  const history = new PenaltyHistory(sampling, prompt);
+  // A grammar treats an end token that only the chat template knows as text, so it may have rejected the drawn end and allowed another.
+  const isAnyEndGood = ofAnswer === undefined || [...text.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
+  let position = 0;
+  let stopped = false;
+
+  /** The candidates that the grammar allows, always including `token`, without the negligible tail. */
+  function allowedOf(all: readonly Candidate[], token: number): Candidate[] {
+    // Start at the first allowed token. A bias may put rejected ones so far ahead that the other weights would round to zero.
+    const sorted = all.slice(all.findIndex((candidate) => candidate.token === token || grammar?.allows(candidate.token) !== false));
+    const top = sorted[0]?.logit ?? 0;
+    // Top-p applies to the probabilities before the temperature does.
+    const temperature = sampling.topP < 1 ? Math.max(1, sampling.temperature) : sampling.temperature || 1;
+    const weightOf = ({ logit }: Candidate): number => Math.exp((logit - top) / temperature);
+    let unseen = sorted.reduce((sum, candidate) => sum + weightOf(candidate), 0);
+    let seen = 0;
+    return sorted.filter((candidate) => {
+      const weight = weightOf(candidate);
+      const isAllowed = candidate.token === token || (unseen > seen * NEGLIGIBLE && grammar?.allows(candidate.token) !== false);
+      unseen -= weight;
+      if (isAllowed) seen += weight;
+      return isAllowed;
+    });
+  }
+
+  function gapOf(drawn: number | null, raw: Distribution | undefined, wanted: (token: number) => boolean): number {
+    if (raw === undefined) return drawn === null || grammar?.allows(drawn) === false ? FAR : 0;
+    const sorted = candidatesOf(raw, sampling, history.counts);
+    // Several tokens may be acceptable: a model has more than one end token, and only those may follow a complete JSON object.
+    const good = sorted.filter((candidate) => wanted(candidate.token)).slice(0, MAX_ENDS);
+    return Math.min(FAR, ...good.map(({ token }) => gapTo(token, drawn, sorted)));
+  }
+
+  function gapTo(token: number, drawn: number | null, sorted: readonly Candidate[]): number {
+    const held = grammar;
+    const [first, second] = drawsOf(request, position);
+    if (held === undefined) return deviationOf(sorted, token, sampling, first);
+    if (!held.allows(token)) return FAR;
+    const masked = deviationOf(allowedOf(sorted, token), token, sampling, sampling.logprobs === undefined ? second : first);
+    if (sampling.logprobs !== undefined || sampling.temperature === 0) return masked;
+    // The engine first draws without the grammar, and draws again with it if the grammar rejects the token.
+    const isRefused = (other: Candidate): boolean => !held.allows(other.token);
+    const fromRefused = (): number => {
+      const refused = [...sorted.slice(0, REFUSED).filter(isRefused), ...besideDraw(sorted, drawn, sampling, isRefused)];
+      return Math.min(FAR, ...refused.map((other) => deviationOf(sorted, other.token, sampling, first)));
+    };
+    const again = drawn !== null && !held.allows(drawn) ? 0 : fromRefused();
+    return Math.min(deviationOf(sorted, token, sampling, first), Math.max(again, masked));
+  }
+
+  return {
+    expects: (place, drawn) =>
+      place < tokens.length ? drawn === tokens[place] : outcome === 'length' || (isAnyEndGood && text.isEnd(drawn)),
+    gap(drawn, raw) {
+      const token = tokens[position];
+      if (token === undefined) return outcome === 'length' || stopped ? 0 : gapOf(drawn, raw, text.isEnd);
+      const gap = stopped || text.isEnd(token) ? FAR : gapOf(drawn, raw, (other) => other === token);
+      if (gap < FAR) grammar?.accept(token);
+      history.push(token);
+      stopped ||= text.push(token).stopped;
+      grammar = text.thinking ? undefined : ofAnswer;
+      position += 1;
+      return gap;
+    },
+  };
+}
+
+/** The sampler's first and second random number at a position. They are null if only the generation as a whole had a seed. */
+function drawsOf({ sampling }: Pick<GenerationRequest, 'sampling'>, position: number): [number | null, number | null] {
+  if (sampling.logprobs !== undefined) return [uniform(sampling.seed, position), null];
+  if (sampling.seedPerPosition !== true) return [null, null];
+  const seed = positionSeed(sampling.seed, position);
+  return [engineDraw(seed), engineDraw(seed, 1)];
+}

@@ -1,0 +1,83 @@
+import type { Token } from 'node-llama-cpp';
+
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+
+import { continuesText } from '../../chat/model-chat.ts';
+import { OutputReader } from '../../chat/output-reader.ts';
+import type { Place } from '../../reasoning.ts';
+import { plainText, type ShownText, textWithReasoning } from '../../shown-text.ts';
+import type { LoadedModel } from '../loaded-model.ts';
+import { readOverlong } from './overlong.ts';
+import { nativeFor } from './prompt.ts';
+import { createTextDecoder, REPLACEMENT } from './text-decoder.ts';
+
+/** Converts a completion's tokens to the reported text. The author and the auditor must get the same text, even in different releases. */
+export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
+  push(token: number): ReturnType<ShownText['push']>;
+  /** Whether this token ends the completion. */
+  readonly isEnd: (token: number) => boolean;
+  /** The tokens with which the template ends a turn. */
+  readonly stopTokens: ReadonlySet<number>;
+}
+
+export interface AnswerTextOptions {
+  readonly loaded: Pick<LoadedModel, 'model' | 'template' | 'bytesOf'>;
+  readonly request: GenerationRequest;
+  /** Whether the prompt ends inside the reasoning. */
+  readonly place: Place;
+}
+
+/** The grammar that the sampler follows. @throws Error for schemas that cannot be compiled */
+export function grammarFor({ loaded: { template }, request, place }: AnswerTextOptions): string | undefined {
+  const native = nativeFor(template, request);
+  return native === null ? request.grammar : native.chat.output(request, place).grammar;
+}
+
+export function createAnswerText({ loaded: { model, template, bytesOf }, request, place }: AnswerTextOptions): AnswerText {
+  const native = nativeFor(template, request);
+  // Without `nativeTemplate` or `continuesPrompt`, the text must stay the same as that of older agents.
+  const isContinuation = request.continuesPrompt === true || (native !== null && continuesText(request));
+  // An arbitrary word represents the text that is continued.
+  const preceding = isContinuation ? model.tokenize('a') : [];
+  const decoder = createTextDecoder((ids, after) => {
+    const text = model.detokenize(ids as Token[], false, after as Token[]);
+    if (request.grammar === undefined || !text.includes(REPLACEMENT)) return text;
+    return readOverlong(Buffer.concat(ids.map((id) => bytesOf(id as Token)))) ?? text;
+  }, preceding);
+  const { stopTokens, stopTexts } = native ?? template;
+  const options = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, turnEnds: stopTexts };
+  const thoughts = request.thinking === undefined ? null : template.thoughts;
+  const marks = (native ?? thoughts)?.marks;
+  const translator = native === null ? thoughts?.form.translate(place) : new OutputReader(native.chat.output(request, place).syntax, place);
+  const shown = native === null && request.thinking === undefined ? plainText(options) : textWithReasoning(options, translator, place);
+  return {
+    // A native grammar covers the reasoning too, so the sampler never leaves it.
+    get thinking() {
+      return native === null && shown.thinking;
+    },
+    push(token) {
+      const mark = marks?.get(token);
+      return shown.push(mark === undefined ? decoder.push(token) : decoder.end() + mark);
+    },
+    stopTokens,
+    // Some builds of the engine treat the closing mark of the reasoning as an end-of-generation token.
+    isEnd: (token) => marks?.has(token) !== true && (model.isEogToken(token as Token) || stopTokens.has(token)),
+    end() {
+      const rest = decoder.end();
+      const { text, stopped } = rest === '' ? { text: '', stopped: false } : shown.push(rest);
+      return stopped ? text : text + shown.end();
+    },
+  };
+}
+
+/** The full text of a finished completion. */
+export function wholeText(tokens: readonly number[], options: AnswerTextOptions): string {
+  const reader = createAnswerText(options);
+  let all = '';
+  for (const token of tokens) {
+    const { text, stopped } = reader.push(token);
+    all += text;
+    if (stopped) return all;
+  }
+  return all + reader.end();
+}

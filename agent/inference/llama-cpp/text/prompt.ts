@@ -1,0 +1,97 @@
+import type { LlamaModel, Token } from 'node-llama-cpp';
+
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+
+import { controlNamesOf } from '../../chat/control-names.ts';
+import { ModelChat } from '../../chat/model-chat.ts';
+import type { Place } from '../../reasoning.ts';
+import { type GenericTemplate, genericTemplateOf, type ThinkingTemplate, withoutTurns } from '../legacy/generic-template.ts';
+import type { PromptPart } from './tokenizer.ts';
+import { tokensOf, type WrittenPrompt } from './written-prompt.ts';
+
+/** A model's chat template. */
+export interface ChatTemplate extends GenericTemplate {
+  /** Null if there is no template, or only the library can render it. */
+  readonly native: NativeTemplate | null;
+}
+
+/** For requests with `nativeTemplate`. */
+export interface NativeTemplate extends Pick<GenericTemplate, 'stopTokens' | 'stopTexts'>, Pick<ThinkingTemplate, 'marks'> {
+  readonly chat: ModelChat;
+  /** @throws whatever the template raises about the messages */
+  prompt(request: PromptRequest): WrittenPrompt;
+}
+
+export interface PromptTokens {
+  readonly tokens: Token[];
+  readonly place: Place;
+}
+
+/** What a prompt depends on. */
+export type PromptRequest = Pick<
+  GenerationRequest,
+  | 'nativeTemplate'
+  | 'templateArguments'
+  | 'messages'
+  | 'prompt'
+  | 'suffix'
+  | 'controlTokens'
+  | 'toolUse'
+  | 'thinking'
+  | 'grammar'
+  | 'resume'
+>;
+
+/** @throws whatever the template raises about the messages */
+export function chatPrompt(template: ChatTemplate, request: PromptRequest): WrittenPrompt {
+  const { messages = [], toolUse, thinking, grammar } = request;
+  const native = nativeFor(template, request);
+  if (native !== null) return native.prompt(request);
+  if (thinking === undefined || template.thoughts === null) return { parts: template.prompt(messages, toolUse), place: 'free' };
+  return template.thoughts.prompt(messages, toolUse, { thinking, held: grammar !== undefined });
+}
+
+export function nativeFor({ native }: ChatTemplate, { nativeTemplate, messages }: PromptRequest): NativeTemplate | null {
+  return nativeTemplate === true && messages !== undefined ? native : null;
+}
+
+function nativeTemplateOf(model: LlamaModel, source: string): NativeTemplate | null {
+  const vocabulary = model.fileInfo.metadata.tokenizer?.ggml;
+  const [pieces, types] = [vocabulary?.tokens ?? [], vocabulary?.token_type ?? []];
+  const { bos, eos, shouldPrependBosToken } = model.tokens;
+  const chat = ModelChat.of(source, {
+    controlNames: controlNamesOf({ pieces, types }),
+    bos: pieces[bos ?? -1] ?? '',
+    eos: pieces[eos ?? -1] ?? '',
+    isSpaced: pieces[model.tokenize('a').at(0) ?? -1]?.startsWith('\u2581') === true,
+  });
+  if (chat === null) return null;
+  const ends = chat.turnEnd === undefined ? [] : [chat.turnEnd];
+  const stopTokens = new Set(tokensOf(model, ends).keys());
+  return {
+    chat,
+    marks: tokensOf(model, chat.marks),
+    stopTokens,
+    stopTexts: chat.endTexts,
+    prompt(request) {
+      const { texts, place } = chat.prompt(request);
+      const parts = texts.map((text): PromptPart => ({ ...text, option: undefined }));
+      const hasBos = texts[0]?.special === true && texts[0].text.startsWith(pieces[bos ?? -1] ?? '');
+      return { parts: shouldPrependBosToken && bos !== null && !hasBos ? [{ token: bos }, ...parts] : parts, place };
+    },
+  };
+}
+
+/** Base models and embedding models have no template. @throws Error if the model has a template that cannot be used */
+export function createChatTemplate(model: LlamaModel): ChatTemplate {
+  // Without a template, the library would guess a format from the model's name. A wrong guess gives plausible but wrong completions.
+  const source = model.fileInfo.metadata.tokenizer?.chat_template ?? '';
+  if (source.trim() === '') return { ...withoutTurns('the model file has no chat template'), native: null };
+  const native = nativeTemplateOf(model, source);
+  try {
+    return { ...genericTemplateOf(model, source), native };
+  } catch (error) {
+    if (native === null) throw error;
+    return { ...withoutTurns("the model's chat template needs a newer coordinator"), native };
+  }
+}

@@ -1,0 +1,51 @@
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { note, print, printJson } from '#bin/terminal/print.ts';
+import { urlForOthers } from '#bin/terminal/url-for-others.ts';
+import { joinLines } from '#contract/agent/join-line.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { parseNames } from '../name-lists.ts';
+import { pinForOthers } from './pin-for-others.ts';
+import { checkReleaseKey } from '../agent/release-key.ts';
+import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
+
+export interface TokenOptions extends GridOptions {
+  readonly name: string;
+  readonly uses: string;
+  readonly hours: string;
+  readonly owner?: string;
+  readonly trusted?: true;
+  readonly pool?: readonly string[];
+  readonly updates?: string;
+}
+
+/** Creates an enrolment token, and prints it with the lines that join a machine. */
+export async function createToken(options: TokenOptions): Promise<void> {
+  const { name, owner, updates } = options;
+  const uses = parseWhole(options.uses, '--uses', 1, 10_000);
+  const ttlSeconds = parseWhole(options.hours, '--hours', 1, 720) * 3_600;
+  const pools = options.pool?.flatMap((names) => parseNames(names));
+  checkReleaseKey(updates);
+  const client = clientOf(options);
+  const scripts = await client.joinScripts().catch((error: unknown) => {
+    // An older coordinator serves no join script.
+    if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
+    throw error;
+  });
+  const made = await client.createToken({ name, uses, ttlSeconds, owner, trusted: options.trusted === true, pools });
+  const { token, gridKey, shortened, expiresAt } = made;
+  if (shortened) note(`this token expires at ${new Date(expiresAt).toISOString()}, with your login from \`login --sso\``);
+  const pin = (await pinForOthers(options, made)) ?? undefined;
+  const reachable = await urlForOthers(client.url);
+  const url = reachable ?? client.url;
+  const lines = scripts && joinLines({ scripts, url, gridKey, token, pin, updates });
+  if (options.json === true)
+    return printJson({ ...made, pin: pin ?? null, join: lines?.sh ?? null, joinPowerShell: lines?.powershell ?? null });
+  print(token);
+  if (lines !== null) print(`\nOn Linux or macOS, run:\n${lines.sh}\n\nOn Windows, run in PowerShell:\n${lines.powershell}\n`);
+  print(
+    `Where CorpGrid is installed:\n${CLI} agent --url ${url}${pin === undefined ? '' : ` --pin ${pin.includes(';') ? `"${pin}"` : pin}`} --token ${token}`,
+  );
+  if (reachable === null) print('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
+  else if (url.startsWith('http:')) note('\nthis grid has no TLS, so others on the network can read the token: start it with --tls auto');
+}

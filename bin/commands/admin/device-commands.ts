@@ -1,0 +1,225 @@
+import type { Command } from 'commander';
+
+import { GRACE_SECONDS } from '#actors/device/draining.ts';
+import { limitLines } from '#bin/terminal/agent-status-lines.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { ownerName } from '#bin/terminal/owner-name.ts';
+import { pauseWords, untilWords } from '#bin/terminal/pause-words.ts';
+import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
+import { statusOf } from '#contract/api/device-status.ts';
+import { gpusInSum } from '#contract/api/gpu-words.ts';
+import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
+import { gib } from '#contract/gib.ts';
+import { GridError } from '#runtime/errors.ts';
+import { findDevice } from '#sdk/client/find-one.ts';
+
+import { withGrid } from '../jobs/job-commands.ts';
+import { parseNames } from '../name-lists.ts';
+import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
+import type { HistoryOptions } from './usage-totals.ts';
+
+const DEVICE = 'id, id prefix or name of a device';
+
+const size = (bytes: number | null): string | null => (bytes === null ? null : gib(bytes));
+
+function printDevices(devices: readonly DeviceSummary[]): void {
+  printTable(
+    ['ID', 'NAME', 'STATE', 'SITE', 'OS', 'CORES', 'MEMORY', 'GPUS', 'RUNNING', 'SLOTS', 'KEY', 'POOLS', 'TRUSTED'],
+    devices.map((d) => [
+      d.id,
+      d.name,
+      stateWords(d),
+      d.site,
+      d.os === null ? null : `${d.os}-${d.arch}`,
+      d.cores,
+      size(d.memoryBytes),
+      gpuWords(d.gpus),
+      d.running,
+      d.slots,
+      d.fingerprint,
+      d.pools?.join(','),
+      d.trusted === undefined ? null : d.trusted ? 'yes' : 'no',
+    ]),
+  );
+}
+
+function stateWords(device: DeviceSummary): string {
+  const { paused, outsideHours, update } = device;
+  if (update !== undefined && update.state !== 'failed') return 'updating';
+  const status = statusOf(device);
+  if (status === 'outside hours') return `${status}${untilWords(outsideHours?.until ?? null)}`;
+  return status === 'paused' && paused !== undefined ? pauseWords(paused) : status;
+}
+
+function gpuWords(gpus: readonly GpuSummary[]): string | null {
+  const all = gpusInSum(gpus);
+  if (all === null) return null;
+  return `${all.names}: ${all.usedBytes === null ? '' : `${size(all.usedBytes)} of `}${size(all.memoryBytes)}`;
+}
+
+function printGpus({ gpus, models }: DeviceSummary): void {
+  if (gpus.length === 0) return;
+  printTable(
+    ['GPU', 'NAME', 'DRIVER', 'MEMORY', 'USED', 'BY MODELS', 'TEMPERATURE', 'MODELS'],
+    gpus.map((gpu, at) => [
+      at,
+      gpu.name,
+      gpu.driver,
+      gpu.unified ? 'main memory' : size(gpu.memoryBytes),
+      size(gpu.usedBytes),
+      size(gpu.modelBytes),
+      gpu.celsius === null ? null : `${Math.round(gpu.celsius)} °C`,
+      gpu.unused === null
+        ? models.flatMap((m) => (m.gpus?.includes(at) === true ? [m.name] : [])).join(', ') || 'none now'
+        : `none: ${gpu.unused}`,
+    ]),
+  );
+}
+
+/** As job files name them; `inference` is for models. */
+function printKinds({ kinds, sandbox }: DeviceSummary): void {
+  if (kinds !== null) print(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${sandbox}`}`);
+}
+
+function printRelease({ release, releaseKey, update }: DeviceSummary): void {
+  if (release === undefined) return;
+  print(`runs release ${release.slice(0, 12)}; accepts ${releaseKey === undefined ? 'no updates' : `updates signed by ${releaseKey}`}`);
+  if (update?.state === 'failed') print(`its last update failed: ${onOneLine(update.reason ?? '')}`);
+}
+
+function printTrust({ principal, trusted, classes, apps, pauses }: DeviceTrust): void {
+  print(`owner: ${ownerName(principal) ?? `not named (${principal})`}`);
+  if (trusted) print('trusted: its results are taken as true, and it can receive the secrets of tenants');
+  for (const [by, name] of Object.entries(classes ?? {})) if (name !== null) print(`class by ${by}: ${name}`);
+  if (apps.length > 0) {
+    printTable(
+      ['MODULE', 'REPUTATION', 'RESULTS', 'STRIKES', 'QUARANTINE'],
+      apps.map((a) => [a.app, a.belief.toFixed(5), a.results, a.strikes, a.quarantine ?? 'no']),
+    );
+  }
+  if (pauses.length === 0) return;
+  print(`after repeated failures, the device is temporarily excluded from these modules (undo with \`${CLI} pardon ID MODULE\`):`);
+  printTable(
+    ['MODULE', 'JOB', 'UNTIL'],
+    pauses.map(({ app, job, until }) => [app, job ?? 'all', new Date(until).toISOString()]),
+  );
+}
+
+function parseSwitch(text: string, flag: string): boolean {
+  if (text === 'on' || text === 'off') return text === 'on';
+  throw new GridError('BAD_REQUEST', `${flag}: ${JSON.stringify(text)} is neither on nor off`, {
+    path: flag,
+    fix: `give ${flag} on, or off`,
+  });
+}
+
+function setCommand(devices: Command): void {
+  withGrid(devices.command('set').argument('<id>', DEVICE))
+    .description('rename a device, or change its pools or its trust; omitted settings are unchanged')
+    .option('--name <name>', 'its new name')
+    .option('--pools <names>', 'all its pools, separated by commas, or none')
+    .option(
+      '--trusted <on|off>',
+      'a trusted device decides results alone, and can receive the secrets of every tenant whose jobs it may run',
+    )
+    .action(async (given: string, options: GridOptions & { name?: string; pools?: string; trusted?: string }) => {
+      const change = {
+        name: options.name,
+        pools: options.pools === undefined ? undefined : parseNames(options.pools, 'none'),
+        trusted: options.trusted === undefined ? undefined : parseSwitch(options.trusted, '--trusted'),
+      };
+      const client = clientOf(options);
+      const device = await client.changeDevice(await findDevice(client, given), change);
+      if (options.json) printJson(device);
+      else printDevices([device]);
+    });
+}
+
+export function deviceCommands(program: Command): void {
+  const devices = program.command('devices');
+  setCommand(devices);
+  withGrid(devices.command('history').argument('<id>', DEVICE).description('show what ran on a device, by day'))
+    .option('--limit <n>', 'the number of rows to show', '50')
+    .action(async (given: string, _options: unknown, command: Command) =>
+      (await import('./usage-totals.ts')).showDeviceHistory(given, command.optsWithGlobals<HistoryOptions>()),
+    );
+  withGrid(devices.argument('[id]', DEVICE).description('list devices, or show one')).action(
+    async (given: string | undefined, options: GridOptions) => {
+      const client = clientOf(options);
+      if (given !== undefined) {
+        const id = await findDevice(client, given);
+        const [device, trust] = [await client.device(id), await client.deviceTrust(id)];
+        if (options.json) return printJson({ ...device, trust });
+        printDevices([device]);
+        printGpus(device);
+        printKinds(device);
+        if (device.limits !== undefined) for (const line of limitLines(device.limits)) print(line);
+        printRelease(device);
+        return printTrust(trust);
+      }
+      const all = await client.devices();
+      if (options.json) return printJson(all);
+      if (all.length === 0) return print(`no devices yet; \`${CLI} tokens create\` prints the line that joins a machine`);
+      printDevices(all);
+    },
+  );
+
+  withGrid(program.command('cluster').description('show the total capacity of the grid')).action(async (options: GridOptions) => {
+    const cluster = await clientOf(options).cluster();
+    if (options.json) return printJson(cluster);
+    const { devices, present, cores, coresClaimed, slots, running, memoryBytes, memoryClaimedBytes, gpus } = cluster;
+    printTable(
+      ['DEVICES', 'CONNECTED', 'CORES', 'CLAIMED', 'SLOTS', 'RUNNING', 'MEMORY', 'CLAIMED'],
+      [[devices, present, cores, coresClaimed, slots, running, size(memoryBytes), size(memoryClaimedBytes)]],
+    );
+    if (gpus.length === 0) return;
+    print('');
+    printTable(
+      ['BACKEND', 'GPUS', 'FREE', 'VRAM', 'CLAIMED', 'USED BY MODELS AND OTHERS'],
+      gpus.map((g) => [g.backend, g.gpus, g.gpusFree, size(g.vramBytes), size(g.vramClaimedBytes), size(g.vramUsedBytes)]),
+    );
+  });
+
+  withGrid(
+    program
+      .command('pardon')
+      .argument('<id>', DEVICE)
+      .argument('<module>', 'SHA-256 of the module')
+      .description('end a device’s quarantine and its backoff after failures'),
+  ).action(async (id: string, app: string, options: GridOptions) => {
+    const client = clientOf(options);
+    const trust = await client.pardon(await findDevice(client, id), app);
+    if (options.json) printJson(trust);
+    else printTrust(trust);
+  });
+
+  withGrid(program.command('drain').argument('<id>', DEVICE).description('let a device finish its running work and assign it no more'))
+    .option(
+      '--grace <seconds>',
+      'time allowed for running work; after that, other devices resume it from checkpoints',
+      String(GRACE_SECONDS),
+    )
+    .action(async (id: string, options: GridOptions & { grace: string }) => {
+      const graceSeconds = parseWhole(options.grace, '--grace', 0, MAX_GRACE_SECONDS);
+      const client = clientOf(options);
+      const device = await client.deviceAction(await findDevice(client, id), 'drain', { graceSeconds });
+      if (options.json) printJson(device);
+      else printDevices([device]);
+    });
+
+  const about = {
+    undrain: 'let a drained device accept work again',
+    revoke: 'revoke a device: its key is no longer accepted',
+  };
+  for (const action of ['undrain', 'revoke'] as const) {
+    withGrid(program.command(action).argument('<id>', DEVICE).description(about[action])).action(
+      async (id: string, options: GridOptions) => {
+        const client = clientOf(options);
+        const device = await client.deviceAction(await findDevice(client, id), action);
+        if (options.json) printJson(device);
+        else printDevices([device]);
+      },
+    );
+  }
+}

@@ -1,0 +1,122 @@
+import type { Command } from 'commander';
+
+import { limitLines } from '#bin/terminal/agent-status-lines.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
+import type { DeletedPool, PoolSummary } from '#contract/api/pools.ts';
+import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+
+import { withGrid } from '../jobs/job-commands.ts';
+import { limitChangeOf, type LimitOptions, withLimitOptions } from '../limit-options.ts';
+import { parseNames } from '../name-lists.ts';
+import { clientOf, type GridOptions } from '../settings.ts';
+
+const TENANTS = 'the tenants whose work its devices get, separated by commas; * for all, or none';
+
+function printPools(pools: readonly PoolSummary[]): void {
+  printTable(
+    ['POOL', 'ADMITS', 'BOUND TENANTS', 'DEVICES', 'CONNECTED', 'TRUSTED', 'BUILDERS'],
+    pools.map((pool) => [
+      pool.name,
+      pool.tenants.includes(ALL_TENANTS) ? 'all tenants' : pool.tenants.join(', ') || 'nobody',
+      pool.boundTenants.join(', ') || 'none',
+      pool.devices.length,
+      pool.connected,
+      pool.trusted,
+      pool.builders,
+    ]),
+  );
+  for (const { name, limits } of pools) if (limits !== undefined) print(limitLines([{ ...limits, pool: name }]).join('\n'));
+}
+
+/** Admitting a tenant does not keep its work in the pool, and a mistyped tenant is no error, so the admin is told of both. */
+async function printAdmission(client: GridClient, pool: PoolSummary): Promise<void> {
+  const { name, tenants } = pool;
+  printPools([pool]);
+  if (tenants.length === 0) note(`it gets no work until it admits a tenant: ${CLI} pools set ${name} --tenants A,B`);
+  const known = new Map((await client.tenants()).map((tenant) => [tenant.name, tenant]));
+  for (const tenant of tenants.filter((one) => one !== ALL_TENANTS)) {
+    if (!known.has(tenant)) note(`there is no tenant ${tenant} yet`);
+    else if (known.get(tenant)?.pools === undefined)
+      note(`the work of ${tenant} also runs on devices in no pool; to keep it here: ${CLI} tenants set ${tenant} --pools ${name}`);
+  }
+}
+
+function printDeleted({ name, devices, boundTenants }: DeletedPool): void {
+  print(`deleted the pool ${name}; what was limited to it stays limited`);
+  if (devices.length > 0) note(`its devices get no work through it; to release them: ${CLI} pools remove ${name} ${devices.join(' ')}`);
+  for (const tenant of boundTenants)
+    note(`the tenant ${tenant} is still bound to it; to change that: ${CLI} tenants set ${tenant} --pools …`);
+}
+
+async function changeDevices(action: 'add' | 'remove', name: string, given: readonly string[], options: GridOptions): Promise<void> {
+  const client = clientOf(options);
+  const { changePoolDevices } = await import('#sdk/client/pool-devices.ts');
+  const { pool, ids } = await changePoolDevices(client, name, action, given);
+  if (options.json) return printJson(pool);
+  if ('deleted' in pool) print(`removed from the deleted pool ${name}`);
+  else printPools([pool]);
+  if (action === 'add') return;
+  const shared = (await client.devices()).filter(({ id, pools }) => pools === undefined && ids.includes(id));
+  if (shared.length > 0)
+    note(`in no pool now, and so open to every tenant that is bound to none: ${shared.map(({ id }) => id).join(', ')}`);
+}
+
+export function poolCommands(program: Command): void {
+  const pools = program.command('pools').description('decide which devices get the work of which tenants');
+  withGrid(pools.command('list', { isDefault: true }).description('list the device pools')).action(async (options: GridOptions) => {
+    const list = await clientOf(options).pools();
+    if (options.json) printJson(list);
+    else if (list.length === 0) print(`no pools; an admin creates one with \`${CLI} pools create NAME --tenants A,B\``);
+    else printPools(list);
+  });
+
+  withGrid(pools.command('create').argument('<name>').description('create a pool'))
+    .option('--tenants <names>', TENANTS, 'none')
+    .option('--restore', 'take back the devices and enrolment tokens of a deleted pool of this name')
+    .action(async (name: string, options: GridOptions & { tenants: string; restore?: true }) => {
+      const client = clientOf(options);
+      const pool = await client.createPool({ name, tenants: parseNames(options.tenants, 'none'), restore: options.restore });
+      if (options.json) printJson(pool);
+      else await printAdmission(client, pool);
+    });
+
+  withLimitOptions(
+    withGrid(
+      pools
+        .command('set')
+        .argument('<name>')
+        .description('change a pool, or the limits of each of its devices; omitted settings are unchanged'),
+    ),
+  )
+    .option('--tenants <names>', TENANTS)
+    .action(async (name: string, options: GridOptions & LimitOptions & { tenants?: string }) => {
+      const limits = limitChangeOf(options);
+      const client = clientOf(options);
+      const pool = await client.changePool(name, {
+        ...(options.tenants !== undefined && { tenants: parseNames(options.tenants, 'none') }),
+        ...(Object.keys(limits).length > 0 && { limits }),
+      });
+      if (options.json) printJson(pool);
+      else await printAdmission(client, pool);
+    });
+
+  const about = {
+    add: 'put devices into a pool; they stop the work that their pools do not allow',
+    remove: 'take devices out of a pool; they stop its work',
+  };
+  for (const action of ['add', 'remove'] as const) {
+    withGrid(
+      pools.command(action).argument('<name>').argument('<device...>', 'ids, id prefixes or names').description(about[action]),
+    ).action((name: string, given: string[], options: GridOptions) => changeDevices(action, name, given, options));
+  }
+
+  withGrid(
+    pools.command('delete').argument('<name>').description('delete a pool; its devices get no other work, and its work no other devices'),
+  ).action(async (name: string, options: GridOptions) => {
+    const deleted = await clientOf(options).deletePool(name);
+    if (options.json) printJson(deleted);
+    else printDeleted(deleted);
+  });
+}

@@ -1,0 +1,65 @@
+import type { Command } from 'commander';
+
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { print, printJson, printTable } from '#bin/terminal/print.ts';
+import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
+import { readPipedSecret } from '#bin/terminal/read-piped-secret.ts';
+import { SecretName } from '#contract/jobs/job-access.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { withGrid } from '../jobs/job-commands.ts';
+import { clientOf, type GridOptions } from '../settings.ts';
+
+type Options = GridOptions & { readonly tenant?: string };
+
+export function secretCommands(program: Command): void {
+  const secrets = program.command('secrets').description('manage the secrets that jobs get as environment variables');
+  const ofTenant = (command: Command): Command =>
+    withGrid(command.option('--tenant <name>', 'for admins: a tenant other than that of the key'));
+
+  ofTenant(secrets.command('list', { isDefault: true }).description('list the names of secrets; their values cannot be read back')).action(
+    async (options: Options) => {
+      const list = await clientOf(options).secrets(options.tenant);
+      if (options.json) return printJson(list);
+      if (list.length === 0) return print(`no secrets: add one with \`${CLI} secrets set NAME\``);
+      printTable(
+        ['NAME', 'TENANT', 'UPDATED', 'BY', 'STATE'],
+        list.map((s) => [
+          s.name,
+          s.tenant,
+          new Date(s.updatedAt).toISOString(),
+          s.updatedBy,
+          s.readable ? 'ok' : 'encrypted with an unknown key',
+        ]),
+      );
+    },
+  );
+
+  ofTenant(
+    secrets.command('set').argument('<name>').description('create or replace a secret; the value comes from a prompt or standard input'),
+  ).action(async (name: string, options: Options) => {
+    const [client, checked] = [clientOf(options), checkedName(name)];
+    const value = await (process.stdin.isTTY ? readHiddenLine(`Value of ${name}: `) : readPipedSecret(process.stdin));
+    const secret = await client.setSecret(checked, value, options.tenant);
+    if (options.json) printJson(secret);
+    else print(`stored ${name} for the tenant ${secret.tenant}; a job gets it with --secret ${name}`);
+  });
+
+  ofTenant(secrets.command('delete').argument('<name>').description('delete a secret; jobs that still need it fail')).action(
+    async (name: string, options: Options) => {
+      const deleted = await clientOf(options).deleteSecret(checkedName(name), options.tenant);
+      if (options.json) printJson(deleted);
+      else print(`deleted ${name} of the tenant ${deleted.tenant}`);
+    },
+  );
+}
+
+/** The name is checked here and not quoted: in `NAME=VALUE` it would carry the value into URLs and the audit log. */
+function checkedName(name: string): string {
+  const { error } = SecretName.safeParse(name);
+  if (error === undefined) return name;
+  throw new GridError('BAD_REQUEST', error.issues[0]?.message ?? 'the name is invalid', {
+    path: 'name',
+    fix: 'give only the name, such as API_TOKEN; the value comes from a prompt or standard input',
+  });
+}

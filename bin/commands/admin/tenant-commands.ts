@@ -1,0 +1,123 @@
+import type { Command } from 'commander';
+
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { note, printJson, printTable } from '#bin/terminal/print.ts';
+import { cacheWords } from '#contract/api/cache-words.ts';
+import { MAX_CACHE_SECONDS, MIN_CACHE_SECONDS, type TenantSummary } from '#contract/api/tenant-policy.ts';
+import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { parseSeconds } from '#sdk/client/run-flags/units.ts';
+
+import { withGrid } from '../jobs/job-commands.ts';
+import { parseNames } from '../name-lists.ts';
+import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
+
+type Policy = GridOptions & {
+  readonly create?: true;
+  readonly weight?: string;
+  readonly maxRunning?: string;
+  readonly maxGpus?: string;
+  readonly cacheTime?: string;
+  readonly eraseAfterJob?: boolean;
+  readonly allowHost?: readonly string[];
+  readonly pools?: string;
+};
+
+function printTenants(list: readonly TenantSummary[]): void {
+  printTable(
+    ['TENANT', 'WEIGHT', 'MAX RUNNING', 'MAX GPUS', 'ALLOWED HOSTS', 'POOLS', 'CACHED DATA'],
+    list.map((t) => [
+      t.name,
+      t.weight,
+      t.maxRunning ?? 'none',
+      t.maxGpus ?? 'none',
+      t.allowHosts?.join(', ') ?? 'none',
+      t.pools?.join(',') ?? 'any',
+      cacheWords(t),
+    ]),
+  );
+}
+
+export function tenantCommands(program: Command): void {
+  const tenants = program.command('tenants').description('manage the weights, quotas, allowed hosts and pools of tenants');
+  withGrid(tenants.command('list', { isDefault: true }).description('list the weights and quotas of all tenants')).action(
+    async (options: GridOptions) => {
+      const list = await clientOf(options).tenants();
+      if (options.json) printJson(list);
+      else printTenants(list);
+    },
+  );
+  withGrid(
+    tenants
+      .command('set')
+      .argument('<name>')
+      .description('change a tenant’s weight, quotas, hosts or pools; omitted settings are unchanged'),
+  )
+    .option('--create', 'create the tenant if it does not exist')
+    .option('--weight <n>', 'the tenant’s relative share of a fully used grid')
+    .option('--max-running <n>', 'maximum concurrent attempts, or none')
+    .option('--max-gpus <n>', 'maximum GPUs in use, or none')
+    .option('--allow-host <host...>', 'all hosts that its jobs may ask for, as HOST[:PORT], *.DOMAIN or * for any; or none')
+    .option('--pools <names>', 'run its work only in these device pools, separated by commas; or any')
+    .option('--cache-time <duration>', 'how long devices keep its job data after the last use, such as 2h or 7d; or default, which is 1d')
+    .option('--erase-after-job', 'devices erase the data of each of its jobs when the job ends')
+    .option('--no-erase-after-job', 'they keep it for the cache time')
+    .action(async (name: string, options: Policy) => {
+      const client = clientOf(options);
+      if (options.create !== true) await expectTenant(client, name);
+      const tenant = await client.setTenant(name, {
+        weight: options.weight === undefined ? undefined : parseWeight(options.weight),
+        maxRunning: limitOf(options.maxRunning, '--max-running', 1_000_000),
+        maxGpus: limitOf(options.maxGpus, '--max-gpus', 100_000),
+        cacheSeconds: options.cacheTime === undefined ? undefined : parseCacheTime(options.cacheTime),
+        eraseAfterJob: options.eraseAfterJob,
+        allowHosts: options.allowHost && (await import('../access-options.ts')).parseHosts(options.allowHost),
+        pools: options.pools === undefined ? undefined : parseNames(options.pools, 'any', 'none'),
+      });
+      if (options.json) return printJson(tenant);
+      printTenants([tenant]);
+      if (options.pools !== undefined) await noteClosedPools(client, tenant);
+    });
+}
+
+async function noteClosedPools(client: GridClient, { name, pools = [] }: TenantSummary): Promise<void> {
+  for (const pool of await client.pools()) {
+    if (!pools.includes(pool.name) || pool.tenants.includes(name) || pool.tenants.includes(ALL_TENANTS)) continue;
+    note(`the pool ${pool.name} does not admit ${name} yet: ${CLI} pools set ${pool.name} --tenants ${[...pool.tenants, name].join()}`);
+  }
+}
+
+/** Tenants cannot be deleted, so a typo must not create one. @throws GridError NOT_FOUND */
+async function expectTenant(client: GridClient, name: string): Promise<void> {
+  const names = (await client.tenants()).map((tenant) => tenant.name);
+  if (names.includes(name)) return;
+  throw new GridError('NOT_FOUND', `there is no tenant ${JSON.stringify(name)}`, {
+    path: 'name',
+    fix: `give one of ${names.join(', ')}, or create the tenant with --create`,
+  });
+}
+
+function limitOf(text: string | undefined, option: string, max: number): number | null | undefined {
+  if (text === undefined) return undefined;
+  return text === 'none' ? null : parseWhole(text, option, 0, max);
+}
+
+function parseCacheTime(text: string): number | null {
+  if (text === 'default') return null;
+  const seconds = parseSeconds(text, '--cache-time', MAX_CACHE_SECONDS / 86_400);
+  if (seconds >= MIN_CACHE_SECONDS) return seconds;
+  throw new GridError('BAD_REQUEST', `--cache-time: ${JSON.stringify(text)} is less than a minute`, {
+    path: '--cache-time',
+    fix: 'give a duration such as 10m or 2h, or use --erase-after-job',
+  });
+}
+
+function parseWeight(text: string): number {
+  const weight = Number(text);
+  if (text.trim() !== '' && weight >= 0.001 && weight <= 1_000) return weight;
+  throw new GridError('BAD_REQUEST', `--weight: ${JSON.stringify(text)} is not a valid weight`, {
+    path: '--weight',
+    fix: 'give a number from 0.001 to 1000',
+  });
+}

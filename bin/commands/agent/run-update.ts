@@ -1,0 +1,126 @@
+import { readFile, stat } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
+import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
+import { CONNECT_SECONDS, MAX_AGENT_PACKAGE_BYTES } from '#contract/agent/agent-update.ts';
+import type { DeviceSummary } from '#contract/api/live.ts';
+import { GridError } from '#runtime/errors.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+import { PACKAGE_MAGIC, verifyPackage } from '#runtime/release/open-package.ts';
+import { findDevice } from '#sdk/client/find-one.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+
+import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
+
+export interface UpdateOptions extends GridOptions {
+  readonly parallel: string;
+  readonly grace: string;
+  readonly timeout: string;
+}
+
+interface Result {
+  readonly device: string;
+  readonly name: string;
+  readonly outcome: 'updated' | 'current' | 'skipped' | 'failed' | 'not started';
+  readonly reason?: string | undefined;
+}
+
+const POLL_MS = 500;
+/** Beyond the time to connect: for the old agent to stop, and for the one that stays to start. */
+const RESTART_SECONDS = 120;
+
+async function readPackage(file: string): Promise<Buffer> {
+  const bytes = (await stat(file)).size > MAX_AGENT_PACKAGE_BYTES ? Buffer.alloc(0) : await readFile(file);
+  if (bytes.toString('latin1', 0, PACKAGE_MAGIC.length) === PACKAGE_MAGIC) return bytes;
+  throw new GridError('BAD_CONFIGURATION', `${file} is not an agent package`, { fix: 'create one with `corpgrid release create`' });
+}
+
+/** A device has a load from the first heartbeat of its session. */
+const isConnected = ({ load }: DeviceSummary): boolean => load !== null;
+
+/** Why a device would refuse the package, or null. The device checks again. */
+function createCheck(bytes: Buffer): (device: DeviceSummary) => string | null {
+  const verdicts = new Map<string, string | null>();
+  return (device) => {
+    const { releaseKey } = device;
+    if (!isConnected(device)) return 'it is not connected';
+    if (releaseKey === undefined) return 'it did not opt in to updates when it joined';
+    if (!verdicts.has(releaseKey)) {
+      try {
+        verifyPackage(bytes, releaseKey);
+        verdicts.set(releaseKey, null);
+      } catch (error) {
+        verdicts.set(releaseKey, (error as Error).message);
+      }
+    }
+    return verdicts.get(releaseKey) ?? null;
+  };
+}
+
+/** Waits for the end of an update. Returns why it failed, or null. */
+async function follow(client: GridClient, started: DeviceSummary, release: string, timeoutSeconds: number): Promise<string | null> {
+  let lastProgressAt = performance.now();
+  let shown: string | undefined;
+  for (let device = started; ; device = await client.device(started.id)) {
+    if (device.release === release && isConnected(device)) return null;
+    const update = device.update?.id === started.update?.id ? device.update : undefined;
+    if (update?.state === 'failed' && isConnected(device)) return update.reason ?? 'unknown';
+    if (update?.state === 'downloading' || update?.state === 'draining') lastProgressAt = performance.now();
+    if (update !== undefined && update.state !== 'failed' && update.state !== shown) note(`${device.name}: ${(shown = update.state)}`);
+    if (performance.now() - lastProgressAt > (timeoutSeconds + RESTART_SECONDS) * 1_000) {
+      return isConnected(device) ? 'the update was interrupted, and the old release is running' : 'the device has not reconnected';
+    }
+    await sleep(POLL_MS);
+  }
+}
+
+/** A device that is being updated finishes by itself if this command is interrupted. Running it again continues with the others. */
+export async function runUpdate(file: string, named: readonly string[], options: UpdateOptions): Promise<void> {
+  const parallel = parseWhole(options.parallel, '--parallel', 1, 1_000);
+  const graceSeconds = parseWhole(options.grace, '--grace', 0, MAX_GRACE_SECONDS);
+  const connectSeconds = parseWhole(options.timeout, '--timeout', 1, CONNECT_SECONDS.max);
+  const bytes = await readPackage(file);
+  const ref = { sha256: sha256Hex(bytes), size: bytes.length };
+  const client = clientOf(options);
+  const ids = new Set(await Promise.all(named.map((each) => findDevice(client, each))));
+  const devices = (await client.devices()).filter(({ id, state }) => (ids.size === 0 ? state !== 'revoked' : ids.has(id)));
+
+  const results: Result[] = [];
+  const finish = ({ id, name }: DeviceSummary, outcome: Result['outcome'], reason?: string): void => {
+    results.push({ device: id, name, outcome, reason });
+    if (options.json !== true) print(`${name} (${id}): ${outcome}${reason === undefined ? '' : `: ${reason}`}`);
+  };
+  const count = (outcome: Result['outcome']): number => results.filter((result) => result.outcome === outcome).length;
+  const refusalOf = createCheck(bytes);
+  const queue: DeviceSummary[] = [];
+  for (const device of devices) {
+    const refusal = refusalOf(device);
+    if (device.release === ref.sha256) finish(device, 'current');
+    else if (refusal === null) queue.push(device);
+    else finish(device, ids.size === 0 ? 'skipped' : 'failed', refusal);
+  }
+  if (queue.length > 0) await client.upload(ref, { bytes });
+
+  let hasFailed = count('failed') > 0;
+  async function updateOne(device: DeviceSummary): Promise<void> {
+    if (hasFailed) return finish(device, 'not started');
+    // It may have been switched off since the list was read.
+    if (ids.size === 0 && !isConnected(await client.device(device.id))) return finish(device, 'skipped', 'it is not connected');
+    const started = await client.updateDevice(device.id, { package: ref, graceSeconds, connectSeconds }).catch((error: unknown) => {
+      if (error instanceof GridError && error.code === 'CONFLICT') return error;
+      throw error;
+    });
+    const failure = started instanceof GridError ? started.message : await follow(client, started, ref.sha256, connectSeconds);
+    hasFailed ||= failure !== null;
+    finish(device, failure === null ? 'updated' : 'failed', failure ?? undefined);
+  }
+  await mapBounded(queue, parallel, updateOne);
+
+  const acceptedByNone = count('updated') + count('current') === 0;
+  if (hasFailed || acceptedByNone) process.exitCode = EXIT.failed;
+  if (options.json === true) return printJson({ release: ref.sha256, devices: results });
+  const totals = (['updated', 'current', 'skipped', 'failed', 'not started'] as const).filter((outcome) => count(outcome) > 0);
+  print(totals.map((outcome) => `${count(outcome)} ${outcome}`).join(', ') || 'the grid has no devices');
+}

@@ -1,0 +1,29 @@
+import type { Command } from 'commander';
+
+import type { DbOptions } from './db-options.ts';
+import { interruptible } from '../interruptible.ts';
+import { DATA_FOLDER } from '../settings.ts';
+
+export function dbCommands(program: Command): void {
+  const db = program
+    .command('db')
+    .description('export or import the whole grid as one file; requires access to the coordinator’s data folder');
+  const withData = (command: Command): Command =>
+    command
+      .argument('<file>')
+      .option('--data <dir>', 'data folder of the coordinator', DATA_FOLDER)
+      .option('--json', 'print one JSON document');
+  // Imported on demand, so that other commands do not load a database driver.
+  withData(db.command('export').description('export the grid to a new file; the coordinator may keep running'))
+    .option('--list-objects', 'list objects without their content, for a new installation on the same S3 store')
+    .action(async (file: string, options: DbOptions) => {
+      const { runExport } = await import('./run-export.ts');
+      await interruptible((signal) => runExport(file, options, signal));
+    });
+  withData(db.command('import').description('create a new installation from an export file')).action(
+    async (file: string, options: DbOptions) => {
+      const { runImport } = await import('./run-import.ts');
+      await interruptible((signal) => runImport(file, options, signal));
+    },
+  );
+}

@@ -1,0 +1,203 @@
+import path from 'node:path';
+
+import { modelConverter } from '#bin/conversion/converter.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
+import { logFor } from '#bin/terminal/terminal-log.ts';
+import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
+import { oidcSettingsOf } from '#gateway/access/oidc-settings.ts';
+import { parseTrustedProxies } from '#gateway/http/client-address.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
+import { listenUrl } from '#runtime/listen-url.ts';
+import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
+import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
+import { startFailure } from '#runtime/os/disk-space.ts';
+import { IS_CLONE } from '#runtime/programs/locations.js';
+import { credentialsFile } from '#sdk/client/credentials.ts';
+import { checkGridUrl } from '#sdk/client/grid-client.ts';
+
+import { ensureUiBuilt } from '../../launcher/build-ui.ts';
+import type { AccessOptions } from '../access-options.ts';
+import { accessArguments, startLocalAgent } from './local-agent.ts';
+import { operatorName, storeOperatorKey } from './operator-credentials.ts';
+import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from '../settings.ts';
+import { beginIn } from './start-folder.ts';
+import { tlsOptionOf, type TlsFlags } from './tls-options.ts';
+import { untilStopped } from '../until-stopped.ts';
+
+export interface UpOptions extends TlsFlags, AccessOptions {
+  readonly data: string;
+  readonly listen: string;
+  readonly port: string;
+  readonly advertise?: string;
+  readonly trustProxy?: string;
+  readonly keepDays?: string;
+  readonly keepEvents?: string;
+  readonly keepAnswers?: string;
+  readonly allowOrigin?: readonly string[];
+  readonly withAgent?: boolean;
+  readonly hideKey?: boolean;
+  readonly ui: boolean;
+  readonly json?: boolean;
+  readonly log: string;
+}
+
+/** Runs a coordinator until it is stopped. */
+export async function runUp(options: UpOptions): Promise<void> {
+  const log = logFor('coordinator', parseLevel(options.log));
+  const dataFolder = path.resolve(options.data);
+  const s3 = s3SettingsOf(process.env);
+  const port = parseWhole(options.port, '--port', 0, 65_535);
+  const proxies = options.trustProxy ?? process.env['CORPGRID_TRUST_PROXY'];
+  const trustedProxies = proxies ? parseTrustedProxies(proxies, '--trust-proxy') : undefined;
+  const auditShare = auditShareOf(process.env['CORPGRID_AUDIT_SHARE']);
+  const keepMs = msOf(DAYS, options.keepDays);
+  const keepAnswersMs = msOf(MINUTES, options.keepAnswers);
+  const tls = tlsOptionOf(options, process.env);
+  const keepEventsMs = msOf(EVENT_DAYS, options.keepEvents);
+  const oidc = oidcSettingsOf(process.env);
+  const access = accessArguments(options);
+  // The identity provider, the model hub behind an inspecting proxy, S3 and PostgreSQL may have certificates of a company's own authority.
+  trustSystemAuthorities();
+  const stopping = untilStopped();
+  const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
+    throw await startFailure(error, dataFolder);
+  });
+  const start = async (): Promise<Coordinator> => {
+    // The installed package contains the built UI.
+    if (options.ui && IS_CLONE) await ensureUiBuilt((line) => void process.stderr.write(`${line}\n`));
+    return startCoordinator({
+      dataFolder,
+      databaseUrl: process.env['DATABASE_URL'],
+      redisUrl: process.env['REDIS_URL'],
+      modelHubUrl: process.env['HF_ENDPOINT'],
+      modelHubToken: process.env['HF_TOKEN'],
+      modelConverter,
+      auditShare,
+      keepMs,
+      keepAnswersMs,
+      keepEventsMs,
+      oidc,
+      secretsKey: process.env['CORPGRID_SECRETS_KEY'],
+      s3,
+      advertise: options.advertise === undefined ? undefined : checkGridUrl(options.advertise),
+      trustedProxies,
+      listen: options.listen,
+      port,
+      tls,
+      uiFolder: options.ui ? path.join(ROOT, 'ui', 'dist') : path.join(dataFolder, 'no-ui'),
+      allowedOrigins: (options.allowOrigin ?? []).map(originOf),
+      version: version(),
+      log,
+      onFailed: stopping.fail,
+    });
+  };
+  const coordinator = await start().catch(async (error: unknown) => {
+    // Diagnose the failure first, because discarding the folder frees disk space.
+    const failure = await startFailure(error, dataFolder);
+    await folder.discard();
+    throw failure;
+  });
+  await folder.keep();
+  const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
+  const stored = await storeKey(coordinator, url, dataFolder);
+  const firstKey = options.hideKey === true ? null : coordinator.firstKey;
+  if (options.json === true) {
+    const { gridKey, database } = coordinator;
+    printJson({ url, pin: coordinator.tls?.pin ?? null, adminKey: firstKey, gridKey, data: dataFolder, database });
+  } else {
+    // The sign-in link is printed only to a terminal, because other output ends up in logs.
+    const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
+    announce(coordinator, { url, dataFolder, stored, firstKey, link: link?.path });
+  }
+  const agent = options.withAgent === true ? startLocalAgent({ coordinator, url, dataFolder, level: options.log, access }) : null;
+
+  const signal = await stopping.stopped;
+  const failed = signal === 'failed';
+  process.stderr.write(failed ? 'the coordinator exceeded its restart limit; stopping ...\n' : 'stopping ...\n');
+  await agent?.stop();
+  await coordinator.stop();
+  if (failed)
+    throw new GridError('INTERNAL', 'the coordinator stopped after repeated failures', {
+      fix: 'check its log for the cause, then start it again',
+    });
+  process.exitCode = signal === 'SIGINT' ? EXIT.interrupted : EXIT.done;
+}
+
+/** Normalizes an origin to the form that browsers send. @throws GridError BAD_CONFIGURATION */
+function originOf(text: string): string {
+  const origin = text === '*' ? text : URL.parse(text)?.origin;
+  if (origin !== undefined && origin !== 'null') return origin;
+  throw new GridError('BAD_CONFIGURATION', `${text} is not an origin`, {
+    path: '--allow-origin',
+    fix: 'give an origin such as https://app.example, or *',
+  });
+}
+
+/** The retention settings, each with its flag, variable, unit and maximum. */
+const DAYS = { flag: '--keep-days', variable: 'CORPGRID_KEEP_DAYS', unitMs: 86_400_000, most: 36_500 };
+const EVENT_DAYS = { ...DAYS, flag: '--keep-events', variable: 'CORPGRID_KEEP_EVENTS' };
+const MINUTES = { flag: '--keep-answers', variable: 'CORPGRID_KEEP_ANSWERS', unitMs: 60_000, most: 1_440 };
+
+/** Undefined if neither the flag nor the variable is set. @throws GridError BAD_CONFIGURATION */
+function msOf({ flag, variable, unitMs, most }: typeof DAYS, given: string | undefined): number | undefined {
+  if (given !== undefined) return parseWhole(given, flag, 1, most) * unitMs;
+  const text = process.env[variable];
+  return text === undefined || text === '' ? undefined : parseWhole(text, variable, 1, most) * unitMs;
+}
+
+/** @throws GridError BAD_CONFIGURATION */
+function auditShareOf(text: string | undefined): number | undefined {
+  if (text === undefined || text === '') return undefined;
+  const share = Number(text);
+  if (share >= 0 && share <= 1) return share;
+  throw new GridError('BAD_CONFIGURATION', `${text} is not a valid fraction of completions`, {
+    path: 'CORPGRID_AUDIT_SHARE',
+    fix: 'give a number from 0 to 1',
+  });
+}
+
+interface Announcement {
+  readonly url: string;
+  readonly dataFolder: string;
+  /** Null: no key was stored. */
+  readonly stored: { readonly file: string; readonly isDefault: boolean } | null;
+  /** Null: there is no new admin key, or it must not be printed. */
+  readonly firstKey: string | null;
+  readonly link: string | undefined;
+}
+
+/** The grid runs without stored credentials, so a failure is only reported. */
+async function storeKey(coordinator: Coordinator, url: string, dataFolder: string): Promise<Announcement['stored']> {
+  const file = credentialsFile();
+  if (file === undefined) return null;
+  try {
+    return { file, isDefault: await storeOperatorKey(file, coordinator, { url, dataFolder }) };
+  } catch (error) {
+    note(`no key was stored for commands (CORPGRID_CREDENTIALS=none turns this off): ${messageOf(error)}`);
+    return null;
+  }
+}
+
+function announce({ database, gridKey, tls }: Coordinator, { url, dataFolder, stored, firstKey, link }: Announcement): void {
+  const lines: [what: string, text: string][] = [
+    ['submit a job', IS_CLONE ? `${CLI} submit examples/render/job.yaml` : `${CLI} run --no-workdir -- echo hello`],
+    ['join a machine', `${CLI} tokens create`],
+    ['data', `${dataFolder} (${database === 'embedded' ? 'embedded PostgreSQL 18' : 'database from DATABASE_URL'})`],
+    ['grid key', gridKey],
+  ];
+  if (firstKey !== null) lines.unshift(['admin key', `${firstKey} (shown this once)`]);
+  if (link !== undefined) lines.unshift(['open it', `${url}${link} (works once, within 10 minutes)`]);
+  else if (firstKey !== null) lines.unshift(['open it', `${url}/#key=${firstKey}`]);
+  if (tls !== undefined) lines.push(['certificate', tls.certFile], ['certificate pin', tls.pin]);
+  print(`CorpGrid runs at ${url}`);
+  for (const [what, text] of lines) print(`  ${`${what}:`.padEnd(17)}${text}`);
+  if (stored !== null) print(`Your commands use the key in ${stored.file}${stored.isDefault ? '' : `, with --url ${url}`}.`);
+  print(
+    `${stored === null ? 'Commands' : 'Elsewhere, commands'} take the admin key from CORPGRID_KEY${firstKey === null ? '' : `: export CORPGRID_KEY=${firstKey}`}`,
+  );
+  // Without the variable, commands use the default URL, where another grid may be running.
+  if (url !== DEFAULT_URL) print(`and the address from CORPGRID_URL: export CORPGRID_URL=${url}`);
+  if (tls?.isSelfSigned === true) print(`and the pin from CORPGRID_PIN: export CORPGRID_PIN=${tls.pin}`);
+  print('Ctrl-C stops it.');
+}

@@ -1,0 +1,91 @@
+import type { Command } from 'commander';
+
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { note, print, printJson } from '#bin/terminal/print.ts';
+import type { DeploymentDetail } from '#contract/api/deployments.ts';
+import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
+import type { DeployOptions } from '#sdk/deployments/deployments.ts';
+
+import { withGrid } from '../jobs/job-commands.ts';
+import { repeated } from '../jobs/run-command.ts';
+import { clientOf, type GridOptions } from '../settings.ts';
+
+interface DeployFlags extends JobFlags, GridOptions {
+  readonly trusted?: boolean;
+  readonly anyPool?: true;
+  readonly tenant?: string;
+}
+
+const EXAMPLES = `
+Each named export that is an actor becomes a kind of entity. Deploying a name again adds a version, which keeps the entities' state.
+
+Examples:
+  corpgrid deploy ./tickets.js --name support --grid-models
+  corpgrid deployments call support ticket T-17 write '"The printer is on fire"'`;
+
+export function printDeployed(detail: DeploymentDetail, { json }: GridOptions): void {
+  if (json) return printJson(detail);
+  const restored = detail.versions.find(({ version }) => version === detail.version)?.copyOf;
+  print(`${detail.name} runs version ${detail.version}${restored === undefined ? '' : `, which restores version ${restored}`}`);
+  for (const { name, asks, tells } of detail.kinds) print(`  ${name}: ${[...asks, ...tells].join(', ')}`);
+  if (detail.trusted) note('it runs only on trusted devices; to change that, deploy it with --no-trusted');
+  if (detail.pools) note(`it runs only in the pools ${detail.pools.join(', ')}; to change that, deploy it with --pool or --any-pool`);
+  note(`to call an entity: ${CLI} deployments call ${detail.name} KIND ID MESSAGE [JSON]`);
+}
+
+async function deploy(module: string, flags: DeployFlags): Promise<void> {
+  const [{ jobOfFlags, namingFlags }, { deployModule }] = await Promise.all([
+    import('#sdk/client/run-flags/job-of-flags.ts'),
+    import('#sdk/deployments/deployment-handle.ts'),
+  ]);
+  const { written } = jobOfFlags(['node'], flags);
+  const { version: _version, run: _run, ...fields } = written as Omit<DeployOptions, 'module'> & { version: number; run: unknown };
+  const { trusted, anyPool = false } = flags;
+  const constraints = trusted !== undefined && { constraints: { ...fields.constraints, trusted } };
+  const options = {
+    ...fields,
+    ...constraints,
+    anyPool,
+    module,
+    ...(flags.tenant !== undefined && { tenant: flags.tenant }),
+    onWaiting: note,
+  };
+  printDeployed(await deployModule(clientOf(flags), options).catch((error: unknown) => Promise.reject(namingFlags(error))), flags);
+}
+
+export function deployCommand(program: Command): void {
+  const command = program
+    .command('deploy')
+    .argument('<module>', 'a JavaScript or TypeScript file that exports actors')
+    .description('run the entities of a module on the grid, with durable state and timers')
+    .addHelpText('after', EXAMPLES)
+    .requiredOption('--name <name>', 'the name of the deployment')
+    .optionsGroup('Environment (default: Node 24, and the installed versions of the packages that the module imports):')
+    .option('--npm <packages>', 'npm packages, a package.json or a package-lock.json; repeatable', repeated)
+    .option('--conda <packages>', 'conda packages, or an environment.yml; repeatable', repeated)
+    .option('--pip <packages>', 'Python packages, or a requirements.txt; repeatable', repeated)
+    .option('--image <reference>', 'a container image that has Node')
+    .option('--lock <file>', 'exactly the packages that `corpgrid environments lock` printed')
+    .option('--no-environment', 'use each machine’s own Node, without packages')
+    .option('--input <path...>', 'a read-only file or folder besides those that the module imports; repeatable')
+    .option('--env <name=value>', 'an environment variable; repeatable', repeated)
+    .optionsGroup('Workers:')
+    .option('--time <duration>', 'time limit of a turn, such as 90s or 10m (default: 60s)')
+    .option('--memory <size>', 'memory limit of a worker, such as 512M (default: 2G)')
+    .option('--cpus <n>', 'cores to reserve for a worker (default: 1)')
+    .option('--gpus <n>', 'GPUs to reserve for a worker')
+    .option('--max-parallel <n>', 'the most workers; a further one starts when messages wait (default: 4)')
+    .option('--pool <name>', 'run only on devices of this pool, also in later versions; repeatable', repeated)
+    .option('--any-pool', 'drop the pools of the earlier version')
+    .option('--trusted', 'run only on trusted devices, also in later versions')
+    .option('--no-trusted', 'drop --trusted of the earlier version')
+    .option('--priority <n>', 'from -100 to 100, among the jobs of your tenant (default: 0)')
+    .optionsGroup('Access (default: none):')
+    .option('--allow-host <host:port>', 'a host that it may reach through a proxy (default port: 443); repeatable', repeated)
+    .option('--grid-models', 'let it call the grid’s models at OPENAI_BASE_URL, charged to your tenant')
+    .option('--mount <name>', 'a folder that agents share, read-only at /data/NAME; repeatable', repeated)
+    .option('--secret <name>', 'a secret from `corpgrid secrets`, as the variable of that name; repeatable', repeated)
+    .optionsGroup('Options:')
+    .option('--tenant <name>', 'with an admin key: deploy for this tenant');
+  withGrid(command).action(deploy);
+}

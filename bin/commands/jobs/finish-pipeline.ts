@@ -1,0 +1,91 @@
+import path from 'node:path';
+
+import { CLI, shellWord } from '#bin/terminal/cli-name.ts';
+import { failureSummary } from '#bin/terminal/failure-summary.ts';
+import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
+import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
+import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
+import { fileNameOf, foldedName } from '#contract/jobs/results-layout.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { type FetchedResults } from '#sdk/client/results/fetch-results.ts';
+
+import { download } from './finish-run.ts';
+import { outlivesTerminal } from './hangup.ts';
+import { interruptible } from '../interruptible.ts';
+import { returnCommand } from './way-back.ts';
+
+export interface PipelineDelivery {
+  /** The job file, as it was typed. */
+  readonly file: string;
+  readonly out?: string | undefined;
+  readonly json?: boolean | undefined;
+  readonly wait: boolean;
+}
+
+/** The steps that no other step uses, each with the folder for its outputs: `out` for a single one, and else a folder of its name in it. */
+function lastSteps(steps: readonly JobSummary[], out: string): Map<string, string> {
+  const used = new Set(steps.flatMap((step) => stepsBefore(step, steps)));
+  const last = steps.filter((step) => !used.has(step));
+  const taken = new Set<string>();
+  return new Map(
+    last.map(({ id, name }) => {
+      let folder = fileNameOf(name);
+      for (let n = 2; taken.has(foldedName(folder)); n++) folder = `${fileNameOf(name)}-${n}`;
+      taken.add(foldedName(folder));
+      return [id, last.length === 1 ? out : path.join(out, folder)];
+    }),
+  );
+}
+
+/** Follows the jobs of a file to their ends, and downloads the outputs of the last ones if there is a folder. An interruption leaves them running. */
+export async function finishPipeline(client: GridClient, submitted: readonly JobSummary[], options: PipelineDelivery): Promise<void> {
+  const folders = lastSteps(submitted, options.out ?? 'results');
+  const commands = Array.from(folders, ([id, out]) => returnCommand(id, { out }));
+  const wayBack = `return with: ${commands.join('; ')}`;
+  const asJson = (jobs: readonly object[]): void => printJson(jobs.length === 1 ? jobs[0] : { jobs });
+  if (!options.wait && options.json === true) return asJson(submitted);
+  for (const { id, name } of submitted) (options.wait ? note : print)(`job ${id}: ${onOneLine(name)}`);
+  if (!options.wait) return commands.forEach((command) => print(`results: ${command}`));
+  if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, ${wayBack}`));
+  await interruptible(async (signal) => {
+    try {
+      const steps = await showPipelineProgress(client, submitted, signal);
+      const say = options.json === true ? note : print;
+      for (const line of await outcomeLines(client, steps, options)) say(line);
+      const results = new Map<string, FetchedResults>();
+      for (const step of steps) {
+        const out = folders.get(step.id);
+        if (out === undefined || step.counts.provisional + step.counts.sealed === 0) continue;
+        if (options.out === undefined) {
+          say(`results: ${returnCommand(step.id, { out })}`);
+          continue;
+        }
+        const fetched = await download(client, step, path.resolve(out), signal);
+        results.set(step.id, fetched);
+        for (const line of resultsLines(fetched)) say(line);
+      }
+      if (options.json === true) asJson(steps.map((step) => ({ ...step, results: results.get(step.id) })));
+      for (const step of steps) exitFor(step);
+    } catch (cause) {
+      if (signal.aborted) note(`the jobs stay on the grid; ${wayBack}\n\`${CLI} cancel ID\` ends a step and those after it`);
+      if (!(cause instanceof GridError) || cause.status < 500) throw cause;
+      throw new GridError(cause.code, cause.message, { fix: `the jobs stay on the grid; ${wayBack}`, cause });
+    }
+  });
+}
+
+/** Describes each step that failed by itself. The steps after it are only named, by their progress lines. */
+async function outcomeLines(client: GridClient, steps: readonly JobSummary[], { file, out }: PipelineDelivery): Promise<string[]> {
+  const lines: string[] = [];
+  for (const step of steps) {
+    if (step.state === 'done' && step.warning !== undefined) lines.push(onOneLine(`warning: ${step.name}: ${step.warning}`));
+    if (step.state === 'done' || blockerOf(step, steps) !== undefined) continue;
+    lines.push(...jobLines(step), ...(await failureSummary(client, step, { isStep: steps.length > 1 })).lines);
+  }
+  if (steps.length === 1 || steps.every(({ state }) => state === 'done')) return lines;
+  const again = `${CLI} submit ${shellWord(file)}${out === undefined ? '' : ` --out ${shellWord(out)}`} --cache`;
+  return [...lines, `after a fix, this runs only what is missing or has changed: ${again}`];
+}

@@ -1,0 +1,135 @@
+import type { Command } from 'commander';
+
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { printJob } from '#bin/terminal/job-summary.ts';
+import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+import { textAfterCount } from '#contract/jobs/text-after-count.ts';
+import type { WhyPending } from '#contract/jobs/why-pending.ts';
+import { GridError } from '#runtime/errors.ts';
+import { CONTROLLED, findDevice, findJob, newest } from '#sdk/client/find-one.ts';
+import { isOver } from '#sdk/client/follow-job.ts';
+import { durationText } from '#sdk/client/run-flags/units.ts';
+
+import { ignoreHangupUnderNohup } from './hangup.ts';
+import type { ResultsOptions } from './results-command.ts';
+import type { RetryOptions } from './retry-command.ts';
+import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
+
+export function withGrid(command: Command): Command {
+  return command
+    .option('--url <url>', 'URL of the grid, or comma-separated URLs of its coordinators (or CORPGRID_URL)')
+    .option('--key <key>', 'API key (or CORPGRID_KEY)')
+    .option('--pin <pin>', 'pin of the grid’s TLS certificate (or CORPGRID_PIN)')
+    .option('--json', 'print one JSON document')
+    .hook('preAction', ignoreHangupUnderNohup);
+}
+
+function printWhy({ shard, pending, text, reasons, eligible, devices }: WhyPending): void {
+  print(shard === null ? `${pending} shard${pending === 1 ? '' : 's'} pending: ${text}` : `shard ${shard}: ${text}`);
+  if (reasons.length === 0) return;
+  const rows = reasons.map((r) => [r.devices, r.reason, textAfterCount(r)]);
+  printTable(['DEVICES', 'REASON', 'DETAIL'], [...rows, [eligible, 'eligible', `of ${devices}`]]);
+}
+
+export function jobCommands(program: Command): void {
+  withGrid(
+    program
+      .command('jobs')
+      .argument('[id]', 'id, id prefix or name of a job (the newest with that name)')
+      .description('list jobs, or show one'),
+  )
+    .option('--limit <n>', 'maximum number of jobs to list', '50')
+    .option('--device <device>', 'list only the jobs of which this device ran a shard; an id or a name')
+    .option('--why', 'explain why the job’s shards are waiting, with device counts per reason')
+    .option('--shard <n>', 'with --why: explain only this shard')
+    .action(async (id: string | undefined, options: GridOptions & { limit: string; why?: boolean; shard?: string; device?: string }) => {
+      const client = clientOf(options);
+      if (options.why === true || options.shard !== undefined) {
+        if (id === undefined) throw new GridError('BAD_REQUEST', 'a job is required', { path: 'ID', fix: 'corpgrid jobs ID --why' });
+        const index = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, 1_000_000);
+        const found = await findJob(client, id, newest);
+        const [why, { warning }] = await Promise.all([client.why(found, index), client.job(found)]);
+        if (options.json) return printJson(why);
+        if (warning !== undefined) print(`warning: ${warning}`);
+        return printWhy(why);
+      }
+      if (id !== undefined)
+        return (await import('./show-job.ts')).showJob(client, await findJob(client, id, newest), options.json === true);
+      const device = options.device === undefined ? undefined : await findDevice(client, options.device);
+      const jobs = await client.jobs(parseWhole(options.limit, '--limit', 1, 1_000), device);
+      if (options.json) return printJson(jobs);
+      if (jobs.length === 0 && device !== undefined) return print(`no job has run on ${device}`);
+      if (jobs.length === 0) return print(`no jobs yet; try: ${CLI} run --no-workdir -- echo hello`);
+      printTable(
+        ['ID', 'NAME', 'STATE', 'ACCEPTED', 'SHARDS', 'QUORUM', 'SUBMITTED BY', 'DURATION', 'WHY'],
+        jobs.map((j) => [
+          j.id,
+          j.name,
+          jobStatus(j),
+          j.counts.sealed + j.counts.provisional,
+          isGrowing(j) ? `${j.shards}+` : j.shards,
+          j.quorum,
+          j.submittedBy,
+          durationText(Math.max(0, (j.finishedAt ?? Date.now()) - j.submittedAt) / 1_000),
+          isOver(j) ? null : jobStatusNote(j),
+        ]),
+      );
+    });
+
+  withGrid(
+    program
+      .command('results')
+      .argument('<id>', 'id or name of a job. A name selects the newest job; with --out and without --wait, the newest completed one')
+      .description('download the outputs and receipts of a job, or print them as `run` does'),
+  )
+    .option('--wait', 'follow the job until it has ended, and deliver as `run` does; Ctrl-C leaves it running')
+    .option('--out <dir>', 'folder to write to (default for output files: ./results); another job’s results there are replaced')
+    .option('--table <file.csv>', 'write each shard’s parameters, exit code, time and result fields as one table; - for stdout')
+    .option(
+      '--partial',
+      'for a failed or cancelled job, download the outputs that were already accepted; with only --table, also for a running job',
+    )
+    .action(async (id: string, options: ResultsOptions) => (await import('./results-command.ts')).fetchJobResults(id, options));
+
+  withGrid(program.command('retry').argument('<id>').description('run a job that failed or was cancelled again, as a new job'))
+    .option('--failed', 'run only the shards that have no result; the new job inherits the others')
+    .option('--update', 'use the present files of the working directory, the shared inputs and the shards')
+    .option('--workdir <dir>', 'with --update: the job’s working directory, if it is not this folder')
+    .option('--cpus <n>', 'cores to reserve for each shard')
+    .option('--memory <size>', 'another memory limit, such as 4G')
+    .option('--time <duration>', 'another time limit, such as 2h')
+    .option('--processes <n>', 'another limit of processes and threads')
+    .option('--scratch <size>', 'another limit of what a shard writes')
+    .option('--max-output <size>', 'another limit of a shard’s outputs')
+    .option('--out <dir>', 'download the results to this folder when it ends')
+    .option('--table <file.csv>', 'write the table of all shards when it ends; - for stdout')
+    .option('--no-wait', 'return as soon as the job is submitted')
+    .action(async (id: string, options: RetryOptions) => (await import('./retry-command.ts')).retryCommand(id, options));
+
+  for (const action of ['cancel', 'pause', 'resume'] as const) {
+    withGrid(program.command(action).argument('<id>').description(`${action} a job`)).action(async (id: string, options: GridOptions) => {
+      const client = clientOf(options);
+      const job = await client.control(await findJob(client, id, CONTROLLED[action], note), action);
+      if (options.json) printJson(job);
+      else printJob(job);
+    });
+  }
+
+  withGrid(
+    program
+      .command('delete')
+      .argument('<id...>')
+      .description('delete finished jobs with their outputs and receipts, also from devices; their transparency log entries remain'),
+  ).action(async (ids: string[], options: GridOptions) => {
+    const client = clientOf(options);
+    const deleted: unknown[] = [];
+    for (const given of ids) {
+      const id = await findJob(client, given);
+      deleted.push(await client.deleteJob(id));
+      if (!options.json) print(`deleted ${id}`);
+    }
+    if (options.json) printJson(deleted);
+    else if (process.stderr.isTTY) note(`\`${CLI} erasures\` shows which devices have erased their copies`);
+  });
+}

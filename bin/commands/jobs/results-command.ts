@@ -1,0 +1,48 @@
+import path from 'node:path';
+
+import { resultsLines } from '#bin/terminal/job-summary.ts';
+import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
+import { findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
+import { isOver } from '#sdk/client/follow-job.ts';
+import { notFinalError } from '#sdk/client/results/fetch-results.ts';
+
+import { deliver, download } from './finish-run.ts';
+import { interruptible } from '../interruptible.ts';
+import { checkWritable } from './run/destinations.ts';
+import { clientOf, type GridOptions } from '../settings.ts';
+import type { Destinations } from './way-back.ts';
+import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
+
+export interface ResultsOptions extends GridOptions, Destinations {
+  readonly wait?: boolean;
+  readonly partial?: boolean;
+}
+
+/** `corpgrid results`. With `--wait`, or without a place to write to, it delivers as `run` does. */
+export async function fetchJobResults(given: string, options: ResultsOptions): Promise<void> {
+  const { out, table, wait = false, partial = false } = options;
+  const client = clientOf(options);
+  if (wait || (out === undefined && table === undefined)) {
+    const job = await client.job(await findJob(client, given, newest));
+    if (!wait && !isOver(job)) throw notFinalError(job);
+    checkWritable(options, job.hasOutputs === true);
+    if (!isOver(job)) note(`following job ${job.id}; Ctrl-C leaves it running`);
+    await deliver(client, job, { ...options, cancels: false });
+    if (partial && process.exitCode === EXIT.failed) process.exitCode = EXIT.done;
+    return;
+  }
+  const completed = partial ? newestCutShort : newestDone;
+  const id = await findJob(client, given, out === undefined ? newest : (jobs) => completed(jobs) ?? newest(jobs), note);
+  if (table !== undefined) checkWritable(options, false);
+  await interruptible(async (signal) => {
+    const job = out === undefined ? await client.job(id) : undefined;
+    if (job !== undefined && !isOver(job) && !partial) throw notFinalError(job);
+    const files = out === undefined ? undefined : await download(client, { id }, path.resolve(out), signal, partial);
+    const written = table === undefined ? undefined : await writeTable(client, id, table, signal);
+    const lines = [...(files ? resultsLines(files) : []), ...(written ? tableLines(written) : [])];
+    if (options.json === true) printJson({ job: id, ...files, table: written });
+    else for (const line of lines) (table === TO_STDOUT ? note : print)(line);
+    const isIncomplete = job === undefined ? files?.missing !== undefined : job.state !== 'done';
+    if (isIncomplete && !partial) process.exitCode = EXIT.failed;
+  });
+}

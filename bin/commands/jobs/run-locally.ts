@@ -1,0 +1,219 @@
+import { createReadStream, existsSync } from 'node:fs';
+import { mkdir, mkdtemp, stat, writeFile } from 'node:fs/promises';
+import { hostname, tmpdir } from 'node:os';
+import path from 'node:path';
+
+import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
+import { hashFile } from '#agent/bundle/fetch-object.ts';
+import type { DriverResult, Environment, Layer, WorkerSeat } from '#agent/drivers/driver.ts';
+import { createDrivers } from '#agent/drivers/registry.ts';
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
+import { OutputPrinter } from '#bin/terminal/output-printer.ts';
+import { EXIT, note, printJson } from '#bin/terminal/print.ts';
+import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { RECORDS } from '#contract/jobs/results-layout.ts';
+import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
+import { TableRow } from '#contract/jobs/shard-table.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { extractFileSet } from '#runtime/files/extract-file-set.ts';
+import { describeFile } from '#runtime/files/file-set-disk.ts';
+import { realHost } from '#runtime/host.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
+import type { PackedJob } from '#sdk/client/pack-job.ts';
+import { saveResults } from '#sdk/client/results/save-results.ts';
+import { protectInputs } from '#sdk/client/results/used-results.ts';
+
+import { DEFAULT_OUT, type RunDelivery } from './finish-run.ts';
+import { installBubblewrap } from '../agent/install-bubblewrap.ts';
+import { interruptible } from '../interruptible.ts';
+import { withLocalAccess } from './run/local-access.ts';
+import { type EnvironmentPlace, withLocalEnvironment } from './run/local-environment.ts';
+import { type GridOptions, parseWhole } from '../settings.ts';
+import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
+
+export interface LocalRun extends RunDelivery {
+  /** As it was typed. */
+  readonly shard?: string | undefined;
+}
+
+/** One shard of a packed job. */
+interface Shard {
+  readonly index: number;
+  readonly row: TableRow | null;
+}
+
+/** Runs one shard of a packed job on this machine, in the sandbox that agents use, and delivers its result. Only an environment needs a grid. */
+export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOptions): Promise<void> {
+  const { out, table, json } = options;
+  const count = mapShardCount(job.spec);
+  const index = parseWhole(options.shard ?? '0', '--shard', 0, count - 1);
+  const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-local-'));
+  try {
+    await interruptible(async (signal) => {
+      const shard = { index, row: await rowAt(job, index) };
+      const label = inputLabel(shardInputOf(job.spec, index, shard.row));
+      const place = { folder, outputPath: path.join(folder, 'output'), failedPath: path.join(folder, 'failed'), signal, grid };
+      const result = await withLocalEnvironment(job, place, (environment) => {
+        note(`running shard ${index} of ${count}${label === '' ? '' : ` (${label})`} on this machine`);
+        return runShard(job, shard, { ...place, environment });
+      });
+      signal.throwIfAborted();
+      const file = result.ok ? place.outputPath : place.failedPath;
+      const made = existsSync(file) ? { sha256: await hashFile(file), size: (await stat(file)).size } : null;
+      const report = reportOf(job, shard, result, made);
+      const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(file));
+      const prints = job.spec.outputs === undefined && json !== true;
+      if (prints && table !== TO_STDOUT) await new OutputPrinter(open, signal).print([report]);
+      if (made !== null && (!prints || out !== undefined)) {
+        const target = targetOf(options);
+        await protectInputs(job.locations, [job.id]);
+        const { files, failedFiles } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
+        if (failedFiles !== undefined) note(`the files that it left are in ${failedFiles.first}`);
+        else
+          note(
+            `${job.spec.outputs === undefined ? 'the output is' : `${files} output files are`} in ${target}; a local run has no receipts`,
+          );
+      }
+      if (table !== undefined) for (const line of tableLines(await writeLocalTable(report, place.outputPath, table, signal))) note(line);
+      if (!result.ok) note(`shard ${index} failed: ${result.reason}`);
+      if (json === true) printJson(report);
+      if (!result.ok) process.exitCode = EXIT.failed;
+    });
+  } finally {
+    await removeTree(folder);
+  }
+}
+
+/** A shard that is run again must not replace the results of its job. */
+function targetOf({ out, shard }: LocalRun): string {
+  const hasJob = [RECORDS.receipts, RECORDS.partial].some((name) => existsSync(path.join(DEFAULT_OUT, name)));
+  return path.resolve(out ?? (shard !== undefined && hasJob ? path.join(DEFAULT_OUT, 'local') : DEFAULT_OUT));
+}
+
+function bytesOf({ objects }: PackedJob, { sha256 }: ObjectRef): AsyncIterable<Uint8Array> {
+  const object = objects.find(({ ref }) => ref.sha256 === sha256);
+  if (object === undefined) throw new Error(`the packed job lacks its object ${sha256}`);
+  return object.open();
+}
+
+async function rowAt(job: PackedJob, index: number): Promise<TableRow | null> {
+  const { shards } = job.spec;
+  if (!('table' in shards)) return null;
+  const parts: Uint8Array[] = [];
+  let line = 0;
+  for await (const chunk of bytesOf(job, shards.table.object)) {
+    for (let start = 0; start < chunk.length && line <= index;) {
+      const end = chunk.indexOf(0x0a, start);
+      if (line === index) parts.push(Buffer.from(chunk.subarray(start, end < 0 ? undefined : end)));
+      if (end < 0) break;
+      [start, line] = [end + 1, line + 1];
+    }
+    if (line > index) break;
+  }
+  return TableRow.parse(JSON.parse(Buffer.concat(parts).toString('utf8')));
+}
+
+async function* rowData(job: PackedJob, row: TableRow | null): AsyncGenerator<Uint8Array> {
+  const { shards } = job.spec;
+  const pack = row?.data && 'table' in shards ? shards.table.packs[row.data.pack] : undefined;
+  if (row?.data === undefined || pack === undefined) return;
+  const { offset, size } = row.data;
+  let at = 0;
+  for await (const chunk of bytesOf(job, pack)) {
+    yield chunk.subarray(Math.max(0, offset - at), offset + size - at);
+    at += chunk.length;
+    if (at >= offset + size) return;
+  }
+}
+
+async function layersOf(job: PackedJob, row: TableRow | null, folder: string): Promise<Layer[]> {
+  const { bundles = [], shards } = job.spec;
+  const layers: Layer[] = [];
+  for (const [n, { object, readOnly = false }] of bundles.entries()) {
+    const target = path.join(folder, `bundle-${n}`);
+    await mkdir(target);
+    layers.push({ folder: target, entries: await extractFileSet(bytesOf(job, object), target), readOnly, isOwn: false });
+  }
+  if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return layers;
+  const own = path.join(folder, 'files');
+  if (row.extract === true) {
+    await mkdir(own);
+    return [...layers, { folder: own, entries: await extractFileSet(rowData(job, row), own), readOnly: false, isOwn: true }];
+  }
+  const file = path.join(own, row.path);
+  await mkdir(path.dirname(file), { recursive: true });
+  await writeFile(file, rowData(job, row), { mode: row.executable === true ? 0o755 : 0o644 });
+  return [...layers, { folder: own, entries: [await describeFile(file, row.path)], readOnly: false, isOwn: true }];
+}
+
+interface LocalPlace extends EnvironmentPlace {
+  readonly outputPath: string;
+  readonly failedPath: string;
+  readonly environment: Environment | undefined;
+}
+
+async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace): Promise<DriverResult> {
+  const { folder, outputPath, failedPath, environment, signal, grid } = place;
+  const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
+  const { sandbox, problem } = await findSandbox({ installBubblewrap });
+  const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder }).find(
+    ({ kind }) => kind === 'process',
+  );
+  const fingerprint = await driver?.fingerprint();
+  if (driver === undefined || fingerprint?.state !== 'healthy') {
+    const reason = problem?.reason ?? (fingerprint?.state === 'healthy' ? undefined : fingerprint?.reason);
+    throw new GridError('BAD_CONFIGURATION', `this machine has no sandbox for commands: ${reason}`, {
+      path: '--local',
+      fix: problem?.fix ?? 'run the command on the grid instead',
+    });
+  }
+  const seat: WorkerSeat = { worker: null };
+  try {
+    const layers = await layersOf(job, row, folder);
+    const inputPath = path.join(folder, 'input');
+    const shared = job.spec.stdin && bytesOf(job, job.spec.stdin);
+    await writeFile(inputPath, row?.text ?? shared ?? (layers.some(({ isOwn }) => isOwn) ? '' : rowData(job, row)));
+    const order = { ...shardCommandOf(job.spec, index, row), okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
+    const worker = job.spec.worker && { ...job.spec.worker, index, values: Object.fromEntries(parametersOf(job.spec, index, row)), seat };
+    return await driver.run({
+      modulePath: '',
+      args: [],
+      inputPath,
+      outputPath,
+      limits,
+      process: withLocalAccess(
+        { ...preparedProcessOf(order, layers, { outputPath, failedPath, limits }), environment, worker },
+        job.spec,
+        grid,
+      ),
+      log: (stream, bytes) =>
+        void (stream === 'stderr' || (outputs ?? worker) !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
+      signal,
+    });
+  } finally {
+    await seat.worker?.close();
+    await driver.close?.();
+  }
+}
+
+function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, made: ObjectRef | null): ShardReport {
+  const outputPatterns = shardCommandOf(spec, index, row).outputs;
+  return {
+    shard: index,
+    state: result.ok ? 'provisional' : 'failed',
+    input: shardInputOf(spec, index, row),
+    device: null,
+    deviceName: hostname(),
+    exitCode: result.exitCode ?? null,
+    seconds: result.seconds ?? null,
+    peakMemoryBytes: result.peakMemoryBytes ?? null,
+    progress: null,
+    reason: result.ok ? null : result.reason,
+    output: result.ok ? made : null,
+    ...(!result.ok && made && { failedOutput: made }),
+    ...(outputPatterns && { outputPatterns }),
+  };
+}

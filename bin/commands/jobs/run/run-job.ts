@@ -1,0 +1,83 @@
+import { randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
+
+import { finishRun } from '#bin/commands/jobs/finish-run.ts';
+import { clientOf } from '#bin/commands/settings.ts';
+import { showPacking, showSubmission } from '#bin/commands/jobs/submit-packed.ts';
+import { note, printJson } from '#bin/terminal/print.ts';
+import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
+import { GridError } from '#runtime/errors.ts';
+import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
+import { listed } from '#sdk/client/pack/amounts.ts';
+import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
+import { badFlag } from '#sdk/client/run-flags/units.ts';
+
+import { findSources } from './find-sources.ts';
+import { checkWritable, writtenPaths } from './destinations.ts';
+import { localCommand } from './local-command.ts';
+import type { RunOptions } from './run-options.ts';
+import { standardInput, warnOfUnreadInput } from './standard-input.ts';
+
+const USAGE = "put the options first, then --, then the command: corpgrid run --each 'in/*.txt' -- wc -l {file}";
+
+/** `corpgrid run`. `operands` are all words that are not options; `typed` are all words as they were typed. */
+export async function runJob(operands: readonly string[], typed: readonly string[], options: RunOptions): Promise<void> {
+  const command = commandOf(operands, typed, options);
+  const { written, job } = jobOfFlags(command, { ...options, ...(options.from && { from: await findSources(options) }) });
+  const json = options.json === true;
+  if (options.print === true) {
+    const { stringify } = await import('yaml');
+    return json ? printJson(written) : void process.stdout.write(stringify(written, { lineWidth: 0 }));
+  }
+  const wait = options.wait !== false;
+  if (options.local === true && !wait) throw badFlag('--no-wait', 'cannot be combined with --local', 'leave one of the two out');
+  if (options.local !== true && options.shard !== undefined) throw badFlag('--shard', 'it selects the shard of a local run', 'add --local');
+  if (wait) checkWritable(options, options.output !== undefined);
+  noteExpansion(options.each ?? [], typed);
+  warnOfUnreadInput(options);
+  const pack = (): Promise<readonly [PackedJob]> =>
+    showPacking(
+      async (onProgress) =>
+        [await packJob(job, '.', randomUUID(), { outFolders: writtenPaths(options), fromFlags: true, standardInput, onProgress })] as const,
+    );
+  try {
+    if (options.local === true) {
+      const { runLocally } = await import('#bin/commands/jobs/run-locally.ts');
+      const [packed] = await pack();
+      return await runLocally(packed, { out: options.out, table: options.table, json, shard: options.shard }, options).finally(() =>
+        packed.close(),
+      );
+    }
+    const client = clientOf(options);
+    for (const submitted of await showSubmission(client, await pack()))
+      await finishRun(client, submitted, {
+        out: options.out,
+        table: options.table,
+        json,
+        wait,
+        localCommand: (shard) => localCommand(typed, shard),
+      });
+  } catch (error) {
+    throw namingFlags(error);
+  }
+}
+
+/** The command must follow `--`. Otherwise its options could be taken for those of `run` without an error. */
+function commandOf(operands: readonly string[], typed: readonly string[], { image }: RunOptions): readonly string[] {
+  const command = typed.includes('--') ? typed.slice(typed.indexOf('--') + 1) : [];
+  if (image !== undefined && operands.length === 0) return [IMAGE_ENTRYPOINT];
+  if (command.length === 0) throw new GridError('BAD_REQUEST', 'there is no command after --', { fix: USAGE });
+  const stray = operands.slice(0, -command.length);
+  if (stray.length === 0) return command;
+  throw new GridError('BAD_REQUEST', `unexpected before --: ${listed(stray)}`, {
+    fix: "put quotes around patterns and values with spaces, as in --output '*.png', so that your shell leaves them alone",
+  });
+}
+
+function noteExpansion(each: readonly string[], typed: readonly string[]): void {
+  const flags = typed.slice(0, typed.indexOf('--')).filter((word) => word === '--each' || word.startsWith('--each=')).length;
+  if (each.length <= flags || !each.every((name) => existsSync(name))) return;
+  note(
+    `note: --each got ${each.length} names, probably from your shell. That works; a quoted pattern, as in --each 'in/*', has no length limit`,
+  );
+}

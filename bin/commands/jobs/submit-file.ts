@@ -1,0 +1,67 @@
+import { randomUUID } from 'node:crypto';
+import path from 'node:path';
+
+import { printOutcome } from '#bin/terminal/job-outcome.ts';
+import { showJobProgress } from '#bin/terminal/job-progress.ts';
+import { exitFor, printJob } from '#bin/terminal/job-summary.ts';
+import { note, printJson } from '#bin/terminal/print.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
+
+import { finishPipeline } from './finish-pipeline.ts';
+import { checkWritable, writtenPaths } from './run/destinations.ts';
+import { standardInput } from './run/standard-input.ts';
+import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
+import { showPacking, showSubmission } from './submit-packed.ts';
+
+export interface SubmitOptions extends GridOptions {
+  readonly name?: string;
+  readonly quorum?: string;
+  readonly root?: string;
+  readonly cache?: boolean;
+  readonly out?: string;
+  readonly wait: boolean;
+}
+
+/** `corpgrid submit`. */
+export async function submitFile(file: string, options: SubmitOptions): Promise<void> {
+  const { name, quorum, root, cache, out } = options;
+  const client = clientOf(options);
+  const overrides = {
+    ...(name !== undefined && { name }),
+    ...(quorum !== undefined && { quorum: parseWhole(quorum, '--quorum', 1, 9) }),
+    ...(root !== undefined && { root: path.resolve(root) }),
+    ...(cache === true && { cache }),
+  };
+  if (out !== undefined && options.wait) checkWritable({ out }, true);
+  const outFolders = [path.resolve(path.dirname(file), 'results'), path.resolve('results'), ...writtenPaths({ out })];
+  const jobs = await showPacking((onProgress) => packJobs(file, randomUUID, overrides, { outFolders, standardInput, onProgress }));
+  const isPipeline = jobs.length > 1 && jobs.some(({ spec }) => spec.from !== undefined);
+  const submitted = await showSubmission(client, jobs).catch(async (error: unknown) => {
+    if (isPipeline && error instanceof GridError && error.status < 500) await withdraw(client, jobs);
+    throw error;
+  });
+  if (isPipeline || out !== undefined) return finishPipeline(client, submitted, { ...options, file });
+  const summaries: JobSummary[] = [];
+  for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);
+  if (options.json) printJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
+  else {
+    for (const summary of summaries) {
+      // The results of a sequence of jobs are those of its last job.
+      if (summary.state === 'done' && summary !== summaries.at(-1)) printJob(summary);
+      else await printOutcome(client, summary);
+    }
+  }
+  for (const summary of summaries) exitFor(summary);
+}
+
+/** The grid has refused a step, so the steps that it accepted before are of no use. One that has failed stays, because it has the reason. */
+async function withdraw(client: GridClient, jobs: readonly PackedJob[]): Promise<void> {
+  for (const { id } of jobs.toReversed()) {
+    const job = await client.control(id, 'cancel').catch(() => client.job(id).catch(() => null));
+    if (job === null || job.state === 'failed') continue;
+    await client.deleteJob(id).catch(() => note(`the step ${job.name} was submitted as job ${id}, and is ${job.state}`));
+  }
+}

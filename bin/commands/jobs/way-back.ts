@@ -1,0 +1,66 @@
+import { CLI, shellWord } from '#bin/terminal/cli-name.ts';
+import { note } from '#bin/terminal/print.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
+import { GridError } from '#runtime/errors.ts';
+import { isOver } from '#sdk/client/follow-job.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+
+import { outlivesTerminal } from './hangup.ts';
+import { interruptible } from '../interruptible.ts';
+
+/** What becomes of a job when the command that follows it ends early, and how the user returns to it. */
+
+export interface Destinations {
+  /** The folder that the user named. Without one, declared outputs go to `./results`, and standard output is only printed. */
+  readonly out?: string | undefined;
+  /** The CSV file for the job's table; `-` is stdout. */
+  readonly table?: string | undefined;
+}
+
+/** The command that follows a job again and delivers to the same places. */
+export function returnCommand(id: string, { out, table }: Destinations): string {
+  const flags = Object.entries({ out, table }).map(([name, value]) => (value === undefined ? '' : ` --${name} ${shellWord(value)}`));
+  return `${CLI} results ${id} --wait${flags.join('')}`;
+}
+
+export interface Following extends Destinations {
+  /** Whether Ctrl-C and SIGTERM cancel the job. A hangup and a lost connection never do. */
+  readonly cancels: boolean;
+}
+
+/** Runs `work`, which follows a job and delivers its results. If it is interrupted or loses the grid, this says how to return. */
+export async function whileFollowing(
+  client: GridClient,
+  job: JobSummary,
+  options: Following,
+  work: (signal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  const command = returnCommand(job.id, options);
+  // A terminal that has closed cannot show it any more.
+  if (options.cancels && process.stderr.isTTY) note(`Ctrl-C cancels it. After a lost connection, return with: ${command}`);
+  if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, return with: ${command}`));
+  await interruptible(async (signal) => {
+    try {
+      await work(signal);
+    } catch (cause) {
+      if (signal.aborted) {
+        const isHangup = Refusal.is(signal.reason) && signal.reason.code === 'SIGHUP';
+        note(
+          options.cancels && !isHangup ? await cancel(client, job, command) : `job ${job.id} stays on the grid; return with: ${command}`,
+        );
+      }
+      if (!(cause instanceof GridError) || cause.status < 500) throw cause;
+      throw new GridError(cause.code, cause.message, { fix: `the job stays on the grid; return with: ${command}`, cause });
+    }
+  });
+}
+
+/** Returns the line that says what became of the job. */
+async function cancel(client: GridClient, { id }: JobSummary, command: string): Promise<string> {
+  const job = await client.control(id, 'cancel').catch(() => client.job(id).catch(() => null));
+  if (job === null) return `the grid does not answer, so job ${id} was not cancelled; run \`${CLI} cancel ${id}\` when it is back`;
+  if (!isOver(job)) return `job ${id} continues; return with: ${command}`;
+  if (job.state === 'done') return `job ${id} is done; get its results with: ${command}`;
+  return `job ${id} is ${job.state}; \`${CLI} retry ${id} --failed\` runs the remaining shards`;
+}

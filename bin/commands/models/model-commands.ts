@@ -1,0 +1,127 @@
+import type { Command } from 'commander';
+
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { modelSize } from '#bin/terminal/model-size.ts';
+import { print, printJson, printTable } from '#bin/terminal/print.ts';
+import { kindOf } from '#contract/inference/model-kind.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
+import { MAX_STAGES } from '#contract/inference/split-plan.ts';
+
+import { withGrid } from '../jobs/job-commands.ts';
+import { arrivalsOf, untilLoaded } from './load-model.ts';
+import { modelSettingsCommand, settingsText } from './model-settings.ts';
+import { pullCommand } from './pull/pull-command.ts';
+import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
+import { printSplit } from './split-plan.ts';
+
+interface LoadOptions extends GridOptions {
+  readonly device?: string;
+  readonly split?: string;
+  readonly wait?: boolean;
+}
+
+export function modelCommands(program: Command): void {
+  const models = program.command('models').description('manage the models of the grid');
+  withGrid(
+    models.command('list', { isDefault: true }).description('list models, their memory requirements and the devices they fit on'),
+  ).action(list);
+
+  pullCommand(models, printModels);
+  modelSettingsCommand(models);
+
+  withGrid(models.command('load').argument('<name>').description('load a model now instead of on its first request'))
+    .option('--device <id>', 'load it on this device, even if it is loaded elsewhere (default: the best device)')
+    .option('--split <devices>', 'split it over this many devices until it is unloaded, even if it fits one')
+    .option('--wait', 'show progress until the model is ready (default on a terminal, and with --split)')
+    .option('--no-wait', 'return as soon as the load has started')
+    .action(async (name: string, options: LoadOptions) => act(name, 'load', options));
+
+  withGrid(models.command('unload').argument('<name>').description('unload a model to free its memory; the next request loads it again'))
+    .option('--device <id>', 'unload it only from this device (default: all devices)')
+    .action(async (name: string, options: LoadOptions) => act(name, 'unload', options));
+
+  withGrid(models.command('rm').argument('<name>').description('unload a model and delete the grid’s copy of its file')).action(
+    async (name: string, options: GridOptions) => {
+      const removed = await clientOf(options).deleteModel(name);
+      const { offeredBy = [] } = removed;
+      if (options.json) printJson(removed);
+      else if (offeredBy.length > 0)
+        print(`the grid’s copy of ${name} is deleted; it is still served from the agents’ own files: ${offeredBy.join(', ')}`);
+      else print(`${name} is deleted and takes no more requests; devices keep their copies of the file until they need the space`);
+    },
+  );
+}
+
+async function list(options: GridOptions): Promise<void> {
+  const models = await clientOf(options).models();
+  if (options.json) return printJson(models);
+  if (models.length === 0)
+    return print(`no models yet; add one with \`${CLI} models pull SOURCE\`, or start an agent with --models FILE.gguf`);
+  printModels(models);
+}
+
+function printModels(models: readonly ModelReport[]): void {
+  const hasSettings = models.some((m) => settingsText(m) !== '');
+  // An older coordinator reports neither a speed nor a queue.
+  const hasLoad = models.some(({ speed, queued }: Partial<ModelReport>) => (speed?.samples ?? 0) + (queued ?? 0) > 0);
+  printTable(
+    [
+      'MODEL',
+      'KIND',
+      'FILE',
+      'NEEDS',
+      'CONTEXT',
+      'READY',
+      'FITS ON',
+      ...(hasSettings ? ['SETTINGS'] : []),
+      ...(hasLoad ? ['TOKENS/S', 'FIRST TOKEN', 'QUEUED'] : []),
+    ],
+    models.map((m) => [
+      m.name,
+      m.facts &&
+        `${kindOf(m.facts)} (${m.facts.architecture}${m.adapter === null ? '' : ' + adapter'}${m.projector ? ' + projector' : ''})`,
+      // A model of an upstream has no file.
+      m.size === 0 ? null : modelSize(m.size + (m.adapter?.size ?? 0) + (m.projector?.size ?? 0)),
+      needsOf(m),
+      contextOf(m),
+      [`${m.replicas.filter((r) => r.state === 'ready').length} of ${m.replicas.length}`, ...arrivalsOf(m.replicas)].join(', '),
+      m.stored
+        ? fitsOn(m) || (m.split?.stages ? `${m.split.stages.length} devices together` : 'no connected device')
+        : 'devices that offer it',
+      ...(hasSettings ? [settingsText(m) || null] : []),
+      ...(hasLoad ? loadOf(m) : []),
+    ]),
+  );
+  // The table has already said that a model without a plan fits nowhere.
+  for (const model of models) if (model.split?.stages !== null || model.settings.split !== undefined) printSplit(model);
+}
+
+function loadOf({ speed: { tokensPerSecond, firstTokenMs }, queued }: ModelReport): (string | number | null)[] {
+  return [tokensPerSecond?.toFixed(1) ?? null, firstTokenMs === null ? null : `${Math.round(firstTokenMs)} ms`, queued];
+}
+
+/** From one sequence to the usual number of them. */
+function needsOf({ needsBytes, minBytes }: ModelReport): string | null {
+  if (needsBytes === null) return null;
+  return [...new Set([modelSize(minBytes ?? needsBytes), modelSize(needsBytes)])].join(' to ');
+}
+
+function fitsOn({ fitsOn: devices, fitsGpusOf }: ModelReport): string {
+  return devices.map((name) => (fitsGpusOf.includes(name) ? `${name} (GPU)` : name)).join(', ');
+}
+
+function contextOf({ contextSize, facts }: ModelReport): string {
+  const trained = facts?.contextLength ?? contextSize;
+  return trained > contextSize ? `${contextSize} of ${trained}` : String(contextSize);
+}
+
+async function act(name: string, action: 'load' | 'unload', options: LoadOptions): Promise<void> {
+  const split = options.split === undefined ? undefined : parseWhole(options.split, '--split', 1, MAX_STAGES);
+  const client = clientOf(options);
+  const started = await client.modelAction(name, action, { device: options.device, split });
+  // Existing scripts rely on a load that returns at once.
+  const waits = action === 'load' && (options.wait ?? (split !== undefined || process.stderr.isTTY));
+  const model = waits ? await untilLoaded(client, started.name, options.device) : started;
+  if (options.json) printJson(model);
+  else printModels([model]);
+}

@@ -1,0 +1,105 @@
+import type { Command } from 'commander';
+
+import { printJson, printTable } from '#bin/terminal/print.ts';
+import { DEFAULT_SETTINGS, type SamplingDefaults } from '#contract/inference/model-settings.ts';
+import { ConfigureModel, type ModelReport } from '#contract/inference/models.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import { withGrid } from '../jobs/job-commands.ts';
+import { parseNames } from '../name-lists.ts';
+import { clientOf, type GridOptions } from '../settings.ts';
+
+type SamplingKey = keyof SamplingDefaults;
+
+type SetOptions = GridOptions & {
+  readonly [Key in SamplingKey | 'context' | 'sequences' | 'kvCache' | 'alias' | 'keepLoaded' | 'trustedOnly' | 'sites' | 'pools']?: string;
+};
+
+const SAMPLING_FLAGS: Readonly<Record<SamplingKey, string>> = {
+  temperature: '--temperature',
+  topP: '--top-p',
+  topK: '--top-k',
+  minP: '--min-p',
+  frequencyPenalty: '--frequency-penalty',
+  presencePenalty: '--presence-penalty',
+  repetitionPenalty: '--repetition-penalty',
+};
+const SAMPLING_KEYS = Object.keys(SAMPLING_FLAGS) as SamplingKey[];
+
+/** The flag of each field of the request, and what it takes. */
+const FLAGS: Readonly<Record<string, readonly [flag: string, takes: string]>> = {
+  contextSize: ['--context', 'a number of tokens from 64 to 1048576, or auto'],
+  sequences: ['--sequences', 'a number from 1 to 64, or auto'],
+  kvCache: ['--kv-cache', 'f16, q8_0 or q4_0'],
+  aliases: ['--alias', 'up to 32 model names separated by commas, or none'],
+  keepLoaded: ['--keep-loaded', 'on or off'],
+  trustedOnly: ['--trusted-only', 'on or off'],
+  sites: ['--sites', 'up to 64 site names separated by commas, or any'],
+  pools: ['--pools', 'names from `corpgrid pools` separated by commas, or any'],
+};
+
+export function modelSettingsCommand(models: Command): void {
+  const set = withGrid(models.command('set').argument('<name>'))
+    .description('change the settings of a model; without options, show them')
+    .option('--context <tokens>', 'context size for prompt and completion together, or auto to choose one that fits the connected devices')
+    .option('--sequences <n>', 'parallel sequences per replica, or auto for the agent’s number or as many as fit')
+    .option('--kv-cache <type>', 'KV cache type: f16, q8_0 or q4_0')
+    .option('--alias <names>', 'further names for requests, separated by commas, or none; replaces the current aliases')
+    .option('--keep-loaded <on|off>', 'keep one replica loaded while the model is idle')
+    .option('--trusted-only <on|off>', 'run the model, whole or split, only on trusted devices')
+    .option('--sites <names>', 'run the model only on devices of these sites, separated by commas, or any')
+    .option('--pools <names>', 'run the model only on devices of these pools, separated by commas, or any');
+  for (const flag of Object.values(SAMPLING_FLAGS)) set.option(`${flag} <number>`, 'default for requests that leave it out, or none');
+  set.action(async (name: string, options: SetOptions) => {
+    const change = changeOf(options);
+    const client = clientOf(options);
+    const model = await (Object.keys(change).length === 0 ? client.model(name) : client.configureModel(name, change));
+    if (options.json) printJson(model);
+    else
+      printTable(
+        ['MODEL', 'CONTEXT', 'SETTINGS'],
+        [[model.name, model.contextSize?.toString() ?? null, settingsText(model) || 'defaults']],
+      );
+  });
+}
+
+/** The settings that differ from the defaults, as the flags that set them. */
+export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<ModelReport, 'settings'>>): string {
+  const { sequences, kvCache, sampling, aliases, keepLoaded, trustedOnly, sites, pools } = settings;
+  return [
+    ...(sequences === null ? [] : [`--sequences ${sequences}`]),
+    ...(kvCache === DEFAULT_SETTINGS.kvCache ? [] : [`--kv-cache ${kvCache}`]),
+    ...SAMPLING_KEYS.flatMap((key) => (sampling[key] === undefined ? [] : [`${SAMPLING_FLAGS[key]} ${sampling[key]}`])),
+    ...(aliases.length === 0 ? [] : [`--alias ${aliases.join(',')}`]),
+    ...(keepLoaded ? ['--keep-loaded on'] : []),
+    ...(trustedOnly === true ? ['--trusted-only on'] : []),
+    ...(sites === undefined ? [] : [`--sites ${sites.join(',')}`]),
+    ...(pools === undefined ? [] : [`--pools ${pools.join(',')}`]),
+  ].join(' ');
+}
+
+/** @throws GridError BAD_CONFIGURATION, naming the flag */
+export function changeOf(options: Omit<SetOptions, keyof GridOptions>): ConfigureModel {
+  const { context, sequences, kvCache, alias, keepLoaded, trustedOnly, sites, pools } = options;
+  const switchOf = (text: string): boolean | string => text === 'on' || (text === 'off' ? false : text);
+  const numberOr = <T>(text: string, word: string, meaning: T): number | T =>
+    text === word ? meaning : text.trim() === '' ? Number.NaN : Number(text);
+  const sampling = SAMPLING_KEYS.flatMap((key) =>
+    options[key] === undefined ? [] : [[key, numberOr(options[key], 'none', null)] as const],
+  );
+  const parsed = ConfigureModel.safeParse({
+    ...(context !== undefined && { contextSize: numberOr(context, 'auto', 'auto') }),
+    ...(sequences !== undefined && { sequences: numberOr(sequences, 'auto', null) }),
+    ...(kvCache !== undefined && { kvCache }),
+    ...(sampling.length > 0 && { sampling: Object.fromEntries(sampling) }),
+    ...(alias !== undefined && { aliases: alias === 'none' ? [] : alias.split(',') }),
+    ...(keepLoaded !== undefined && { keepLoaded: switchOf(keepLoaded) }),
+    ...(trustedOnly !== undefined && { trustedOnly: switchOf(trustedOnly) }),
+    ...(sites !== undefined && { sites: sites === 'any' ? [] : sites.split(',') }),
+    ...(pools !== undefined && { pools: parseNames(pools, 'any', 'none') }),
+  });
+  if (parsed.success) return parsed.data;
+  const { path: [field, key] = [], message = '' } = parsed.error.issues[0] ?? {};
+  const [flag, takes] = FLAGS[String(field)] ?? [SAMPLING_FLAGS[key as SamplingKey], 'a number in its range, or none'];
+  throw new GridError('BAD_CONFIGURATION', `invalid value for ${flag}: ${message}`, { path: flag, fix: `give ${takes}` });
+}

@@ -1,0 +1,125 @@
+import type { Command } from 'commander';
+
+import { print, printJson } from '#bin/terminal/print.ts';
+import { AdapterScale } from '#contract/inference/adapted-model.ts';
+import type { ModelReport, PullModel } from '#contract/inference/models.ts';
+import { Quantization } from '#contract/inference/quantization.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+
+import { withGrid } from '../../jobs/job-commands.ts';
+import { clientOf, type GridOptions, parseWhole } from '../../settings.ts';
+import { followPull } from './follow-pull.ts';
+import { printPreview } from './pull-preview.ts';
+
+interface PullOptions extends GridOptions {
+  readonly name?: string;
+  readonly sha256?: string;
+  readonly base?: string;
+  readonly scale?: number;
+  readonly context?: string;
+  readonly projector?: string | false;
+  readonly quantize?: Quantization;
+  readonly dryRun?: boolean;
+}
+
+const REMOTE = /^(hf|https?):/i;
+const SOURCES =
+  'hf:OWNER/REPOSITORY[:QUANT][@REVISION], hf:OWNER/REPOSITORY/FILE.gguf[@REVISION], an http(s) address, a GGUF file or a safetensors folder';
+
+export function pullCommand(models: Command, printModels: (models: readonly ModelReport[]) => void): void {
+  withGrid(models.command('pull').argument('<source>', SOURCES))
+    .description('add a model to the grid; devices download it from there')
+    .option('--name <name>', 'model name used in requests (default: the name of the repository, file or folder)')
+    .option('--quantize <type>', `store the weights as ${Quantization.options.join(', ')}, with llama.cpp’s quantizer`, parseQuantization)
+    .option('--sha256 <hex>', 'expected SHA-256 of the file; for a multi-part or converted model, of the resulting file')
+    .option('--context <tokens>', 'context size for prompt and completion together (default: up to 65536, as fits the connected devices)')
+    .option('--base <model>', 'add the file as a LoRA adapter for this base model')
+    .option('--scale <number>', 'scale of the adapter (default: 1)', parseScale)
+    .option('--projector <source>', 'the projector (mmproj) file with which the model reads images: a file, an address or an hf: path')
+    .option('--no-projector', 'do not download the projector that an hf:OWNER/REPOSITORY has for the model')
+    .option('--dry-run', 'read only the header of a remote model, and show its size and the devices that it would fit')
+    .action(async (source: string, options: PullOptions) => {
+      if (options.dryRun) return preview(source, options);
+      const model = await pull(source, options);
+      if (options.json) printJson(model);
+      else printModels([model]);
+    });
+
+  withGrid(models.command('cancel').argument('<name>'))
+    .description('cancel the running pull of a model and delete its partial files')
+    .action(cancel);
+}
+
+async function preview(source: string, options: PullOptions): Promise<void> {
+  if (!REMOTE.test(source) || options.base !== undefined || typeof options.projector === 'string') {
+    throw new GridError('BAD_CONFIGURATION', 'a dry run reads one remote model: no local file, adapter or separate projector', {
+      path: '--dry-run',
+      fix: 'give an hf: source or an http(s) address, without --base and --projector',
+    });
+  }
+  const found = await clientOf(options).previewModel({
+    source,
+    contextSize: contextOf(options),
+    withProjector: options.projector !== false,
+    quantize: options.quantize,
+  });
+  const named = { ...found, name: options.name ?? found.name };
+  if (options.json) printJson(named);
+  else printPreview(named);
+}
+
+async function cancel(name: string, options: GridOptions): Promise<void> {
+  const client = clientOf(options);
+  const running = (await client.pulls()).filter(({ state }) => state === 'downloading' || state === 'checking');
+  const found = running.find((one) => one.name === name);
+  if (found === undefined) {
+    const fix = running.length === 0 ? {} : { fix: `give one of: ${running.map((one) => one.name).join(', ')}` };
+    throw new GridError('NOT_FOUND', `this coordinator is not pulling ${name}`, { path: 'name', ...fix });
+  }
+  const report = await client.cancelPull(found.id);
+  if (options.json) printJson(report);
+  else print(`the pull of ${name} is cancelled`);
+}
+
+function contextOf({ context }: PullOptions): number | undefined {
+  return context === undefined ? undefined : parseWhole(context, '--context', 64, 1_048_576);
+}
+
+async function pull(source: string, options: PullOptions): Promise<ModelReport> {
+  const client = clientOf(options);
+  const contextSize = contextOf(options);
+  // Undefined fields are not sent.
+  const { sha256, base, scale, quantize } = options;
+  const wanted = { source, name: options.name, sha256, contextSize, base, scale, quantize };
+  const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false });
+  if (typeof options.projector === 'string') await addFile(client, { source: options.projector, name, asProjector: true });
+  const model = (await client.models()).find((m) => m.name === name);
+  if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
+  return model;
+}
+
+/** Returns the model's name. */
+async function addFile(client: GridClient, wanted: PullModel): Promise<string> {
+  return REMOTE.test(wanted.source)
+    ? followPull(client, await client.pullModel(wanted), 'downloading to the coordinator')
+    : (await import('./upload-model.ts')).uploadModel(client, wanted);
+}
+
+function parseQuantization(text: string): Quantization {
+  const type = Quantization.safeParse(text.trim().toUpperCase());
+  if (type.success) return type.data;
+  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a type that weights can be converted to`, {
+    path: '--quantize',
+    fix: `give one of ${Quantization.options.join(', ')}`,
+  });
+}
+
+function parseScale(text: string): number {
+  const scale = AdapterScale.safeParse(text.trim() === '' ? Number.NaN : Number(text));
+  if (scale.success) return scale.data;
+  throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a valid adapter scale`, {
+    path: '--scale',
+    fix: 'give a number from 0 to 16',
+  });
+}

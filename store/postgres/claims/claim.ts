@@ -1,0 +1,136 @@
+import { sql } from 'kysely';
+
+import type { ClassBy } from '#contract/jobs/machine-class.ts';
+
+import { admissible, anyMayRun, withinParallelCapacity } from '../../rules/claim-rules.ts';
+import type { Candidate, ClaimRequest, Lease } from '../../claims.ts';
+import { numbers, words } from '../arrays.ts';
+import { type AskingDevices, askingDevices, barredOfAnyMachine, barredOfChosen } from './barred.ts';
+import { staleEpoch } from '../hold-epochs.ts';
+import { holdQuotas } from './hold-quotas.ts';
+import { lockClaimable, type RunningJob, type ClaimableShard } from './lock-claimable.ts';
+import { holdParallelCapacity } from './parallel-capacity.ts';
+import { isJobId } from '../rows.ts';
+import { type Database, inTransaction, type Tx } from '../transaction.ts';
+import { nextFences, writeLeases } from './write-leases.ts';
+
+/**
+ * Leases shards of running jobs, ordered by priority, then submission time, then shard.
+ *
+ * 1. Lock the partitions with running jobs at their epochs. Read those jobs and their free capacity under `maxParallel`.
+ * 2. Lock candidates, skipping locked rows. The scan goes job by job over a partial index of shards that need attempts, so paused and
+ *    finished jobs cost nothing. Shards without rows come last.
+ * 3. Lock the jobs' rows and read the barred devices, in new statements because the snapshot of step 2 is older than its locks. No device
+ *    is barred from a pending shard of a job that accepts any machine, so most claims read nothing here.
+ * 4. Lock and count the remaining quotas of tenants (`hold-quotas.ts`). Most claims involve none.
+ * 5. Call `place`, and write the leases in one statement (`write-leases.ts`).
+ *
+ * A shard from which all given devices are barred is skipped, not locked. That scan gets expensive when one machine is far ahead of all
+ * others, because it passes every shard that waits for them.
+ *
+ * @throws StaleEpoch if another coordinator took a partition with running jobs
+ */
+export async function claim(db: Database, asked: ClaimRequest): Promise<readonly Lease[]> {
+  // The claim uses the epochs as they are now, even if the caller's map changes while it waits.
+  const request = { ...asked, epochs: new Map(asked.epochs) };
+  const devices = [...new Set(request.devices)];
+  if (devices.length === 0 || request.epochs.size === 0 || request.limit <= 0) return [];
+  return inTransaction(db, async (tx) => {
+    const running = await holdWork(tx, request);
+    if (running.size === 0) return [];
+    const { at, classes } = request;
+    const asking = askingDevices(devices, classes);
+    const capacities = await holdParallelCapacity(
+      tx,
+      [...running.values()].flatMap(({ id, isLimited }) => (isLimited ? id : [])),
+    );
+    const claimable = await lockClaimable(tx, request, { running, capacities, devices, asking, at });
+    if (claimable.length === 0) return [];
+    // Request the most fences that could be needed now, to save a round trip later. Unused ones cost nothing.
+    const fences = nextFences(
+      tx,
+      claimable.reduce((sum, { wanted }) => sum + wanted, 0),
+    );
+    fences.catch(() => {});
+    const jobs = await holdJobs(tx, [...new Set(claimable.map(({ job }) => job))]);
+    const runnable = (await readCandidates(tx, claimable, { jobs, asking })).filter(({ barred }) => anyMayRun(devices, barred));
+    const candidates = withinParallelCapacity(runnable, capacities);
+    const takeAny = new Set([...jobs.values()].filter(takesAny).map(({ id }) => id));
+    const limited = [...jobs.values()].flatMap(({ tenant, has_quota: hasQuota }) => (hasQuota ? tenant : []));
+    const quotas = await holdQuotas(tx, [...new Set(limited)]);
+    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.remaining));
+    return leases.length === 0 ? [] : writeLeases(tx, claimable, leases, { ...request, fences: await fences });
+  });
+}
+
+/** Locks the partitions and returns the jobs to scan, by priority and then submission time. */
+async function holdWork(tx: Tx, { epochs, draws }: Pick<ClaimRequest, 'epochs' | 'draws'>): Promise<ReadonlyMap<string, RunningJob>> {
+  const drawn = draws === undefined ? sql`` : sql`and j.id = any(${words(draws.flatMap(({ jobs }) => jobs.filter(isJobId)))}::uuid[])`;
+  const { rows } = await sql<{ partition: number; epoch: number; id: string | null; any_machine: boolean; is_limited: boolean }>`
+    select p.id as partition, p.epoch, j.id, j.app is null and j.class_by is null as any_machine, j.max_parallel is not null as is_limited from (
+      select id, epoch from partitions
+      where id in (select partition from jobs where state = 'running' and partition = any(${numbers([...epochs.keys()])}::int[]))
+      order by id for share
+    ) p left join jobs j on j.partition = p.id and j.state = 'running' ${drawn}
+    order by j.priority desc, j.submitted_at, j.id
+  `.execute(tx);
+  for (const { partition, epoch } of rows) {
+    if (epochs.get(partition) !== epoch) throw staleEpoch(partition, epochs.get(partition), epoch);
+  }
+  return new Map(
+    rows.flatMap(({ id, any_machine: anyMachine, is_limited: isLimited }) => (id === null ? [] : [[id, { id, anyMachine, isLimited }]])),
+  );
+}
+
+interface HeldJob {
+  id: string;
+  partition: number;
+  priority: number;
+  app: string | null;
+  class_by: ClassBy | null;
+  tenant: string;
+  has_quota: boolean;
+}
+
+/** Mirrors `takesAnyMachine`. */
+function takesAny({ app, class_by: classBy }: HeldJob): boolean {
+  return app === null && classBy === null;
+}
+
+interface Asked {
+  readonly jobs: ReadonlyMap<string, HeldJob>;
+  readonly asking: AskingDevices;
+}
+
+async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jobs, asking }: Asked): Promise<readonly Candidate[]> {
+  const ofAny: number[] = [];
+  const ofChosen: number[] = [];
+  for (const { id, job, state } of claimable) {
+    const held = jobs.get(job);
+    if (held === undefined) continue;
+    if (!takesAny(held)) ofChosen.push(id);
+    else if (state !== 'pending') ofAny.push(id);
+  }
+  const barred = new Map([...(await barredOfAnyMachine(tx, ofAny)), ...(await barredOfChosen(tx, ofChosen, asking))]);
+  return claimable.flatMap(({ id: shardId, job, index, wanted, state }) => {
+    const held = jobs.get(job);
+    if (held === undefined) return [];
+    const { partition, priority, app, class_by: classBy } = held;
+    const candidate = { shardId, job, partition, index, wanted, priority, barred: barred.get(shardId) ?? NOBODY };
+    if (takesAny(held)) return candidate;
+    const again = app !== null && state === 'voting' ? { again: true } : {};
+    return { ...candidate, ...again, ...(classBy === null ? {} : { classBy }) };
+  });
+}
+
+const NOBODY: readonly string[] = [];
+
+/** Locks and returns the jobs that are still running, so that none stops before the leases are written. */
+async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlyMap<string, HeldJob>> {
+  const { rows } = await sql<HeldJob>`
+    select id, partition, priority, app, class_by, tenant,
+      exists (select from tenants t where t.name = tenant and (t.max_running is not null or t.max_gpus is not null)) as has_quota
+    from jobs where id = any(${words(ids)}::uuid[]) and state = 'running' order by id for share
+  `.execute(tx);
+  return new Map(rows.map((job) => [job.id, job]));
+}

@@ -1,0 +1,135 @@
+import { sql } from 'kysely';
+
+import type { ShardState } from '#contract/jobs/job-states.ts';
+
+import { BARRING_ATTEMPT_STATES, OPEN_SHARD_STATES } from '../../rules/shard-rules.ts';
+import type { ClaimRequest } from '../../claims.ts';
+import { words } from '../arrays.ts';
+import { type AskingDevices, isBarred } from './barred.ts';
+import { stateList } from '../rows.ts';
+import type { Tx } from '../transaction.ts';
+
+/** A locked shard that needs attempts. */
+export interface ClaimableShard {
+  readonly id: number;
+  readonly job: string;
+  readonly index: number;
+  readonly wanted: number;
+  readonly state: ShardState;
+  /** The shard has no row yet. */
+  readonly isUnbegun: boolean;
+}
+
+export interface LockScope {
+  /** In claim order. */
+  readonly running: ReadonlyMap<string, RunningJob>;
+  /** The attempts that jobs with `maxParallel` may still start. */
+  readonly capacities: ReadonlyMap<string, number>;
+  readonly devices: readonly string[];
+  /** The same devices as rows. */
+  readonly asking: AskingDevices;
+  readonly at: number;
+}
+
+export interface RunningJob {
+  readonly id: string;
+  /** The job accepts votes from any machine. See `takesAnyMachine`. */
+  readonly anyMachine: boolean;
+  /** The job has `maxParallel`. */
+  readonly isLimited: boolean;
+}
+
+/**
+ * Locks shards that need attempts and that at least one of the devices may run. It goes draw by draw, each up to its limit, or through all
+ * running jobs if there are no draws. It skips locked shards and jobs that no longer run.
+ */
+export async function lockClaimable(
+  tx: Tx,
+  { draws, limit }: Pick<ClaimRequest, 'draws' | 'limit'>,
+  scope: LockScope,
+): Promise<ClaimableShard[]> {
+  const { running } = scope;
+  const found: ClaimableShard[] = [];
+  for (const draw of draws ?? [{ jobs: [...running.keys()], limit }]) {
+    const until = Math.min(found.length + draw.limit, limit);
+    for (const jobs of alike(draw.jobs.flatMap((id) => running.get(id) ?? []))) {
+      const capacity = Math.min(until - found.length, scope.capacities.get(jobs[0]?.id ?? '') ?? limit);
+      if (capacity <= 0) continue;
+      const ids = words(jobs.map(({ id }) => id));
+      const locked =
+        jobs[0]?.anyMachine === true ? await lockOfAnyMachine(tx, ids, capacity, scope) : await lockOfChosen(tx, ids, capacity, scope);
+      for (const shard of locked) found.push(shard);
+    }
+  }
+  return found;
+}
+
+/** Adjacent jobs of one kind share a statement. A job with `maxParallel` has its own, because it has its own limit. */
+function alike(jobs: readonly RunningJob[]): RunningJob[][] {
+  const runs: RunningJob[][] = [];
+  for (const job of jobs) {
+    const last = runs.at(-1);
+    if (last?.[0]?.anyMachine === job.anyMachine && !last[0].isLimited && !job.isLimited) last.push(job);
+    else runs.push([job]);
+  }
+  return runs;
+}
+
+interface Row {
+  id: number;
+  job_id: string;
+  shard_index: number;
+  wanted: number;
+  state: ShardState;
+  /** 0 for a shard with a row. Otherwise the number of shards without rows that start at this one. */
+  unbegun: number;
+}
+
+/**
+ * For jobs that accept any machine. A job's shards without rows come after those with rows, and are locked together. The result keeps the
+ * order of the jobs, because a lateral join is a nested loop.
+ */
+async function lockOfAnyMachine(tx: Tx, jobs: string, limit: number, { devices, at }: LockScope): Promise<ClaimableShard[]> {
+  const { rows } = await sql<Row>`
+    select claimable.* from unnest(${jobs}::uuid[]) job (id) cross join lateral (
+      select * from (
+        select s.id, s.job_id, s.shard_index, s.wanted, s.state, 0 as unbegun from job_shards s
+        where s.job_id = job.id and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
+          and (s.retry_at is null or s.retry_at <= ${at}::bigint)
+          and (s.state = 'pending' or (
+            select count(distinct a.device) from shard_attempts a
+            where a.shard_id = s.id and a.device = any(${devices}::text[]) and a.state in (${stateList(BARRING_ATTEMPT_STATES)})
+          ) < ${devices.length}::int)
+        order by s.id limit ${limit}::int for no key update of s skip locked
+      ) begun
+      union all
+      select * from (
+        select first_id + begun, job_id, begun, wanted, 'pending', total - begun from unbegun_shards
+        where job_id = job.id and begun < total for no key update skip locked
+      ) unbegun
+    ) claimable limit ${limit}::int
+  `.execute(tx);
+  const shards: ClaimableShard[] = [];
+  for (const { id, job_id: job, shard_index: index, wanted, state, unbegun } of rows) {
+    const several = Math.min(Math.max(unbegun, 1), limit - shards.length);
+    for (let n = 0; n < several; n++) shards.push({ id: id + n, job, index: index + n, wanted, state, isUnbegun: unbegun > 0 });
+  }
+  return shards;
+}
+
+/** For jobs that restrict devices by reputation or machine class. */
+async function lockOfChosen(tx: Tx, jobs: string, limit: number, { asking, at }: LockScope): Promise<ClaimableShard[]> {
+  const { rows } = await sql<Row>`
+    with asking as materialized (${asking})
+    select claimable.* from (
+      select j.id, j.app, j.class_by from unnest(${jobs}::uuid[]) with ordinality d (id, n) join jobs j on j.id = d.id order by d.n
+    ) job cross join lateral (
+      select s.id, s.job_id, s.shard_index, s.wanted, s.state from job_shards s
+      where s.job_id = job.id and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
+        and (s.retry_at is null or s.retry_at <= ${at}::bigint)
+        and exists (select 1 from asking d where not ${isBarred('job')})
+      order by s.id limit ${limit}::int for no key update of s skip locked
+    ) claimable limit ${limit}::int
+  `.execute(tx);
+  return rows.map(({ id, job_id: job, shard_index: index, wanted, state }) => ({ id, job, index, wanted, state, isUnbegun: false }));
+}

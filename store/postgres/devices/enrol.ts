@@ -1,0 +1,74 @@
+import { sql } from 'kysely';
+
+import { storableText } from '../../rules/storable-text.ts';
+import type { DeviceRow } from '../../rows.ts';
+import { namesColumn } from './pools.ts';
+import { DEVICE_COLUMNS, type DeviceRecord, deviceRow } from '../rows.ts';
+import { type Database, inTransaction, type Tx } from '../transaction.ts';
+
+export interface NewDevice {
+  readonly id: string;
+  readonly name: string;
+  readonly publicKey: string;
+}
+
+/**
+ * Consumes one use of the token and enrols the device atomically.
+ *
+ * A machine that lost the response retries with the same key and gets its existing device. That is free with its original token, and costs
+ * one use of any other token. A revoked device is refused.
+ */
+export async function enrol(db: Database, tokenHash: string, device: NewDevice, at: number): Promise<DeviceRow | null> {
+  return inTransaction(db, async (tx) => {
+    // Lock the token first, valid or not, so that two requests with one key cannot both find no device.
+    const token = await lockToken(tx, tokenHash);
+    if (!token) return null;
+    const known = await findByKey(tx, device.publicKey);
+    if (known?.state === 'revoked' || (await isFormer(tx, device.publicKey))) return null;
+    if (known?.enrolled_with === tokenHash) return deviceRow(known);
+    if (token.uses_left === 0 || token.expires_at <= at) return null;
+    await sql`update enrolment_tokens set uses_left = uses_left - 1 where hash = ${tokenHash}`.execute(tx);
+    return known ? deviceRow(known) : insertDevice(tx, { hash: tokenHash, ...token }, device, at);
+  });
+}
+
+interface Token {
+  uses_left: number;
+  expires_at: number;
+  principal: string;
+  trusted: boolean;
+  builder: boolean;
+  pools: string[] | null;
+}
+
+async function lockToken(tx: Tx, hash: string): Promise<Token | undefined> {
+  const { rows } = await sql<Token>`
+    select uses_left, expires_at, principal, trusted, builder, pools from enrolment_tokens where hash = ${hash} for update
+  `.execute(tx);
+  return rows[0];
+}
+
+/** A replaced key may be compromised, so it can never enrol again. */
+async function isFormer(tx: Tx, publicKey: string): Promise<boolean> {
+  const { rows } = await sql`select 1 from former_keys where public_key = ${publicKey}`.execute(tx);
+  return rows.length > 0;
+}
+
+async function findByKey(tx: Tx, publicKey: string): Promise<(DeviceRecord & { enrolled_with: string }) | undefined> {
+  const { rows } = await sql<DeviceRecord & { enrolled_with: string }>`
+    select ${DEVICE_COLUMNS}, d.enrolled_with from devices d where d.public_key = ${publicKey} for update
+  `.execute(tx);
+  return rows[0];
+}
+
+async function insertDevice(tx: Tx, token: Token & { hash: string }, device: NewDevice, at: number): Promise<DeviceRow> {
+  const { rows } = await sql<DeviceRecord>`
+    insert into devices as d (id, name, public_key, state, state_at, enrolled_at, enrolled_with, principal, trusted, builder, pools)
+    values (${device.id}, ${storableText(device.name)}, ${device.publicKey}, 'enrolled', ${at}, ${at}, ${token.hash},
+      ${token.principal}, ${token.trusted}, ${token.builder}, ${namesColumn(token.pools)}::jsonb)
+    returning ${DEVICE_COLUMNS}
+  `.execute(tx);
+  const [record] = rows;
+  if (!record) throw new Error('An insert returned no row.');
+  return deviceRow(record);
+}

@@ -1,0 +1,53 @@
+import type { MikroORM } from '@mikro-orm/postgresql';
+
+import { EnrolmentToken } from '../../entities/access.ts';
+import { poolsField } from '../../pools.ts';
+import { principalOf } from '../../principal.ts';
+import { storableText } from '../../rules/storable-text.ts';
+import type { EnrolmentTokenRow } from '../../rows.ts';
+
+export interface NewEnrolmentToken {
+  readonly hash: string;
+  readonly name: string;
+  readonly uses: number;
+  readonly expiresAt: number;
+  readonly createdAt: number;
+  readonly owner?: string;
+  readonly trusted?: boolean;
+  readonly builder?: boolean;
+  readonly pools?: readonly string[] | undefined;
+}
+
+export async function createEnrolmentToken(orm: MikroORM, token: NewEnrolmentToken): Promise<void> {
+  const { hash, name, uses, expiresAt, createdAt, owner, trusted = false, builder = false } = token;
+  const principal = principalOf(hash, owner);
+  const pools = token.pools === undefined ? null : [...token.pools];
+  await orm.em
+    .fork()
+    .insert(EnrolmentToken, { hash, name: storableText(name), usesLeft: uses, expiresAt, createdAt, principal, trusted, builder, pools });
+}
+
+export async function listEnrolmentTokens(orm: MikroORM, at: number): Promise<readonly EnrolmentTokenRow[]> {
+  const tokens = await orm.em.fork().find(EnrolmentToken, isValid(at), { orderBy: { createdAt: 'asc', hash: 'asc' } });
+  return tokens.map(rowOf);
+}
+
+export async function findEnrolmentToken(orm: MikroORM, hash: string): Promise<EnrolmentTokenRow | null> {
+  const token = await orm.em.fork().findOne(EnrolmentToken, { hash });
+  return token && rowOf(token);
+}
+
+type TokenRecord = Omit<EnrolmentTokenRow, 'pools'> & { readonly pools?: readonly string[] | null | undefined };
+
+function rowOf({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted, pools }: TokenRecord): EnrolmentTokenRow {
+  return { hash, name, usesLeft, createdAt, expiresAt, principal, trusted, ...poolsField(pools) };
+}
+
+/** A machine that already enrolled with the token can still use it to look up its device. */
+export async function revokeEnrolmentToken(orm: MikroORM, hash: string, at: number): Promise<boolean> {
+  return (await orm.em.fork().nativeUpdate(EnrolmentToken, { hash, ...isValid(at) }, { usesLeft: 0 })) === 1;
+}
+
+function isValid(at: number) {
+  return { usesLeft: { $gt: 0 }, expiresAt: { $gt: at } };
+}

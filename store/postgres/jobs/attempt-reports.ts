@@ -1,0 +1,122 @@
+import { sql } from 'kysely';
+
+import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+
+import {
+  type AttemptReportMethods,
+  type AttemptReportRow,
+  LOG_PAGE,
+  type LogQuery,
+  type LogRow,
+  mergeReport,
+  type NewAttemptReport,
+} from '../../attempt-reports.ts';
+import { ADVISORY_LOCKS } from '../advisory-locks.ts';
+import { numbers, words } from '../arrays.ts';
+import { isJobId } from '../rows.ts';
+import { type Database, inTransaction, type Tx } from '../transaction.ts';
+
+export function attemptReportMethods(db: Database): AttemptReportMethods {
+  return {
+    recordAttemptReports: (reports) => inTransaction(db, (tx) => writeReports(tx, reports)),
+    async attemptReports(job, { from, to }) {
+      if (!isJobId(job)) return [];
+      const { rows } = await sql<Omit<AttemptReportRow, 'failedFiles'> & { failedFiles: ObjectRef | null }>`
+        select shard_index as index, attempt, device, progress, exit_code as "exitCode", seconds, peak_memory_bytes as "peakMemoryBytes",
+          failed_files as "failedFiles"
+        from attempt_reports where job_id = ${job} and shard_index >= ${from}::bigint and shard_index < ${to}::bigint
+        order by shard_index, attempt
+      `.execute(db);
+      return rows.map(({ failedFiles, ...row }) => ({ ...row, ...(failedFiles && { failedFiles }) }));
+    },
+    readLogs: async (job, query) => (isJobId(job) ? readLogs(db, job, query) : []),
+  };
+}
+
+export async function writeReports(tx: Tx, reports: readonly NewAttemptReport[]): Promise<void> {
+  if (reports.length === 0) return;
+  const jobs = await holdJobs(tx, [...new Set(reports.map(({ job }) => job))].filter(isJobId));
+  const kept = reports.filter(({ job }) => jobs.has(job));
+  writeUsage(tx, kept);
+  writeLogs(tx, kept);
+}
+
+/**
+ * Returns the jobs that exist, and keeps them from being deleted. The advisory lock makes the writers of one job commit in the order of
+ * their ids, so a reader that follows the ids misses nothing.
+ */
+async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlySet<string>> {
+  const { rows } = await sql<{ id: string }>`
+    select id, pg_advisory_xact_lock(${sql.lit(ADVISORY_LOCKS.logs)}, hashtext(id::text))
+    from (select id from jobs where id = any(${words(ids)}::uuid[]) order by id for key share) held
+  `.execute(tx);
+  return new Set(rows.map(({ id }) => id));
+}
+
+function writeUsage(tx: Tx, reports: readonly NewAttemptReport[]): void {
+  const latest = new Map<string, AttemptReportRow & { readonly job: string }>();
+  for (const report of reports) {
+    if (report.progress === undefined && report.usage === undefined) continue;
+    const key = `${report.job} ${report.attempt}`;
+    latest.set(key, { ...mergeReport(latest.get(key), report), job: report.job });
+  }
+  if (latest.size === 0) return;
+  tx.send(sql`
+    insert into attempt_reports as r (job_id, shard_index, attempt, device, progress, exit_code, seconds, peak_memory_bytes, failed_files)
+    select * from json_to_recordset(${JSON.stringify([...latest.values()])}::json)
+      n (job uuid, index int, attempt bigint, device text, progress float8, "exitCode" smallint, seconds float8, "peakMemoryBytes" bigint,
+        "failedFiles" jsonb)
+    on conflict (job_id, shard_index, attempt) do update set
+      progress = coalesce(excluded.progress, r.progress), exit_code = coalesce(excluded.exit_code, r.exit_code),
+      seconds = coalesce(excluded.seconds, r.seconds), peak_memory_bytes = coalesce(excluded.peak_memory_bytes, r.peak_memory_bytes),
+      failed_files = coalesce(excluded.failed_files, r.failed_files)
+  `);
+}
+
+function writeLogs(tx: Tx, reports: readonly NewAttemptReport[]): void {
+  const chunks = reports.flatMap(({ job, index, attempt, device, logs }) =>
+    logs.map((chunk) => ({ job, index, attempt, device, ...chunk })),
+  );
+  if (chunks.length === 0) return;
+  let next = 1;
+  const places = chunks.map(({ bytes }) => (next += bytes.length) - bytes.length);
+  const rows = sql`unnest(
+    ${words(chunks.map(({ job }) => job))}::uuid[], ${numbers(chunks.map(({ index }) => index))}::int[],
+    ${numbers(chunks.map(({ attempt }) => attempt))}::bigint[], ${chunks.map(({ device }) => device)}::text[],
+    ${words(chunks.map(({ stream }) => stream))}::text[], ${numbers(chunks.map(({ offset }) => offset))}::bigint[],
+    ${numbers(places)}::int[], ${numbers(chunks.map(({ bytes }) => bytes.length))}::int[]
+  ) n (job, index, attempt, device, stream, start, place, size)`;
+  // One binary parameter holds all bytes: an array of bytea would travel as hexadecimal text.
+  tx.send(sql`
+    insert into attempt_logs (job_id, shard_index, attempt, device, stream, start, bytes)
+    select job, index, attempt, device, stream, start, substring(${Buffer.concat(chunks.map(({ bytes }) => bytes))}::bytea from place for size)
+    from ${rows} on conflict do nothing
+  `);
+  if (chunks.every(({ offset, bytes }) => offset + bytes.length <= LOG_HEAD_BYTES + LOG_TAIL_BYTES)) return;
+  tx.send(sql`
+    delete from attempt_logs l using ${rows}
+    where l.job_id = n.job and l.shard_index = n.index and l.attempt = n.attempt and l.stream = n.stream
+      and l.start >= ${LOG_HEAD_BYTES}::int and l.start < n.start + n.size - ${LOG_TAIL_BYTES}::int
+      and l.start + octet_length(l.bytes) <= n.start + n.size - ${LOG_TAIL_BYTES}::int
+  `);
+}
+
+async function readLogs(db: Database, job: string, { index, streams, after }: LogQuery): Promise<readonly LogRow[]> {
+  const order = typeof after === 'number' ? sql`id` : sql`shard_index, attempt, stream, start`;
+  const cursor =
+    typeof after === 'number'
+      ? sql`${after}::bigint`
+      : after && sql`${after.index}::int, ${after.attempt}::bigint, ${after.stream}::text, ${after.offset}::bigint`;
+  const { rows } = await sql<LogRow>`
+    select id, shard_index as index, attempt, device, stream, start as "offset", bytes from (
+      select *, sum(octet_length(bytes)) over (order by ${order}) - octet_length(bytes) as before from (
+        select * from attempt_logs
+        where job_id = ${job} and stream = any(${words(streams)}::text[]) ${index === null ? sql`` : sql`and shard_index = ${index}::int`}
+          ${cursor === null ? sql`` : sql`and (${order}) > (${cursor})`}
+        order by ${order} limit ${LOG_PAGE.chunks}
+      ) page
+    ) sized where before < ${LOG_PAGE.bytes} order by ${order}
+  `.execute(db);
+  return rows;
+}

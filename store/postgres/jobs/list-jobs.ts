@@ -1,0 +1,95 @@
+import { type RawBuilder, sql } from 'kysely';
+
+import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
+
+import { type JobListQuery, type JobOutline, type ListedJob, outlineOf, SETTLED_MS } from '../../job-list.ts';
+import type { JobTally } from '../../job-tally.ts';
+import { findJob } from './find-job.ts';
+import type { JobRecord } from '../rows.ts';
+import { tallyJobs } from './tally-jobs.ts';
+import type { Database } from '../transaction.ts';
+
+type ListedRecord = Omit<JobRecord, 'partition' | 'spec'> & { outline: JobOutline | null; tally: JobTally | null };
+
+interface Kept {
+  readonly id: string;
+  readonly outline: JobOutline;
+  readonly tally: JobTally | null;
+}
+
+/**
+ * A job's row caches the outline of its spec when it is first listed, and its tally when it is listed well after its end. So listing reads
+ * no spec twice, and counts only the shards of open jobs.
+ */
+export async function listJobs(db: Database, query: JobListQuery, at: number): Promise<readonly ListedJob[]> {
+  const { tenant, limit, before, device, arePrivate = false } = query;
+  const ofKind = sql`j.id ${arePrivate ? sql`between` : sql`not between`} ${PRIVATE_JOB_IDS[0]}::uuid and ${PRIVATE_JOB_IDS[1]}::uuid`;
+  const ofTenant = tenant === null ? sql`` : sql`and j.tenant = ${tenant}`;
+  const older = before === undefined ? sql`` : sql`and (j.submitted_at, j.id) < (${before.submittedAt}::bigint, ${before.id}::uuid)`;
+  const onDevice = device === undefined ? sql`` : sql`and j.id in (${jobsOfDevice(device)})`;
+  const { rows } = await sql<ListedRecord>`
+    select j.id, j.tenant, j.submitted_by, j.state, j.reason, j.submitted_at, j.finished_at, j.warning, j.outline, j.tally
+    from jobs j where j.deployment is null and ${ofKind} ${ofTenant} ${older} ${onDevice}
+    order by j.submitted_at desc, j.id desc limit ${limit}
+  `.execute(db);
+  const outlines = await readOutlines(db, rows.flatMap(({ id, outline }) => (outline === null ? id : []))); // prettier-ignore
+  const tallies = await tallyJobs(db, rows.flatMap(({ id, tally }) => (tally === null ? id : []))); // prettier-ignore
+  const toCache: Kept[] = [];
+  const jobs = rows.flatMap((row): ListedJob | [] => {
+    const outline = row.outline ?? outlines.get(row.id);
+    const tally = row.tally ?? tallies.get(row.id);
+    // The job was deleted in the meantime.
+    if (outline === undefined || tally === undefined) return [];
+    const isSettled = row.finished_at !== null && row.finished_at < at - SETTLED_MS;
+    if (row.outline === null || (row.tally === null && isSettled)) toCache.push({ id: row.id, outline, tally: isSettled ? tally : null });
+    return listedJob(row, outline, tally);
+  });
+  // A failure only loses the cache, and the next list tries again.
+  await keep(db, toCache).catch(() => {});
+  return jobs;
+}
+
+/** Only live attempts are indexed by device, so the ended ones come from the usage: its sums, and the few entries that are not summed yet. */
+function jobsOfDevice(device: string): RawBuilder<unknown> {
+  return sql`
+    select nullif(job, '')::uuid from device_work where device = ${device}
+    union select job_id from usage_entries where device = ${device}
+    union select job_id from shard_attempts where device = ${device} and state in ('leased', 'suspect', 'expired')
+    union select c.job_id from chunk_attempts a join shard_chunks c on c.first_id = a.chunk where a.device = ${device} and a.state = 'leased'
+  `;
+}
+
+function listedJob(record: ListedRecord, outline: JobOutline, tally: JobTally): ListedJob {
+  return {
+    id: record.id,
+    tenant: record.tenant,
+    submittedBy: record.submitted_by,
+    state: record.state,
+    reason: record.reason,
+    submittedAt: record.submitted_at,
+    finishedAt: record.finished_at,
+    ...(record.warning === null ? {} : { warning: record.warning }),
+    outline,
+    tally,
+  };
+}
+
+/** Reads one spec at a time, because each can have megabytes and block the event loop. */
+async function readOutlines(db: Database, ids: readonly string[]): Promise<ReadonlyMap<string, JobOutline>> {
+  const outlines = new Map<string, JobOutline>();
+  for (const id of ids) {
+    const job = await findJob(db, id);
+    if (job !== null) outlines.set(id, outlineOf(job.spec));
+  }
+  return outlines;
+}
+
+/** Never waits: a locked row is skipped, and cached by a later list. */
+async function keep(db: Database, jobs: readonly Kept[]): Promise<void> {
+  if (jobs.length === 0) return;
+  await sql`
+    with free as materialized (select id from jobs where id = any(${jobs.map(({ id }) => id)}::uuid[]) for no key update skip locked)
+    update jobs j set outline = n.outline, tally = n.tally
+    from free join json_to_recordset(${JSON.stringify(jobs)}::json) n (id uuid, outline json, tally json) using (id) where j.id = free.id
+  `.execute(db);
+}

@@ -1,0 +1,9 @@
+import { sql } from 'kysely';
+
+import { storableText } from '../../rules/storable-text.ts';
+import { isJobId } from '../rows.ts';
+import type { Database } from '../transaction.ts';
+
+export async function noteWarning(db: Database, job: string, warning: string): Promise<void> {
+  if (isJobId(job)) await sql`update jobs set warning = ${storableText(warning)} where id = ${job}`.execute(db);
+}

@@ -1,0 +1,36 @@
+import { sql } from 'kysely';
+
+import { type JobSpec, maxErrorOf } from '#contract/jobs/job-spec.ts';
+import { keepingClosed } from '#contract/jobs/open-job.ts';
+
+import { partitionOf } from '../../rules/partition.ts';
+import { programOf } from '../../program.ts';
+import { commandHashOf } from '../../reused-shards.ts';
+import { insertShards } from './create-job.ts';
+import { holdEpochs } from '../hold-epochs.ts';
+import { isJobId } from '../rows.ts';
+import { type Database, inTransaction } from '../transaction.ts';
+
+/** No other transaction locks the pending shards of a queued job, so the job's row may be locked before them. */
+export async function resolveSpec(db: Database, id: string, epoch: number, resolved: JobSpec): Promise<boolean> {
+  if (!isJobId(id)) return false;
+  return inTransaction(db, async (tx) => {
+    await holdEpochs(tx, [[partitionOf(id), epoch]]);
+    const { rows } = await sql<{ has_each: boolean; count: number | null }>`
+      select spec -> 'shards' -> 'each' is not null as has_each, (spec -> 'shards' ->> 'count')::int as count
+      from jobs where id = ${id} and state = 'queued' for no key update
+    `.execute(tx);
+    const [stored] = rows;
+    if (stored === undefined) return false;
+    const spec = stored.count === null ? resolved : keepingClosed({ ...resolved, shards: { count: stored.count } }, resolved);
+    await sql`
+      update jobs set spec = ${JSON.stringify(spec)}::json, command_hash = ${commandHashOf(spec)}, outline = null,
+        app = ${maxErrorOf(spec) === null ? null : programOf(spec).sha256}
+      where id = ${id}
+    `.execute(tx);
+    if (!stored.has_each || 'each' in spec.shards) return true;
+    await sql`with unbegun as (delete from unbegun_shards where job_id = ${id}) delete from job_shards where job_id = ${id}`.execute(tx);
+    await insertShards(tx, { id, spec });
+    return true;
+  });
+}

@@ -1,9 +1,0 @@
-import { sql } from 'kysely';
-
-import { storableText } from '../storable-text.ts';
-import { isJobId } from './rows.ts';
-import type { Database } from './transaction.ts';
-
-export async function noteWarning(db: Database, job: string, warning: string): Promise<void> {
-  if (isJobId(job)) await sql`update jobs set warning = ${storableText(warning)} where id = ${job}`.execute(db);
-}

@@ -1,0 +1,38 @@
+import { applyChange } from '../../rules/shard-rules.ts';
+import { type Change, type Outcome, reportsOf } from '../../changes.ts';
+import { writeReports } from '../jobs/attempt-reports.ts';
+import { countEnded } from './count-attempts.ts';
+import { holdEpochs } from '../hold-epochs.ts';
+import { readWorkingSet } from './read-working-set.ts';
+import { type Database, inTransaction } from '../transaction.ts';
+import { writeWorkingSet } from './write-working-set.ts';
+
+/**
+ * Applies a batch of changes in one transaction.
+ *
+ * Partitions, the jobs with reports and then shards are locked, each in its own statement. No other transaction can then write these shards, their attempts or
+ * their votes. So the rules (`shard-rules.ts`) run in memory, change by change, and three statements write the result of the whole batch.
+ *
+ * A commit whose outcome is unknown can be repeated unchanged: changes that were already applied are recognised by their fences.
+ *
+ * @throws StaleEpoch if another coordinator took any partition of the batch; nothing is written then
+ */
+export async function commit(db: Database, changes: readonly Change[]): Promise<readonly Outcome[]> {
+  if (changes.length === 0) return [];
+  return inTransaction(db, async (tx) => {
+    // Pipelined with the reads that follow, and awaited before the commit.
+    const held = holdEpochs(
+      tx,
+      changes.map(({ partition, epoch }) => [partition, epoch] as const),
+    );
+    held.catch(() => {});
+    const reported = writeReports(tx, reportsOf(changes));
+    reported.catch(() => {});
+    const workingSet = await readWorkingSet(tx, changes);
+    await Promise.all([held, reported]);
+    const outcomes = changes.map((change) => applyChange(workingSet, change));
+    await writeWorkingSet(tx, workingSet);
+    await countEnded(tx, workingSet);
+    return outcomes;
+  });
+}

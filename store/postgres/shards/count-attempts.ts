@@ -1,0 +1,81 @@
+import { sql, type RawBuilder } from 'kysely';
+
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+
+import type { AttemptUnderChange } from '../../rules/shard-rules.ts';
+import { entriesOfResult, entryOfStop, hasRunTime, mergeEntries, type Stop, type TimeEntry } from '../../rules/usage-rules.ts';
+import { numbers, words } from '../arrays.ts';
+import type { PostgresWorkingSet } from './read-working-set.ts';
+import type { Tx } from '../transaction.ts';
+
+/** Applies usage-rules.ts. The attempts' shards must be locked. */
+
+/** Counts the attempts that a batch of changes has ended. Those without a vote must have their own rows by now. */
+export async function countEnded(tx: Tx, workingSet: PostgresWorkingSet): Promise<void> {
+  const results: TimeEntry[] = [];
+  const stopped = new Map<number, AttemptUnderChange>();
+  for (const attempt of workingSet.touchedAttempts) {
+    const { result, stop, shardId, fence } = attempt;
+    if (result !== undefined) results.push(...entriesOfResult(workingSet.shard(shardId)?.job ?? '', attempt, result));
+    else if (stop !== undefined && hasRunTime(attempt, stop)) stopped.set(fence.seq, attempt);
+  }
+  appendEntries(tx, results);
+  if (stopped.size === 0) return;
+  const shards = numbers(Array.from(stopped.values(), ({ shardId }) => shardId));
+  await countStops(tx, sql`a.shard_id = any(${shards}::bigint[])`, (seq) => stopped.get(seq)?.stop);
+}
+
+/** Counts the attempts that still run when their job ends. Call it before they are released. */
+export function countRunning(tx: Tx, job: string, at: number): Promise<void> {
+  return countStops(tx, sql`a.job_id = ${job} and a.state = 'leased' and not a.queued`, () => ({ at, isInterruption: false }));
+}
+
+interface StoppedRecord {
+  epoch: number;
+  seq: number;
+  job: string;
+  device: string;
+  leasedAt: number;
+  checkpointAt: number | null;
+}
+
+async function countStops(tx: Tx, where: RawBuilder<unknown>, stopOf: (seq: number) => Stop | undefined): Promise<void> {
+  const attempts = await sql<StoppedRecord>`
+    select a.epoch, a.seq, a.job_id as job, a.device, a.leased_at as "leasedAt", (
+      select at from checkpoints c where (c.job_id, c.shard_index, c.device, c.seq) = (a.job_id, a.shard_index, a.device, a.seq)
+    ) as "checkpointAt"
+    from shard_attempts a where ${where}
+  `.execute(tx);
+  if (attempts.rows.length === 0) return;
+  const ofJob = Map.groupBy(attempts.rows, ({ job }) => job);
+  const jobs = await sql<{ id: string; limits: JobSpec['limits']; worker: JobSpec['worker'] | null }>`
+    select id, spec -> 'limits' as limits, spec -> 'worker' as worker from jobs where id = any(${words([...ofJob.keys()])}::uuid[])
+  `.execute(tx);
+  const counted = jobs.rows.flatMap((job) =>
+    (ofJob.get(job.id) ?? []).flatMap(({ epoch, seq, checkpointAt, ...attempt }) => {
+      const stop = stopOf(seq);
+      return stop === undefined
+        ? []
+        : { epoch, seq, ...entryOfStop({ ...job, worker: job.worker ?? undefined }, attempt, stop, checkpointAt) };
+    }),
+  );
+  tx.send(sql`
+    update shard_attempts a set used_ms = n."usedMs", lost_ms = n."lostMs"
+    from unnest(
+      ${numbers(counted.map(({ epoch }) => epoch))}::bigint[], ${numbers(counted.map(({ seq }) => seq))}::bigint[],
+      ${numbers(counted.map(({ usedMs }) => usedMs))}::float8[], ${numbers(counted.map(({ lostMs }) => lostMs))}::float8[]
+    ) n (epoch, seq, "usedMs", "lostMs")
+    where a.epoch = n.epoch and a.seq = n.seq
+  `);
+  appendEntries(tx, counted);
+}
+
+function appendEntries(tx: Tx, entries: readonly TimeEntry[]): void {
+  const merged = mergeEntries(entries);
+  if (merged.length === 0) return;
+  tx.send(sql`
+    insert into usage_entries (at, device, job_id, shards, used_ms, lost_ms)
+    select * from json_to_recordset(${JSON.stringify(merged)}::json)
+      n (at bigint, device text, job uuid, shards float8, "usedMs" float8, "lostMs" float8)
+  `);
+}

@@ -1,0 +1,120 @@
+import { sql, type RawBuilder } from 'kysely';
+
+import type { VoteBatch } from '#contract/receipts/vote-batch.ts';
+
+import type { ShardRange, VoteRow } from '../../rows.ts';
+import { byShardAndTime } from '../../rules/vote-order.ts';
+import { chunkedAttempts, chunkedIn } from './chunks.ts';
+import { inRange } from '../in-range.ts';
+import { isJobId } from '../rows.ts';
+import type { Queryable } from '../transaction.ts';
+
+/** Includes refused votes. */
+export async function votesOf(db: Queryable, job: string, range: ShardRange): Promise<readonly VoteRow[]> {
+  if (!isJobId(job)) return [];
+  const counted = await readVotes(db, {
+    attempts: sql`shard_attempts a where a.job_id = ${job} ${inRange(sql.ref('a.shard_index'), range)}`,
+    chunked: chunkedIn(job, range),
+  });
+  const refused = await readRefused(db, job, range);
+  return [...counted, ...refused].sort(byShardAndTime);
+}
+
+interface VoteRecord {
+  epoch: number;
+  seq: number;
+  job_id: string;
+  shard_id: number;
+  shard_index: number;
+  device: string;
+  sha256: string;
+  size: number;
+  bytes: Uint8Array | null;
+  at: number;
+  signature_seq: number;
+  place: number | null;
+  machine_class: string | null;
+}
+
+const VOTE_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.device, a.sha256, a.size, a.bytes, a.ended_at as at,
+  a.signature_seq, a.place, a.machine_class`;
+
+interface VotedAttempts {
+  /** The `from` and `where` clauses, with the attempts table as `a`. */
+  readonly attempts: RawBuilder<unknown>;
+  /** The condition for chunked attempts. */
+  readonly chunked: RawBuilder<unknown>;
+}
+
+/** Reads counted votes. */
+export async function readVotes(db: Queryable, { attempts, chunked }: VotedAttempts): Promise<readonly VoteRow[]> {
+  const { rows } = await sql<VoteRecord>`
+    select ${VOTE_COLUMNS} from ${attempts} and a.state = 'voted'
+    union all
+    select ${VOTE_COLUMNS} from (${chunkedAttempts(sql`${chunked} and d.state = 'voted'`)}) a
+  `.execute(db);
+  const signatures = await readSignatures(db, [...new Set(rows.map((row) => row.signature_seq))]);
+  return rows.map((r) => {
+    const signed = signatures.get(r.signature_seq);
+    if (signed === undefined) throw new Error(`The signature of vote ${r.epoch}.${r.seq} is missing.`);
+    const { signature, leaves, path } = signed;
+    const batch = leaves !== null && r.place !== null ? { leaves, index: r.place } : path;
+    return {
+      fence: { epoch: r.epoch, seq: r.seq },
+      job: r.job_id,
+      shardId: r.shard_id,
+      index: r.shard_index,
+      device: r.device,
+      output: { sha256: r.sha256, size: r.size },
+      bytes: r.bytes && new Uint8Array(r.bytes),
+      signature,
+      ...(batch === null ? {} : { batch }),
+      refusal: null,
+      at: r.at,
+      ...(r.machine_class === null ? {} : { machineClass: r.machine_class }),
+    };
+  });
+}
+
+interface SignatureRecord {
+  seq: number;
+  signature: string;
+  leaves: Uint8Array | null;
+  path: VoteBatch | null;
+}
+
+/** Signatures are written with their votes and never change, so one exists for every vote that was read. */
+async function readSignatures(db: Queryable, seqs: readonly number[]): Promise<ReadonlyMap<number, SignatureRecord>> {
+  if (seqs.length === 0) return new Map();
+  const { rows } = await sql<SignatureRecord>`
+    select seq, signature, leaves, path from vote_signatures where seq = any(${seqs}::bigint[])
+  `.execute(db);
+  return new Map(rows.map((row) => [row.seq, { ...row, leaves: row.leaves && new Uint8Array(row.leaves) }]));
+}
+
+interface RefusedRecord extends Omit<VoteRecord, 'signature_seq' | 'place'> {
+  signature: string;
+  batch: VoteBatch | null;
+  refusal: string;
+}
+
+async function readRefused(db: Queryable, job: string, range: ShardRange): Promise<readonly VoteRow[]> {
+  const { rows } = await sql<RefusedRecord>`
+    select epoch, seq, job_id, shard_id, shard_index, device, sha256, size, bytes, signature, batch, refusal, at, machine_class
+    from refused_votes
+    where job_id = ${job} ${inRange(sql.ref('shard_index'), range)} order by id
+  `.execute(db);
+  return rows.map(
+    ({ epoch, seq, job_id, shard_id: shardId, shard_index: index, sha256, size, bytes, batch, machine_class: machineClass, ...row }) => ({
+      ...row,
+      fence: { epoch, seq },
+      job: job_id,
+      shardId,
+      index,
+      output: { sha256, size },
+      bytes: bytes && new Uint8Array(bytes),
+      ...(batch === null ? {} : { batch }),
+      ...(machineClass === null ? {} : { machineClass }),
+    }),
+  );
+}

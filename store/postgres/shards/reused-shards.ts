@@ -1,0 +1,63 @@
+import { sql } from 'kysely';
+
+import { partitionOf } from '../../rules/partition.ts';
+import { type ReusedShard, type ReusedVote, type ReuseMethods, storedOutputsOf } from '../../reused-shards.ts';
+import { acceptInherited } from '../jobs/create-job.ts';
+import { holdEpochs } from '../hold-epochs.ts';
+import { inRange } from '../in-range.ts';
+import { isJobId } from '../rows.ts';
+import { type Database, inTransaction, type Tx } from '../transaction.ts';
+
+const SHARDS_PER_INSERT = 1_000;
+
+type StoredVote = Omit<ReusedVote, 'bytes'> & { readonly bytes: string | null };
+
+/** The outputs that existing jobs have reused. */
+export const REUSED_OBJECTS = sql`
+  select json_array_elements_text(r.objects) as sha256, r.job_id from reused_shards r join jobs j on j.id = r.job_id
+`;
+
+export function reuseMethods(db: Database): ReuseMethods {
+  return {
+    async finishedJobsOf(tenant, command, limit) {
+      const { rows } = await sql<{ id: string }>`
+        select id from jobs where tenant = ${tenant} and command_hash = ${command} and state in ('done', 'failed', 'cancelled')
+        order by submitted_at desc, id desc limit ${limit}
+      `.execute(db);
+      return rows.map(({ id }) => id);
+    },
+    reuseShards: (id, epoch, spec, shards) =>
+      inTransaction(db, async (tx) => {
+        await holdEpochs(tx, [[partitionOf(id), epoch]]);
+        // No other transaction locks the pending shards of a queued job, so the job's row may be locked before them.
+        const { rows } = await sql`
+          update jobs set spec = ${JSON.stringify(spec)}::json, outline = null
+          where id = ${id} and state = 'queued' and spec -> 'reusedShards' is null returning id
+        `.execute(tx);
+        if (rows.length === 0) return false;
+        await acceptInherited(tx, id, shards);
+        for (let n = 0; n < shards.length; n += SHARDS_PER_INSERT) await insertVotes(tx, id, shards.slice(n, n + SHARDS_PER_INSERT));
+        return true;
+      }),
+    async reusedVotes(job, range) {
+      if (!isJobId(job)) return [];
+      const { rows } = await sql<{ votes: string }>`
+        select votes::text from reused_shards r where job_id = ${job} ${inRange(sql.ref('r.shard_index'), range)} order by shard_index
+      `.execute(db);
+      const stored = rows.flatMap(({ votes }) => JSON.parse(votes) as StoredVote[]);
+      return stored.map((vote) => ({ ...vote, bytes: vote.bytes === null ? null : new Uint8Array(Buffer.from(vote.bytes, 'base64')) }));
+    },
+  };
+}
+
+async function insertVotes(tx: Tx, id: string, shards: readonly ReusedShard[]): Promise<void> {
+  const records = shards.map(({ index, votes }) => ({
+    index,
+    votes: votes.map((vote): StoredVote => ({ ...vote, bytes: vote.bytes && Buffer.from(vote.bytes).toString('base64') })),
+    objects: storedOutputsOf(votes),
+  }));
+  await sql`
+    insert into reused_shards (job_id, shard_index, votes, objects)
+    select ${id}::uuid, index, votes, objects from json_to_recordset(${JSON.stringify(records)}::json) r (index int, votes json, objects json)
+  `.execute(tx);
+}

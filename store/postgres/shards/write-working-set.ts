@@ -1,0 +1,118 @@
+import { sql } from 'kysely';
+
+import { pathOf } from '#contract/receipts/vote-batch.ts';
+import { sha256 } from '#runtime/identity/digest.ts';
+
+import type { AttemptUnderChange, ShardUnderChange } from '../../rules/shard-rules.ts';
+import type { VoteRow } from '../../rows.ts';
+import { byteas, numbers, words } from '../arrays.ts';
+import { unfold } from './chunks.ts';
+import type { PostgresWorkingSet } from './read-working-set.ts';
+import { insertSignatures, type SignedVote, signedVotes } from './signed-votes.ts';
+import { writeAudits, writeReputations } from '../devices/reputations.ts';
+import type { Tx } from '../transaction.ts';
+import { fold, writeChunks } from './write-chunks.ts';
+
+/** No shard has this id. */
+const NO_CHUNK = -1;
+
+/** Writes back what a batch of changes touched, with one statement per table. A chunk whose shards are still identical stays one row. */
+export async function writeWorkingSet(tx: Tx, workingSet: PostgresWorkingSet): Promise<void> {
+  const signed = signedVotes(workingSet.recorded.filter((vote) => vote.refusal === null));
+  const refused = workingSet.recorded.filter((vote) => vote.refusal !== null);
+  const touched = workingSet.touchedChunks();
+  const folded = touched.flatMap((chunk) => fold(chunk, signed) ?? []);
+  writeChunks(tx, folded, signed.size === 0 ? null : insertSignatures(signed.values()));
+  const staying = new Set(folded.map(({ id }) => id));
+  unfold(
+    tx,
+    touched.flatMap(({ id }) => (staying.has(id) ? [] : id)),
+  );
+  const hasRow = (shardId: number): boolean => !staying.has(workingSet.chunkOf(shardId)?.id ?? NO_CHUNK);
+  writeShards(
+    tx,
+    [...workingSet.touchedShards].filter(({ id }) => hasRow(id)),
+  );
+  writeAttempts(
+    tx,
+    [...workingSet.touchedAttempts].filter(({ shardId }) => hasRow(shardId)),
+    signed,
+  );
+  writeReputations(tx, [...workingSet.updated]);
+  writeAudits(tx, workingSet.audits);
+  await insertRefused(tx, refused);
+}
+
+function writeShards(tx: Tx, shards: readonly ShardUnderChange[]): void {
+  if (shards.length === 0) return;
+  tx.send(sql`
+    update job_shards s
+    set state = c.state, wanted = c.wanted, failures = c.failures, output_sha256 = c.sha256, output_size = c.size,
+      core_only = c.core_only, retry_at = c.retry_at
+    from unnest(
+      ${numbers(shards.map((s) => s.id))}::bigint[],
+      ${words(shards.map((s) => s.state))}::text[],
+      ${numbers(shards.map((s) => s.wanted))}::int[],
+      ${numbers(shards.map((s) => s.failures))}::int[],
+      ${words(shards.map((s) => s.output?.sha256 ?? null))}::text[],
+      ${numbers(shards.map((s) => s.output?.size ?? null))}::bigint[],
+      ${words(shards.map((s) => String(s.coreOnly)))}::boolean[],
+      ${numbers(shards.map((s) => s.retryAt ?? null))}::bigint[]
+    ) c (id, state, wanted, failures, sha256, size, core_only, retry_at)
+    where s.id = c.id
+  `);
+}
+
+/** An attempt is never updated after its vote, so the vote's fields are written once. */
+function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: ReadonlyMap<number, SignedVote>): void {
+  if (attempts.length === 0) return;
+  const rows = attempts.map((attempt) => ({ attempt, signed: signed.get(attempt.fence.seq) }));
+  const reasons = attempts.some(({ reason }) => reason !== null) ? attempts.map(({ reason }) => reason) : numbers(attempts.map(() => null));
+  tx.send(sql`
+    update shard_attempts a
+    set state = c.state, ended_at = c.ended_at, reason = c.reason, signature_seq = c.signature, place = c.place, sha256 = c.sha256,
+      size = c.size, bytes = c.bytes
+    from unnest(
+      ${numbers(attempts.map(({ fence }) => fence.epoch))}::bigint[],
+      ${numbers(attempts.map(({ fence }) => fence.seq))}::bigint[],
+      ${words(attempts.map(({ state }) => state))}::text[],
+      ${numbers(attempts.map(({ endedAt }) => endedAt))}::bigint[],
+      ${reasons}::text[],
+      ${numbers(rows.map((row) => row.signed?.seq ?? null))}::bigint[],
+      ${numbers(rows.map((row) => row.signed?.place?.index ?? null))}::smallint[],
+      ${words(rows.map((row) => row.signed?.vote.output.sha256 ?? null))}::text[],
+      ${numbers(rows.map((row) => row.signed?.vote.output.size ?? null))}::bigint[],
+      ${byteas(rows.map((row) => row.signed?.vote.bytes ?? null))}::bytea[]
+    ) c (epoch, seq, state, ended_at, reason, signature, place, sha256, size, bytes)
+    where a.epoch = c.epoch and a.seq = c.seq
+  `);
+}
+
+/** A repeated refusal is ignored. Refusals for a deleted job are dropped, because nothing would ever delete them. */
+async function insertRefused(tx: Tx, refused: readonly VoteRow[]): Promise<void> {
+  if (refused.length === 0) return;
+  const jobs = await sql<{ id: string }>`
+    select id from jobs where id = any(${[...new Set(refused.map(({ job }) => job))]}::uuid[]) for key share
+  `.execute(tx);
+  const existing = new Set(jobs.rows.map(({ id }) => id));
+  const votes = refused.filter(({ job }) => existing.has(job));
+  tx.send(sql`
+    insert into refused_votes (epoch, seq, job_id, shard_id, shard_index, device, sha256, size, bytes, signature, batch, refusal, at, machine_class)
+    select * from unnest(
+      ${votes.map((v) => v.fence.epoch)}::bigint[],
+      ${votes.map((v) => v.fence.seq)}::bigint[],
+      ${votes.map((v) => v.job)}::uuid[],
+      ${votes.map((v) => v.shardId)}::bigint[],
+      ${votes.map((v) => v.index)}::bigint[],
+      ${votes.map((v) => v.device)}::text[],
+      ${votes.map((v) => v.output.sha256)}::text[],
+      ${votes.map((v) => v.output.size)}::bigint[],
+      ${votes.map((v) => v.bytes && Buffer.from(v.bytes))}::bytea[],
+      ${votes.map((v) => v.signature)}::text[],
+      ${votes.map(({ batch }) => (batch === undefined ? null : JSON.stringify(pathOf(batch, sha256))))}::json[],
+      ${votes.map((v) => v.refusal)}::text[],
+      ${votes.map((v) => v.at)}::bigint[],
+      ${votes.map((v) => v.machineClass ?? null)}::text[]
+    ) on conflict do nothing
+  `);
+}

@@ -1,0 +1,264 @@
+import type { AttemptState, ShardState } from '#contract/jobs/job-states.ts';
+import type { Fence, ObjectRef } from '#contract/primitives.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
+
+import { NOT_NEEDED, RECLAIMED } from '../history.ts';
+import { partitionOf } from './partition.ts';
+import { applyUpdate, type ReputationUnderChange } from './reputation-rules.ts';
+import { storableText } from './storable-text.ts';
+import type { Decided, ReputationRow, VoteRow } from '../rows.ts';
+import type { Change, ReputationUpdates, Outcome } from '../changes.ts';
+import type { CountedAttempt, Result, Stop } from './usage-rules.ts';
+
+/**
+ * The effect of each change on a shard and its attempts. Both stores run this code, PostgreSQL with the shards' rows locked.
+ *
+ * A shard starts as `pending` (the merge shard as `blocked`, until the map shards are done), with `wanted` equal to its quorum. A claim
+ * lowers `wanted` by what it leases and makes the shard `leased`. The first vote makes it `voting`, an accepting vote `provisional`, and
+ * sealing the job `sealed`. It becomes `failed` when too many of its attempts have failed. There is one backward transition: in a job that
+ * uses reputation, a provisional shard returns to `voting` for an audit, or because its voters have lost reputation.
+ *
+ * Invariant while a shard is open (pending, leased, voting): wanted + leased attempts + counted votes >= quorum.
+ *
+ * An attempt starts as `leased` and ends as `voted`, `refused`, `failed` or `released`. A lost session makes it `suspect`, which raises the
+ * shard's `wanted` by one, only once whatever follows. An `expired` attempt has timed out but may still vote. The vote of a suspect or
+ * expired attempt counts, and the replacement attempt is still needed unless that vote accepts the shard. A refused vote ends its attempt,
+ * and the shard needs another one.
+ */
+
+/** A shard while changes are applied to it. */
+export interface ShardUnderChange {
+  readonly id: number;
+  readonly job: string;
+  readonly index: number;
+  state: ShardState;
+  wanted: number;
+  failures: number;
+  output: ObjectRef | null;
+  coreOnly: boolean;
+  decided?: Decided | undefined;
+  retryAt?: number | undefined;
+}
+
+/** An attempt while changes are applied to it. */
+export interface AttemptUnderChange extends CountedAttempt {
+  readonly fence: Fence;
+  readonly shardId: number;
+  state: AttemptState;
+  endedAt: number | null;
+  reason: string | null;
+  /** What these changes did to it that counts as usage. A result takes precedence. */
+  result?: Result;
+  stop?: Stop;
+}
+
+/** The rows that a batch of changes may read or write. The store that creates the working set writes back what was touched. */
+export interface WorkingSet {
+  shard(id: number): ShardUnderChange | undefined;
+  attempt(fence: Fence): AttemptUnderChange | undefined;
+  /** Devices whose votes count for the shard. */
+  voters(shardId: number): ReadonlySet<string>;
+  touch(shard: ShardUnderChange, attempt: AttemptUnderChange | null): void;
+  /** The device's reputation for the program, to be updated in place. Creates one if there is none. */
+  reputation(device: string, app: string, at: number): ReputationUnderChange;
+  /** Records that a trusted device must check the shard, or what it found. */
+  audit(shard: ShardUnderChange, change: { opened: 'audit' | 'dispute'; at: number } | { wrong: readonly string[] }): void;
+  /** Stores a vote. A repeated refusal (same fence, signature and time) is stored once. */
+  record(vote: VoteRow): void;
+}
+
+/** The states in which a shard accepts votes and may need attempts. */
+export const OPEN_SHARD_STATES: readonly ShardState[] = ['pending', 'leased', 'voting'];
+/** The states of shards when a job that continued past failures is sealed. Its merge shard stays blocked. */
+export const FINISHED_SHARD_STATES: readonly ShardState[] = ['provisional', 'failed', 'blocked'];
+/** The open states of shards that have been leased. A pending shard has no attempt. */
+export const STARTED_SHARD_STATES: readonly ShardState[] = ['leased', 'voting'];
+/** States in which an attempt may still vote. */
+export const VOTING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'expired'];
+/** The states in which an attempt bars its device from another lease of the same shard: it is live, or it has voted. */
+export const BARRING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'voted', 'refused'];
+
+const UNKNOWN: Outcome = { applied: false, shardState: null, failures: 0 };
+
+/** Applies one change atomically. */
+export function applyChange(workingSet: WorkingSet, change: Change): Outcome {
+  switch (change.type) {
+    case 'vote':
+      return applyVote(workingSet, change);
+    case 'refuse':
+      return applyRefusal(workingSet, change);
+    case 'end':
+      return applyEnd(workingSet, change);
+    case 'reopen':
+      return applyReopening(workingSet, change);
+    case 'accept':
+      return applyAcceptance(workingSet, change);
+  }
+}
+
+type VoteChange = Extract<Change, { type: 'vote' }>;
+type RefuseChange = Extract<Change, { type: 'refuse' }>;
+type EndChange = Extract<Change, { type: 'end' }>;
+type ReopenChange = Extract<Change, { type: 'reopen' }>;
+type AcceptChange = Extract<Change, { type: 'accept' }>;
+
+function applyVote(workingSet: WorkingSet, change: VoteChange): Outcome {
+  const { vote, decision } = change;
+  const found = find(workingSet, change.partition, vote.fence);
+  if (!found || !belongs(found, vote)) return UNKNOWN;
+  const { shard, attempt } = found;
+  if (attempt.state === 'voted') return outcome(true, shard);
+  const voters = workingSet.voters(shard.id);
+  if (!mayVote(attempt) || !isOpen(shard) || voters.has(attempt.device)) return outcome(false, shard);
+  if (voters.size < (change.restsOn ?? 0)) return { ...outcome(false, shard), forgotten: true };
+
+  close(attempt, 'voted', null, vote.at);
+  attempt.result = { at: vote.at, seconds: change.seconds, shards: 1 };
+  if (decision === 'accept') {
+    shard.state = 'provisional';
+    shard.wanted = 0;
+    shard.output = change.accepted ?? vote.output;
+    if (shard.coreOnly)
+      workingSet.audit(shard, { wrong: change.reputationUpdates?.updates.flatMap((l) => (isBad(l) ? [l.device] : [])) ?? [] });
+    shard.coreOnly = false;
+  } else {
+    shard.state = 'voting';
+    if (decision === 'another' || decision === 'core') shard.wanted += 1;
+    if (decision === 'core' && !shard.coreOnly) {
+      shard.coreOnly = true;
+      workingSet.audit(shard, { opened: 'dispute', at: vote.at });
+    }
+  }
+  workingSet.touch(shard, attempt);
+  workingSet.record({ ...vote, index: shard.index, refusal: null });
+  if (change.reputationUpdates === undefined) return outcome(true, shard);
+  return { ...outcome(true, shard), reputations: applyUpdates(workingSet, change.reputationUpdates, vote.at) };
+}
+
+function isBad(update: ReputationUpdates['updates'][number]): boolean {
+  return update.kind === 'strike' || update.kind === 'quarantine';
+}
+
+/** Returns copies, because later changes of the batch modify the same rows. */
+function applyUpdates(workingSet: WorkingSet, { app, updates }: ReputationUpdates, at: number): readonly ReputationRow[] {
+  const touched = new Map<string, ReputationUnderChange>();
+  for (const update of updates) {
+    const reputation = touched.get(update.device) ?? workingSet.reputation(update.device, app, at);
+    applyUpdate(reputation, update, at);
+    touched.set(update.device, reputation);
+  }
+  return Array.from(touched.values(), (reputation) => ({ ...reputation }));
+}
+
+/** Reopens an accepted shard unless its job is sealed. A shard that is still voting can be escalated to a trusted device. */
+function applyReopening(workingSet: WorkingSet, { partition, job, shardId, core, at }: ReopenChange): Outcome {
+  const shard = workingSet.shard(shardId);
+  if (shard === undefined || shard.job !== job || partitionOf(job) !== partition) return UNKNOWN;
+  if (shard.state !== 'provisional' && shard.state !== 'voting') return outcome(false, shard);
+  shard.state = 'voting';
+  shard.output = null;
+  shard.wanted = Math.max(shard.wanted, 1);
+  if (core !== null && !shard.coreOnly) workingSet.audit(shard, { opened: core, at });
+  shard.coreOnly = core !== null;
+  workingSet.touch(shard, null);
+  return outcome(true, shard);
+}
+
+/** An open audit of the shard stays open, because no trusted device has checked it. */
+function applyAcceptance(workingSet: WorkingSet, { partition, job, shardId, output, restsOn }: AcceptChange): Outcome {
+  const shard = workingSet.shard(shardId);
+  if (shard === undefined || shard.job !== job || partitionOf(job) !== partition) return UNKNOWN;
+  if (shard.state === 'provisional' && shard.output?.sha256 === output.sha256) return outcome(true, shard);
+  if (shard.state !== 'voting') return outcome(false, shard);
+  if (workingSet.voters(shardId).size < restsOn) return { ...outcome(false, shard), forgotten: true };
+  shard.state = 'provisional';
+  shard.wanted = 0;
+  shard.output = output;
+  shard.coreOnly = false;
+  workingSet.touch(shard, null);
+  return outcome(true, shard);
+}
+
+function applyRefusal(workingSet: WorkingSet, change: RefuseChange): Outcome {
+  const vote = { ...change.vote, refusal: storableText(change.vote.refusal ?? 'refused') };
+  const found = find(workingSet, change.partition, vote.fence);
+  // A device can send any fence, so only the attempt's own device can end it.
+  const ends = found !== undefined && belongs(found, vote) && mayVote(found.attempt);
+  if (ends && change.isLate === true && isOpen(found.shard)) return { ...outcome(false, found.shard), forgotten: true };
+  workingSet.record(vote);
+  if (!found) return { ...UNKNOWN, applied: true };
+  const { shard, attempt } = found;
+  if (ends) {
+    if (attempt.state === 'leased' && isOpen(shard)) shard.wanted += 1;
+    if (attempt.state === 'leased') attempt.stop = { at: vote.at, isInterruption: false };
+    close(attempt, 'refused', vote.refusal, vote.at);
+    workingSet.touch(shard, attempt);
+  }
+  return outcome(true, shard);
+}
+
+function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
+  const found = find(workingSet, change.partition, change.fence);
+  if (!found) return UNKNOWN;
+  const { shard, attempt } = found;
+  const live = attempt.state === 'leased' || attempt.state === 'suspect';
+  if (!live || attempt.state === change.state) return outcome(false, shard);
+
+  if (isOpen(shard)) {
+    if (attempt.state === 'leased') shard.wanted += 1;
+    if (change.state === 'failed') {
+      shard.failures += 1;
+      if (change.pause !== undefined) shard.retryAt = change.at + pauseAfter(shard.failures, change.pause);
+      // In the same commit, so that no claim starts a further attempt.
+      if (shard.failures >= (change.failShardAt ?? Number.POSITIVE_INFINITY)) {
+        shard.state = 'failed';
+        shard.wanted = 0;
+      }
+    }
+  }
+  const { at, seconds } = change;
+  const isInterruption = change.state !== 'failed' && change.reason !== NOT_NEEDED;
+  if (attempt.state === 'leased' && change.reason !== RECLAIMED) attempt.stop = { at, seconds, isInterruption };
+  if (attempt.state === 'suspect' && change.state === 'failed' && seconds !== undefined) attempt.result = { at, seconds, shards: 0 };
+  close(attempt, change.state, storableText(change.reason), change.state === 'suspect' ? null : change.at);
+  workingSet.touch(shard, attempt);
+  return outcome(true, shard);
+}
+
+function pauseAfter(failures: number, { firstMs, maxMs }: { readonly firstMs: number; readonly maxMs: number }): number {
+  return Math.round(backoffMs(failures, { minMs: firstMs, maxMs }));
+}
+
+interface Found {
+  readonly shard: ShardUnderChange;
+  readonly attempt: AttemptUnderChange;
+}
+
+/** The attempt of this fence and its shard. A shard of another partition is not found, because the caller may not change it. */
+function find(workingSet: WorkingSet, partition: number, fence: Fence): Found | undefined {
+  const attempt = workingSet.attempt(fence);
+  const shard = attempt && workingSet.shard(attempt.shardId);
+  return shard && partitionOf(shard.job) === partition ? { shard, attempt } : undefined;
+}
+
+function belongs({ shard, attempt }: Found, vote: VoteRow): boolean {
+  return attempt.device === vote.device && shard.id === vote.shardId && shard.job === vote.job;
+}
+
+function close(attempt: AttemptUnderChange, state: AttemptState, reason: string | null, endedAt: number | null): void {
+  attempt.state = state;
+  attempt.reason = reason;
+  attempt.endedAt = endedAt;
+}
+
+function isOpen(shard: ShardUnderChange): boolean {
+  return OPEN_SHARD_STATES.includes(shard.state);
+}
+
+function mayVote(attempt: AttemptUnderChange): boolean {
+  return VOTING_ATTEMPT_STATES.includes(attempt.state);
+}
+
+function outcome(applied: boolean, shard: ShardUnderChange): Outcome {
+  return { applied, shardState: shard.state, failures: shard.failures };
+}

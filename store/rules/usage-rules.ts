@@ -1,0 +1,104 @@
+import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
+import { dayStart } from '#contract/api/usage-totals.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { isPrivateJob } from '#contract/jobs/private-job.ts';
+
+import type { Candidate } from '../claims.ts';
+
+/**
+ * How much time an attempt counts for. Both stores apply these rules in the transaction that ends the attempt, so it counts exactly once
+ * (decision 0066). An attempt is counted when it leaves the state `leased`. If it was counted as lost and then has a `Result`, the loss
+ * is reversed.
+ */
+
+/** Time that a device spent on a job. It is multiplied by the job's cores and GPUs when it is added to the totals. */
+export interface TimeEntry {
+  readonly job: string;
+  readonly device: string;
+  readonly at: number;
+  readonly shards: number;
+  readonly usedMs: number;
+  /** Negative if it reverses an earlier entry. */
+  readonly lostMs: number;
+}
+
+/** How an attempt left the state `leased` without a counted vote. */
+export interface Stop {
+  readonly at: number;
+  /** The machine interrupted it. A failure, a cancellation and another attempt's result are no interruptions. */
+  readonly isInterruption: boolean;
+  /** The run time that its agent measured. */
+  readonly seconds?: number | undefined;
+}
+
+/** The final report of an attempt that may have been counted already: a vote, or the measured failure of a suspect attempt. */
+export interface Result extends Pick<Stop, 'at' | 'seconds'> {
+  /** 1 for a vote. */
+  readonly shards: 0 | 1;
+}
+
+export interface CountedAttempt {
+  readonly device: string;
+  readonly leasedAt: number;
+  /** It was leased into a device's queue, so the lease does not tell whether or when it started. */
+  readonly queued?: boolean | undefined;
+  /** What it was counted for when it stopped. */
+  readonly counted?: Pick<TimeEntry, 'usedMs' | 'lostMs'> | undefined;
+}
+
+/** The jobs whose leases of this claim count as queued. They do so together, because leases may share a row. */
+export function queuedJobs(leases: readonly { readonly candidate: Candidate; readonly queued?: true }[]): ReadonlySet<string> {
+  return new Set(leases.flatMap(({ queued, candidate }) => (queued === true ? candidate.job : [])));
+}
+
+/** Whether the attempt's run time is known or can be estimated. */
+export function hasRunTime({ queued }: CountedAttempt, { seconds }: Stop): boolean {
+  return queued !== true || seconds !== undefined;
+}
+
+/** @param checkpointAt when the attempt stored its last checkpoint, if it did. The work before that is not lost. */
+export function entryOfStop(
+  job: { readonly id: string } & Pick<JobSpec, 'limits' | 'worker'>,
+  attempt: CountedAttempt,
+  stop: Stop,
+  checkpointAt: number | null,
+): TimeEntry {
+  // The grid may have been down for much longer than an attempt can run.
+  const ms = Math.min(runTime(attempt, stop), resultTimeoutMs(job.limits, job.worker));
+  const usedMs = stop.isInterruption ? Math.min(ms, Math.max(0, (checkpointAt ?? 0) - attempt.leasedAt)) : ms;
+  return { job: job.id, device: attempt.device, at: timeOfStop(attempt, ms), shards: 0, usedMs, lostMs: ms - usedMs };
+}
+
+export function entriesOfResult(job: string, attempt: CountedAttempt, result: Result): TimeEntry[] {
+  const { device, counted: { usedMs, lostMs } = { usedMs: 0, lostMs: 0 } } = attempt;
+  const rest = { job, device, at: result.at, shards: result.shards, usedMs: Math.max(0, runTime(attempt, result) - usedMs), lostMs: 0 };
+  return lostMs === 0 ? [rest] : [rest, { job, device, at: timeOfStop(attempt, usedMs + lostMs), shards: 0, usedMs: 0, lostMs: -lostMs }];
+}
+
+/** One entry for each job, device and day. A private job gets none, because its request to a model counts as tokens. */
+export function mergeEntries(entries: readonly TimeEntry[]): TimeEntry[] {
+  const groups = Map.groupBy(
+    entries.filter(({ job }) => !isPrivateJob(job)),
+    ({ job, device, at }) => `${job} ${dayStart(at)} ${device}`,
+  );
+  return Array.from(groups.values(), (group) =>
+    group.reduce((a, b) => ({
+      job: a.job,
+      device: a.device,
+      at: Math.max(a.at, b.at),
+      shards: a.shards + b.shards,
+      usedMs: a.usedMs + b.usedMs,
+      lostMs: a.lostMs + b.lostMs,
+    })),
+  );
+}
+
+/** A device cannot claim more time than it held the lease. */
+function runTime({ leasedAt }: CountedAttempt, { at, seconds = Number.POSITIVE_INFINITY }: Pick<Stop, 'at' | 'seconds'>): number {
+  return Math.max(0, Math.min(at - leasedAt, seconds * 1_000));
+}
+
+/** Derived from what the attempt stores, so that a reversal falls on the same day. */
+function timeOfStop({ leasedAt }: CountedAttempt, ms: number): number {
+  return leasedAt + Math.round(ms);
+}

@@ -1,0 +1,89 @@
+import { MAX_INLINE_STDERR_BYTES } from '#contract/api/open-jobs.ts';
+import { quorumOf } from '#contract/jobs/job-spec.ts';
+import { takesShards } from '#contract/jobs/open-job.ts';
+
+import { type AppendedShard, type AppendMethods, OUTCOME_PAGE_BYTES, type ShardOutcome } from '#store/appended-shards.ts';
+import { partitionOf } from '#store/rules/partition.ts';
+import type { ShardUnderChange } from '#store/rules/shard-rules.ts';
+import { FINAL } from './jobs.ts';
+import { attemptsOfShard, holdEpochs, type MemoryJob, type Tables } from './tables.ts';
+import type { Connection } from './transaction.ts';
+
+export function appendMethods(connection: Connection, tables: Tables): AppendMethods {
+  const among = (job: string, indexes: readonly number[]): AppendedShard[] =>
+    ascending(indexes).flatMap((index) => tables.jobs.get(job)?.appended[index] ?? []);
+  return {
+    appendShards: (id, epoch, inputs) =>
+      connection.transaction('appendShards', async (tx) => {
+        await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
+        await tx.statement();
+        await tx.lock('unbegun', [id], 'no key update');
+        const job = tables.jobs.get(id);
+        if (job === undefined || FINAL.has(job.row.state) || !takesShards(job.row.spec)) return null;
+        const before = job.shards.length;
+        if (inputs[0]?.index !== before) return before;
+        const pending = { job: id, state: 'pending', wanted: quorumOf(job.row.spec), failures: 0, output: null, coreOnly: false } as const;
+        const shards = inputs.map(({ index }): ShardUnderChange => ({ id: (tables.shardIds += 1), index, ...pending }));
+        for (const shard of shards) tx.put(tables.shards, shard.id, shard);
+        tx.set<MemoryJob>(job, { shards: [...job.shards, ...shards], appended: [...job.appended, ...structuredClone(inputs)] });
+        return before + shards.length;
+      }),
+    closeJob: (id, epoch, count) =>
+      connection.transaction('closeJob', async (tx) => {
+        await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
+        await tx.statement();
+        await tx.lock('unbegun', [id], 'no key update');
+        await tx.lock('job', [id], 'no key update');
+        const job = tables.jobs.get(id);
+        if (job?.row.spec.open === undefined || FINAL.has(job.row.state) || job.shards.length !== count) return false;
+        tx.set<MemoryJob>(job, { row: { ...job.row, spec: { ...job.row.spec, shards: { count } } } });
+        return true;
+      }),
+    appendedShards: (job, indexes) => connection.read('appendedShards', () => structuredClone(among(job, indexes))),
+    appendedDigests: (job, indexes) =>
+      connection.read('appendedDigests', () => new Map(among(job, indexes).map(({ index, digest }) => [index, digest]))),
+    shardOutcomes: (id, indexes) =>
+      connection.read('shardOutcomes', () => {
+        const job = tables.jobs.get(id);
+        let bytes = 0;
+        return ascending(indexes)
+          .flatMap((index) => (job && outcomeOf(tables, job, index)) ?? [])
+          .filter(({ stderr }) => (bytes += stderr.length) - stderr.length < OUTCOME_PAGE_BYTES);
+      }),
+  };
+}
+
+function ascending(indexes: readonly number[]): number[] {
+  return [...new Set(indexes)].sort((a, b) => a - b);
+}
+
+function outcomeOf(tables: Tables, job: MemoryJob, index: number): ShardOutcome | undefined {
+  const shard = job.shards[index];
+  if (shard === undefined) return undefined;
+  const { output } = shard;
+  const voteOf = (device: string) => tables.voters.get(`${shard.id} ${device}`);
+  const attempt = attemptsOfShard(tables, shard).findLast(({ state, device }) =>
+    shard.state === 'failed' ? state === 'failed' : state === 'voted' && voteOf(device)?.output.sha256 === output?.sha256,
+  );
+  if (attempt === undefined) return undefined;
+  const { device, reason, fence } = attempt;
+  const { exitCode = null, seconds = null } = job.reports.get(fence.seq) ?? {};
+  const chunks = job.logs.filter((log) => log.attempt === fence.seq && log.stream === 'stderr').sort((a, b) => a.offset - b.offset);
+  const stderrSize = Math.max(0, ...chunks.map(({ offset, bytes }) => offset + bytes.length));
+  const stderr = Buffer.concat(
+    chunks.map(({ offset, bytes }) => bytes.subarray(Math.max(0, stderrSize - MAX_INLINE_STDERR_BYTES - offset))),
+  );
+  const bytes = output === null ? null : (voteOf(device)?.bytes ?? null);
+  return {
+    index,
+    output,
+    bytes,
+    reason,
+    device,
+    deviceName: tables.devices.get(device)?.row.name ?? null,
+    exitCode,
+    seconds,
+    stderr,
+    stderrSize,
+  };
+}

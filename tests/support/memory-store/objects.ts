@@ -1,0 +1,172 @@
+import type { ObjectRef } from '#contract/primitives.ts';
+
+import { storedInputsOf } from '#store/appended-shards.ts';
+import { SINGLE_USER_TIME, type ObjectMethods } from '#store/objects.ts';
+import type { ObjectOwnerMethods } from '#store/object-owners.ts';
+import { FINAL } from './jobs.ts';
+import type { Tables } from './tables.ts';
+import type { Connection } from './transaction.ts';
+
+type Objects = Pick<
+  ObjectMethods,
+  | 'recordObjects'
+  | 'objectsWithRows'
+  | 'adoptObjects'
+  | 'unwantedObjects'
+  | 'findUnwanted'
+  | 'sweepObjects'
+  | 'recordOwnObject'
+  | 'dropOwnObject'
+  | 'pruneCheckpoints'
+  | 'clockSkew'
+  | 'takeSweep'
+  | 'endSweep'
+>;
+
+export function wanted(tables: Tables): ReadonlySet<string> {
+  const all = new Set<string>();
+  for (const { row, votes, reused, appended, reports } of tables.jobs.values()) {
+    for (const hash of JSON.stringify(row.spec).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
+    for (const { output, bytes, refusal } of [...votes, ...reused]) if (bytes === null && refusal === null) all.add(output.sha256);
+    for (const sha256 of appended.flatMap(storedInputsOf)) all.add(sha256);
+    for (const { failedFiles } of reports.values()) if (failedFiles !== undefined) all.add(failedFiles.sha256);
+  }
+  for (const { row } of tables.deployments.values())
+    for (const hash of JSON.stringify(row.versions).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
+  for (const checkpoint of tables.checkpoints.values())
+    if (checkpoint !== null && isOpen(tables, checkpoint.job)) all.add(checkpoint.object.sha256);
+  for (const { adapter, projector, ...model } of tables.storedModels.values())
+    for (const part of [model, adapter, projector]) if (part) all.add(part.sha256).add(part.chunks);
+  for (const { rangeTable } of tables.storedModels.values()) if (rangeTable !== undefined) all.add(rangeTable);
+  for (const file of tables.files.values()) if (file !== null) all.add(file.sha256);
+  for (const { built } of tables.environments.values()) if (built !== null) all.add(built.archive.sha256);
+  return all;
+}
+
+function isOpen(tables: Tables, job: string): boolean {
+  const found = tables.jobs.get(job);
+  return found !== undefined && !FINAL.has(found.row.state);
+}
+
+function sorted(objects: readonly ObjectRef[]): readonly ObjectRef[] {
+  return [...new Map(objects.map((object) => [object.sha256, object])).values()].sort((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
+}
+
+export function objectMethods(connection: Connection, tables: Tables): Objects & ObjectOwnerMethods {
+  function unwanted(before: number): ObjectRef[] {
+    const keep = wanted(tables);
+    return [...tables.objects]
+      .filter(([sha256, row]) => row.recordedAt < before && !keep.has(sha256))
+      .map(([sha256, { size }]) => ({ sha256, size }))
+      .sort((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
+  }
+
+  function record(objects: readonly ObjectRef[], at: number, owner?: string): Promise<void> {
+    return connection.transaction(owner === undefined ? 'recordObjects' : 'grantObjects', async (tx) => {
+      await tx.statement();
+      for (const { sha256, size } of sorted(objects)) {
+        await tx.lock('object', [sha256], 'update');
+        const known = tables.objects.get(sha256);
+        tx.put(tables.objects, sha256, { size: known?.size ?? size, recordedAt: Math.max(at, known?.recordedAt ?? at) });
+        if (owner !== undefined) tx.put(tables.objectOwners, sha256, new Set(tables.objectOwners.get(sha256)).add(owner));
+      }
+    });
+  }
+
+  return {
+    recordObjects: (objects, at) => record(objects, at),
+    grantObjects: (tenant, objects, at) => record(objects, at, tenant),
+    ownedObjects: (tenant, hashes) =>
+      connection.read('ownedObjects', () => new Set(hashes.filter((sha256) => tables.objectOwners.get(sha256)?.has(tenant)))),
+    objectsWithRows: (hashes) => connection.read('objectsWithRows', () => new Set(hashes.filter((sha256) => tables.objects.has(sha256)))),
+    adoptObjects: (objects, at) =>
+      connection.transaction('adoptObjects', async (tx) => {
+        await tx.statement();
+        let adopted = 0;
+        for (const { sha256, size } of sorted(objects)) {
+          await tx.lock('object', [sha256], 'update');
+          if (tables.objects.has(sha256)) continue;
+          tx.put(tables.objects, sha256, { size, recordedAt: at });
+          adopted += 1;
+        }
+        return adopted;
+      }),
+    unwantedObjects: (before) =>
+      connection.read('unwantedObjects', () => {
+        const found = unwanted(before);
+        return { objects: found.length, bytes: found.reduce((sum, { size }) => sum + size, 0) };
+      }),
+    findUnwanted: (before, limit) =>
+      connection.read('findUnwanted', () =>
+        unwanted(before)
+          .slice(0, limit)
+          .map(({ sha256 }) => sha256),
+      ),
+    sweepObjects: ({ before, among }, remove) =>
+      connection.transaction('sweepObjects', async (tx) => {
+        await tx.statement();
+        const locked = new Set<string>();
+        for (const sha256 of among.toSorted()) {
+          const row = tables.objects.get(sha256);
+          if (row !== undefined && row.recordedAt < before && tx.tryLock('object', sha256, 'update')) locked.add(sha256);
+        }
+        await tx.statement();
+        const gone = unwanted(before).filter(({ sha256 }) => locked.has(sha256));
+        if (gone.length === 0) return [];
+        await remove(gone);
+        await tx.statement();
+        for (const { sha256 } of gone) {
+          tx.remove(tables.objects, sha256);
+          tx.remove(tables.objectOwners, sha256);
+        }
+        return gone;
+      }),
+    recordOwnObject: ({ sha256, size }) =>
+      connection.transaction('recordOwnObject', async (tx) => {
+        await tx.statement();
+        await tx.lock('object', [sha256], 'update');
+        if (tables.objects.has(sha256)) return false;
+        tx.put(tables.objects, sha256, { size, recordedAt: SINGLE_USER_TIME });
+        return true;
+      }),
+    dropOwnObject: (sha256, remove) =>
+      connection.transaction('dropOwnObject', async (tx) => {
+        await tx.statement();
+        await tx.lock('object', [sha256], 'update');
+        if (tables.objects.get(sha256)?.recordedAt !== SINGLE_USER_TIME) return false;
+        await remove();
+        tx.remove(tables.objects, sha256);
+        return true;
+      }),
+    pruneCheckpoints: (dryRun) =>
+      connection.transaction('pruneCheckpoints', async (tx) => {
+        await tx.statement();
+        let forgotten = 0;
+        for (const [name, row] of tables.checkpoints) {
+          if (row === null || isOpen(tables, row.job)) continue;
+          forgotten += 1;
+          if (dryRun) continue;
+          await tx.lock('checkpoint', [name], 'update');
+          tx.put(tables.checkpoints, name, null);
+        }
+        return forgotten;
+      }),
+    // The memory store uses the caller's clock.
+    clockSkew: async () => 0,
+    takeSweep: (holder, { at, until, early }) =>
+      connection.transaction('takeSweep', async (tx) => {
+        await tx.statement();
+        await tx.lock('sweep', [1], 'update');
+        const { sweep } = tables;
+        if (sweep.holder !== holder && !((early || sweep.dueAt <= at) && sweep.heldUntil <= at)) return false;
+        tx.set(sweep, { holder, heldUntil: until });
+        return true;
+      }),
+    endSweep: (holder, dueAt) =>
+      connection.transaction('endSweep', async (tx) => {
+        await tx.statement();
+        await tx.lock('sweep', [1], 'update');
+        if (tables.sweep.holder === holder) tx.set(tables.sweep, { holder: null, heldUntil: 0, dueAt });
+      }),
+  };
+}

@@ -1,0 +1,77 @@
+import { limitsAfter } from '#contract/agent/machine-limits.ts';
+import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
+
+import { type PoolMethods, poolsAfter, poolsField } from '#store/pools.ts';
+import { storableText } from '#store/rules/storable-text.ts';
+import type { MemoryDevice, Tables } from './tables.ts';
+import type { Connection, Transaction } from './transaction.ts';
+
+export function poolMethods(connection: Connection, tables: Tables): PoolMethods {
+  const { pools, poolBindings, poolLimits, poolStamp } = tables;
+
+  function stamped<T>(what: string, change: (tx: Transaction) => T | Promise<T>): Promise<T> {
+    return connection.transaction(what, async (tx) => {
+      await tx.statement();
+      await tx.lock('pool stamp', ['grid'], 'no key update');
+      tx.set(poolStamp, { stamp: String(++tables.poolStamps) });
+      await tx.statement();
+      return change(tx);
+    });
+  }
+
+  function rules(): PoolRules {
+    const byName = (table: ReadonlyMap<string, readonly string[]>) => new Map([...table].sort(([a], [b]) => (a < b ? -1 : 1)));
+    return { admitted: byName(pools), bound: byName(poolBindings), ...(poolLimits.size > 0 && { limits: new Map(poolLimits) }) };
+  }
+
+  return {
+    poolRules: () => connection.read('poolRules', rules),
+    poolSnapshot: (known) =>
+      connection.read('poolSnapshot', () => {
+        if (poolStamp.stamp === known) return null;
+        const rows = Array.from(tables.devices.values(), ({ row }) => row);
+        const devices = new Map(rows.map(({ id, name, trusted, pools }) => [id, { name, trusted, ...poolsField(pools) }]));
+        return { stamp: poolStamp.stamp, rules: rules(), devices };
+      }),
+    createPool: (name, tenants) =>
+      stamped('createPool', (tx) => {
+        const isNew = !pools.has(name);
+        if (isNew) tx.put(pools, name, sortedNames(tenants));
+        return isNew;
+      }),
+    setPoolTenants: (name, tenants) =>
+      stamped('setPoolTenants', (tx) => {
+        if (pools.has(name)) tx.put(pools, name, sortedNames(tenants));
+        return pools.has(name);
+      }),
+    changePoolLimits: (name, change) =>
+      stamped('changePoolLimits', (tx) => {
+        if (!pools.has(name)) return false;
+        const limits = limitsAfter(poolLimits.get(name) ?? {}, change);
+        if (Object.keys(limits).length > 0) tx.put(poolLimits, name, limits);
+        else if (poolLimits.has(name)) tx.remove(poolLimits, name);
+        return true;
+      }),
+    deletePool: (name) =>
+      stamped('deletePool', (tx) => {
+        const exists = pools.has(name);
+        if (exists) tx.remove(pools, name);
+        if (poolLimits.has(name)) tx.remove(poolLimits, name);
+        return exists;
+      }),
+    bindTenant: (tenant, names) =>
+      stamped('bindTenant', (tx) => {
+        if (names.length > 0) tx.put(poolBindings, tenant, sortedNames(names));
+        else if (poolBindings.has(tenant)) tx.remove(poolBindings, tenant);
+      }),
+    changeDevices: (ids, change) =>
+      stamped('changeDevices', async (tx) => {
+        await tx.lock('device', sortedNames(ids), 'no key update');
+        for (const device of ids.flatMap((id) => tables.devices.get(id) ?? [])) {
+          const { pools: before = [], ...row } = device.row;
+          const { name = row.name, trusted = row.trusted } = change;
+          tx.set<MemoryDevice>(device, { row: { ...row, name: storableText(name), trusted, ...poolsField(poolsAfter(before, change)) } });
+        }
+      }),
+  };
+}

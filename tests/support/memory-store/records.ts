@@ -1,0 +1,18 @@
+import type { Store } from '#store/store.ts';
+import type { Tables } from './tables.ts';
+import type { Connection } from './transaction.ts';
+
+export function recordMethods(connection: Connection, tables: Tables): Pick<Store, 'recordModels'> {
+  return {
+    recordModels: (models, at) =>
+      connection.transaction('recordModels', async (tx) => {
+        await tx.statement();
+        const files = new Map(models.map((model) => [`${model.sha256} ${model.name}`, model]));
+        for (const name of [...files.keys()].sort()) await tx.lock('model', [name], 'update');
+        for (const [name, model] of files) {
+          tx.put(tables.models, name, { ...model });
+          if (!tables.modelsFirstSeen.has(name)) tx.put(tables.modelsFirstSeen, name, at);
+        }
+      }),
+  };
+}

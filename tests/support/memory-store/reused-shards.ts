@@ -1,0 +1,39 @@
+import { partitionOf } from '#store/rules/partition.ts';
+import { commandHashOf, type ReuseMethods } from '#store/reused-shards.ts';
+import type { ShardUnderChange } from '#store/rules/shard-rules.ts';
+import { bySubmission, FINAL } from './jobs.ts';
+import { holdEpochs, type MemoryJob, type Tables } from './tables.ts';
+import type { Connection } from './transaction.ts';
+
+export function reuseMethods(connection: Connection, tables: Tables): ReuseMethods {
+  return {
+    finishedJobsOf: (tenant, command, limit) =>
+      connection.read('finishedJobsOf', () =>
+        [...tables.jobs.values()]
+          .filter(({ row }) => row.tenant === tenant && FINAL.has(row.state) && commandHashOf(row.spec) === command)
+          .sort((a, b) => bySubmission(b, a))
+          .slice(0, limit)
+          .map(({ row }) => row.id),
+      ),
+    reuseShards: (id, epoch, spec, shards) =>
+      connection.transaction('reuseShards', async (tx) => {
+        await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
+        await tx.statement();
+        await tx.lock('job', [id], 'no key update');
+        const job = tables.jobs.get(id);
+        if (job?.row.state !== 'queued' || job.row.spec.reusedShards !== undefined) return false;
+        const reused = shards.flatMap(({ votes }) => structuredClone(votes)).sort((a, b) => a.index - b.index);
+        tx.set<MemoryJob>(job, { row: { ...job.row, spec: structuredClone(spec) }, reused });
+        for (const { index, output, decided } of shards) {
+          const shard = job.shards[index];
+          if (shard !== undefined) tx.set<ShardUnderChange>(shard, { state: 'provisional', wanted: 0, output, decided });
+        }
+        return true;
+      }),
+    reusedVotes: (job, range) =>
+      connection.read('reusedVotes', () => {
+        const { from, to } = typeof range === 'number' ? { from: range, to: range + 1 } : (range ?? { from: 0, to: Infinity });
+        return (tables.jobs.get(job)?.reused ?? []).filter(({ index }) => index >= from && index < to);
+      }),
+  };
+}

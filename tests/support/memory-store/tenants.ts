@@ -1,0 +1,20 @@
+import { DEFAULT_POLICY, type TenantMethods } from '#store/tenant-policy.ts';
+import type { Tables } from './tables.ts';
+import type { Connection } from './transaction.ts';
+
+export function tenantMethods(connection: Connection, tables: Tables): TenantMethods {
+  return {
+    setTenantPolicy: (tenant, policy) =>
+      connection.transaction('setTenantPolicy', async (tx) => {
+        await tx.statement();
+        await tx.lock('tenant', [tenant], 'update');
+        tx.put(tables.tenantPolicies, tenant, { ...policy });
+      }),
+    tenantPolicies: () =>
+      connection.read('tenantPolicies', () => {
+        // Every tenant of an API key is included.
+        const names = new Set([...tables.tenantPolicies.keys(), ...Array.from(tables.apiKeys.values(), ({ tenant }) => tenant)]);
+        return new Map([...names].sort().map((name) => [name, { ...(tables.tenantPolicies.get(name) ?? DEFAULT_POLICY) }]));
+      }),
+  };
+}

@@ -1,0 +1,108 @@
+import { dayStart } from '#contract/api/usage-totals.ts';
+import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { reservationOf } from '#contract/jobs/requirements.ts';
+import { fenceText } from '#contract/primitives.ts';
+
+import type { AttemptRow } from '#store/rows.ts';
+import type { AttemptUnderChange } from '#store/rules/shard-rules.ts';
+import { type CountedAttempt, entriesOfResult, entryOfStop, hasRunTime, type Stop, type TimeEntry } from '#store/rules/usage-rules.ts';
+import { type DeviceWorkRow, sumOfAmounts, type TotalsQuery, type TotalsRow, type UsageTotalsMethods } from '#store/usage-totals.ts';
+import type { UsageRow } from '#store/usage.ts';
+import type { MemoryUsage, Tables } from './tables.ts';
+import type { Connection, Transaction } from './transaction.ts';
+
+/** Keeps every entry with its tenant, key and pools, and sums them when they are read. */
+
+const NOTHING = sumOfAmounts([]);
+
+/** The attempt with the columns that `AttemptRow` lacks. */
+function countedAttempt<Attempt extends AttemptRow>(tables: Tables, attempt: Attempt): Attempt & CountedAttempt {
+  return { ...attempt, ...tables.attemptUsage.get(fenceText(attempt.fence)) };
+}
+
+/** Counts an attempt that a batch of changes has ended. */
+export function countEnded(tx: Transaction, tables: Tables, { fence, result, stop }: AttemptUnderChange): void {
+  const attempt = tables.attempts.get(fenceText(fence));
+  if (attempt === undefined) return;
+  if (result !== undefined)
+    for (const entry of entriesOfResult(attempt.job, countedAttempt(tables, attempt), result)) addTime(tx, tables, entry);
+  else if (stop !== undefined) countStop(tx, tables, attempt, stop);
+}
+
+export function countStop(tx: Transaction, tables: Tables, row: AttemptRow, stop: Stop): void {
+  const attempt = countedAttempt(tables, row);
+  const spec = tables.jobs.get(attempt.job)?.row.spec;
+  if (spec === undefined || !hasRunTime(attempt, stop)) return;
+  const checkpoint = tables.checkpoints.get(`${attempt.job} ${attempt.index} ${attempt.device}`);
+  const checkpointAt = checkpoint?.fence.seq === attempt.fence.seq ? checkpoint.at : null;
+  const entry = entryOfStop({ ...spec, id: attempt.job }, attempt, stop, checkpointAt);
+  tx.put(tables.attemptUsage, fenceText(attempt.fence), { queued: attempt.queued, counted: entry });
+  addTime(tx, tables, entry);
+}
+
+function addTime(tx: Transaction, tables: Tables, { job, device, at, shards, usedMs, lostMs }: TimeEntry): void {
+  const row = tables.jobs.get(job)?.row;
+  if (row === undefined || isPrivateJob(job)) return;
+  const [cores, gpus] = [reservationOf(row.spec).cores, row.spec.resources?.gpu?.count ?? 0];
+  const [used, lost] = [usedMs / 1_000, lostMs / 1_000];
+  const time = { shards, coreSeconds: used * cores, gpuSeconds: used * gpus, lostCoreSeconds: lost * cores, lostGpuSeconds: lost * gpus };
+  add(tx, tables, { ...NOTHING, ...time, lastAt: at, device, tenant: row.tenant, key: row.submittedBy, job, model: '' });
+}
+
+/** A `sign` of -1 reverses an entry. */
+export function addTokens(tx: Transaction, tables: Tables, row: UsageRow, sign: 1 | -1): void {
+  const { at, device, tenant, apiKey, model } = row;
+  const key = [...tables.apiKeys.values()].find(({ id }) => id === apiKey)?.name ?? apiKey;
+  const tokens = { requests: sign * row.requests, promptTokens: sign * row.promptTokens, completionTokens: sign * row.completionTokens };
+  add(tx, tables, { ...NOTHING, ...tokens, lastAt: at, device: device ?? '', tenant, key, job: '', model });
+}
+
+function add(tx: Transaction, tables: Tables, entry: Omit<MemoryUsage, 'pools'>): void {
+  tx.append(tables.usageEntries, { ...entry, pools: tables.devices.get(entry.device)?.row.pools ?? [''] });
+}
+
+function totals(tables: Tables, { dimension, name, tenant, from, to, groupBy }: TotalsQuery): TotalsRow[] {
+  const rows = tables.usageEntries
+    .flatMap((entry) =>
+      (dimension === 'pool' ? entry.pools : [entry[dimension]]).map((one) => ({ ...entry, name: one, day: dayStart(entry.lastAt) })),
+    )
+    .filter((row) => row.day >= from && row.day < to && row.name === (name ?? row.name) && row.tenant === (tenant ?? row.tenant));
+  const groups = Map.groupBy(rows, (row) => JSON.stringify(Object.fromEntries(groupBy.map((field) => [field, row[field]]))));
+  return Array.from(groups, ([fields, group]) => ({ ...(JSON.parse(fields) as object), ...sumOfAmounts(group) }));
+}
+
+/** The entries of a device that have not been pruned. */
+export function historyOfDevice({ usageEntries, usageSettings }: Tables, device: string): MemoryUsage[] {
+  return usageEntries.filter((entry) => entry.device === device && dayStart(entry.lastAt) >= usageSettings.prunedBefore);
+}
+
+function workOf(entries: readonly MemoryUsage[]): DeviceWorkRow[] {
+  const orderOf = ({ job, model, tenant, key }: DeviceWorkRow): string => [job, model, tenant, key].join('\0');
+  return [...Map.groupBy(entries, (entry) => `${dayStart(entry.lastAt)} ${orderOf(entry)}`).values()]
+    .map((group) => {
+      const { lastAt, tenant, key, job, model } = group.reduce((a, b) => (b.lastAt > a.lastAt ? b : a));
+      return { lastAt, tenant, key, job, model, ...sumOfAmounts(group) };
+    })
+    .sort((a, b) => b.lastAt - a.lastAt || (orderOf(a) < orderOf(b) ? -1 : 1));
+}
+
+export function usageTotalsMethods(connection: Connection, tables: Tables): UsageTotalsMethods {
+  const { usageSettings: settings } = tables;
+  const change = (name: string, changes: Partial<typeof settings>): Promise<void> =>
+    connection.transaction(name, async (tx) => {
+      await tx.statement();
+      tx.set(settings, changes);
+    });
+  return {
+    sumUsage: async () => {},
+    usageTotals: (query) => connection.read('usageTotals', () => totals(tables, query)),
+    deviceWork: (device, { tenant, offset, limit }) =>
+      connection.read('deviceWork', () => {
+        const entries = historyOfDevice(tables, device).filter((entry) => entry.tenant === (tenant ?? entry.tenant));
+        return workOf(entries).slice(offset, offset + limit);
+      }),
+    pruneDeviceWork: (before) => change('pruneDeviceWork', { prunedBefore: Math.max(before, settings.prunedBefore) }),
+    prices: () => connection.read('prices', () => settings.prices && { ...settings.prices }),
+    setPrices: (prices) => change('setPrices', { prices: prices && { ...prices } }),
+  };
+}

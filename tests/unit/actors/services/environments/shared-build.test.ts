@@ -1,0 +1,46 @@
+import { expect, it } from 'vitest';
+
+import { buildSpec } from '#actors/services/environments/build-job.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { MIB } from '#contract/primitives.ts';
+import type { DeviceRow } from '#store/rows.ts';
+import { withSystem } from '#tests/support/actors.ts';
+import { simulatedGrid } from '#tests/support/simulated-grid.ts';
+
+const environment = { conda: ['numpy'] };
+const specOf = (fields: object) => JobSpec.parse({ version: 1, name: 'test', run: ['work'], shards: { count: 1 }, environment, ...fields });
+
+it('a job does not wait behind the stricter constraints or the lower priority of the job that started the build', () =>
+  withSystem(async (stage) => {
+    const grid = await simulatedGrid(stage);
+    const ids: string[] = [];
+    /** The grid has no builder, so every build stays pending. */
+    async function awaitedBuilds(fields: object) {
+      const id = `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e${10 + ids.length}`;
+      ids.push(id);
+      await grid.jobService.submit({ id, spec: specOf(fields) }, { tenant: 'default', name: 'test', role: 'submitter' });
+      await stage.host.advance(30_000);
+      const jobs = await Promise.all(ids.map((each) => grid.store.findJob(each)));
+      return jobs.map((job) => job?.spec.environmentBuild?.job ?? '');
+    }
+    const [first] = await awaitedBuilds({});
+    expect(await awaitedBuilds({ priority: -1, constraints: { sites: ['far'] } })).toEqual([first, first]);
+    const [, , second = ''] = await awaitedBuilds({ constraints: { owner: 'any' } });
+    expect((await grid.store.findJob(second))?.spec).toMatchObject({ priority: 0, constraints: { owner: 'any', power: 'mains' } });
+    const [, , , third = ''] = await awaitedBuilds({ priority: 5 });
+    expect((await grid.store.findJob(third))?.spec).toMatchObject({ priority: 5, constraints: { owner: 'any', power: 'mains' } });
+    expect(await awaitedBuilds({ priority: 3, constraints: { owner: 'any' } })).toEqual([first, first, second, third, third]);
+    await grid.close();
+  }));
+
+it.each([
+  [3_900, 2_876],
+  [2_500, 2_048],
+  [64_000, 4_096],
+])('the build for a large job fits a builder with %i MiB', (totalMiB, memoryMiB) => {
+  const deviceOf = (builder: boolean, mib: number) =>
+    ({ builder, state: 'present', capabilities: { memoryBytes: mib * MIB } }) as DeviceRow;
+  const devices = [deviceOf(true, totalMiB), deviceOf(false, 128_000)];
+  const build = buildSpec({ request: environment, platform: 'linux-x64' }, [specOf({ limits: { memoryMiB: 100_000 } })], devices);
+  expect(build.limits.memoryMiB).toBe(memoryMiB);
+});
