@@ -2,31 +2,20 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { release } from 'node:os';
 import type { Readable } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
 
 import { MIB } from '#contract/primitives.ts';
-import type { Cancellable } from '#runtime/actor/host.ts';
-import { lowerSession, lowerSessionPriority } from '#runtime/os/priority.ts';
-import { signalGroup } from '#runtime/os/process-group.ts';
+import { lowerSession } from '#runtime/os/priority.ts';
 import { preferForOomKill } from '#runtime/os/process-memory.ts';
-import { isAlive } from '#runtime/os/processes.ts';
 
 import type { Cgroup, Cgroups } from '../cgroup.ts';
-import {
-  CHECKPOINT_PATH,
-  type CommandEnd,
-  FILE_TIME,
-  NETWORK_PORT,
-  type ProcessTree,
-  type TreeCommand,
-  type TreeOptions,
-} from '../process-tree.ts';
+import { CHECKPOINT_PATH, type CommandEnd, FILE_TIME, NETWORK_PORT, type ProcessTree, type TreeOptions } from '../process-tree.ts';
 import { hasTimeZone, imageMounts, prefixMounts } from './environment-view.ts';
 import type { HostPerl } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from './launch.ts';
-import { type NetworkPort, receivePort } from './network-port.ts';
-import { encodeMessage, entryFields, listOf, readReports, type Report } from './supervisor-link.ts';
+import { receivePort } from './network-port.ts';
+import { killSandbox, type StartedSupervisor, Supervisor } from './supervisor.ts';
+import { encodeMessage, entryFields, listOf } from './supervisor-link.ts';
 import { type FilteredArch, processTreeFilter } from './seccomp.ts';
 import { authorityMounts, gpuMounts, sharedFolderMounts, systemPrograms, type SystemView } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
@@ -41,12 +30,6 @@ import {
   stoppedState,
 } from './tree-processes.ts';
 
-/**
- * A process tree under bubblewrap, with supervisor.pl as its first process.
- *
- *   idle ──run──▶ preparing ──▶ running ──▶ idle        any state ──close, or the death of the supervisor──▶ ended
- */
-
 const [OPTIONS_PIPE, INFO_PIPE, USERS_PIPE] = [FIRST_EXTRA_PIPE, FIRST_EXTRA_PIPE + 1, FIRST_EXTRA_PIPE + 2];
 
 /** The memory of bubblewrap and the supervisor, which share the job's cgroup. */
@@ -54,9 +37,6 @@ const OVERHEAD_BYTES = 16 * MIB;
 const OVERHEAD_BYTES_PER_ENTRY = 2048;
 /** A core size of 1 also keeps the kernel from piping a dump to the machine's crash reporter. */
 const RESOURCE_LIMITS = { core: 1, nofile: 4096, stack: 8 * MIB, nice: 0, rtprio: 0 };
-/** How long the supervisor may take to kill a command and deliver its last output. */
-const KILL_MS = 2000;
-const EMPTY_WITHIN_MS = 60_000;
 
 /** /usr/local comes last, so that a command means the distribution's program on every machine that has it. */
 const ENVIRONMENT = { PATH: '/usr/bin:/bin:/usr/local/bin', LANG: 'C.UTF-8', HOME: '/tmp', TMPDIR: '/tmp', PWD: '/work', USER: 'job' };
@@ -78,6 +58,7 @@ export function kernelLimitsTasks(): boolean {
   return major > 5 || (major === 5 && minor >= 14);
 }
 
+/** Starts a process tree under bubblewrap, with supervisor.pl as its first process. */
 export async function openTree(tools: TreeTools, options: TreeOptions): Promise<ProcessTree> {
   const asNobody = switchesUser();
   const folder = await createTreeFolder(options, asNobody);
@@ -115,7 +96,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const workerPipes = options.hasChannel === true ? [WORKER_PIPES.requests, WORKER_PIPES.replies] : [];
     const lists = [workerPipes, groups, Object.entries(limits).flat()].flatMap(listOf);
     pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...lists, ...shared]));
-    return control({ child, supervisor, ended, cgroup, folder, port }, options);
+    return control({ child, pid: supervisor, ended, cgroup, port }, folder, options);
   } catch (error) {
     if (child !== undefined) killSandbox(child);
     await Promise.all([cgroup?.remove(), folder.remove()]);
@@ -182,95 +163,23 @@ async function endOf(child: ChildProcess): Promise<string> {
   return stderr.trim() || `it was killed from outside (${child.signalCode ?? `exit code ${child.exitCode}`})`;
 }
 
-/** Kills bubblewrap and the supervisor, whose death ends the namespace. After bubblewrap's exit its guard has done that. */
-function killSandbox(child: ChildProcess): void {
-  if (child.exitCode === null && child.signalCode === null) signalGroup(child, 'SIGKILL');
-}
-
-interface Started {
-  readonly child: ChildProcess;
-  readonly supervisor: number;
-  readonly ended: Promise<string>;
-  readonly cgroup: Cgroup | undefined;
-  readonly folder: TreeFolder;
-  readonly port: NetworkPort | undefined;
-}
-
-function control(
-  { child, supervisor, ended, cgroup, folder, port }: Started,
-  { scheduler, memoryBytes, tasks, environment, hasChannel = false }: TreeOptions,
-): ProcessTree {
-  const root = `/proc/${supervisor}/root`;
-  const lowering = lowerSessionPriority(scheduler, child.pid ?? supervisor);
-  let state: 'idle' | 'preparing' | 'running' | 'ended' = 'idle';
-  let current: { readonly command: TreeCommand; readonly resolve: (end: CommandEnd) => void } | null = null;
+function control(started: StartedSupervisor, folder: TreeFolder, options: TreeOptions): ProcessTree {
+  const { child, cgroup } = started;
+  const { scheduler, memoryBytes, tasks, environment, hasChannel = false } = options;
+  const root = `/proc/${started.pid}/root`;
   let isClean = !hasChannel;
-  let drained: (() => void) | undefined;
-  let isHeld = false;
-  let killing: Cancellable | undefined;
   let closing: Promise<void> | undefined;
-
-  function send(fields: readonly (string | number)[]): void {
-    if (state !== 'ended') pipeOf(child, 0).write(encodeMessage(fields));
-  }
-
-  function hold(isFrozen: boolean): void {
-    if (isHeld === isFrozen) return;
-    isHeld = isFrozen;
-    if (cgroup === undefined) send([isFrozen ? 'stop' : 'continue']);
-    else if (state !== 'ended') cgroup.setFrozen(isFrozen);
-  }
+  const supervisor = new Supervisor(started, scheduler, (report) => {
+    if (report === undefined) return exceededBy({ memoryBytes: 0, tasks: 0 });
+    const exceeded = exceededBy({ memoryBytes: sharedFileBytes(root), tasks: report.tasks });
+    isClean &&= report.isReusable && exceeded === null;
+    return exceeded;
+  });
+  const isRunning = (): boolean => supervisor.state === 'running';
 
   function exceededBy(used: { readonly memoryBytes: number; readonly tasks: number }): CommandEnd['exceeded'] {
     if (used.memoryBytes > memoryBytes || cgroup?.exceededMemory() === true) return 'memory';
     return used.tasks > tasks || cgroup?.exceededTasks() === true ? 'tasks' : null;
-  }
-
-  function finish(report: Extract<Report, { type: 'exit' }>): void {
-    const exceeded = exceededBy({ memoryBytes: sharedFileBytes(root), tasks: report.tasks });
-    isClean &&= report.isReusable && exceeded === null;
-    killing?.cancel();
-    port?.serve(undefined);
-    hold(false);
-    state = 'idle';
-    drained?.();
-    current?.resolve({ ...report.exit, exceeded });
-    current = null;
-  }
-
-  async function serve(): Promise<CommandEnd> {
-    try {
-      for await (const report of readReports(pipeOf(child, 1))) {
-        if (report.type === 'exit') finish(report);
-        else if (report.type === 'drained') drained?.();
-        else if (report.type === 'output') await current?.command.output(report.stream, report.bytes);
-        else {
-          state = 'running';
-          current?.command.started();
-        }
-      }
-    } catch {
-      killSandbox(child);
-    }
-    state = 'ended';
-    drained?.();
-    port?.close();
-    const reason = await ended;
-    lowering.cancel();
-    killing?.cancel();
-    // Bubblewrap exits before the namespace is empty. The supervisor ends only after all other processes have.
-    for (let waited = 0; waited < EMPTY_WITHIN_MS && isAlive(supervisor); waited += 2) await sleep(2);
-    for (const pipe of child.stdio) pipe?.destroy();
-    const end = { kind: 'lost', reason, exceeded: exceededBy({ memoryBytes: 0, tasks: 0 }) } as const;
-    current?.resolve(end);
-    return end;
-  }
-  const lost = serve();
-
-  async function drainOutput(): Promise<void> {
-    if (state !== 'running') return;
-    send(['drain']);
-    await new Promise<void>((resolve) => (drained = resolve));
   }
 
   return {
@@ -279,30 +188,23 @@ function control(
           requests: pipeOf(child, WORKER_PIPES.requests),
           replies: pipeOf(child, WORKER_PIPES.replies),
           provide: folder.provide,
-          drainOutput,
+          drainOutput: () => supervisor.drainOutput(),
         }
       : undefined,
     scratchFolders: folder.scratchFolders,
     environment: hasTimeZone(environment) ? ENVIRONMENT : { ...ENVIRONMENT, TZ: 'UTC' },
     checkpointPath: CHECKPOINT_PATH,
     get isReusable() {
-      return state === 'idle' && isClean;
+      return supervisor.state === 'idle' && isClean;
     },
     async run(command) {
       const wasClean = isClean;
       // A failure to hand over the files leaves some of them behind.
       isClean = false;
       const files = await folder.handOver(command);
-      if (state === 'ended') return lost;
+      if (supervisor.state === 'ended') return supervisor.lost;
       isClean = wasClean;
-      state = 'preparing';
-      const end = await new Promise<CommandEnd>((resolve) => {
-        current = { command, resolve };
-        port?.serve(command.connection);
-        const settings = [files.stdin, files.stdout, command.maxFileBytes, command.cwd ?? ''];
-        const own = entryFields(command.entries, (file) => files.sourceOf(file));
-        send(['run', ...settings, ...listOf(command.argv), ...listOf(Object.entries(command.env).flat()), ...own]);
-      });
+      const end = await supervisor.run(command, files);
       await files.release().catch(() => (isClean = false));
       return end;
     },
@@ -311,38 +213,35 @@ function control(
       return folder.results(without);
     },
     async sample() {
-      const processes = state === 'running' ? await listProcesses(root) : [];
+      const processes = isRunning() ? await listProcesses(root) : [];
       for (const session of sessionFolders(processes)) lowerSession(session);
       const used = { tasks: countTasks(processes), memoryBytes: 0 };
-      if (used.tasks <= tasks && state === 'running') used.memoryBytes = await measureMemory(root, processes, memoryBytes);
+      if (used.tasks <= tasks && isRunning()) used.memoryBytes = await measureMemory(root, processes, memoryBytes);
       return { memoryBytes: used.memoryBytes, exceeded: exceededBy(used) };
     },
-    openFiles: async () => (state === 'running' ? listOpenFiles(root) : []),
+    openFiles: async () => (isRunning() ? listOpenFiles(root) : []),
     async signalHandlers(signal) {
-      const handlers = state === 'running' ? (await listProcesses(root)).filter((each) => handlesSignal(each, signal)) : [];
-      if (handlers.length > 0) send(['signal', signal.slice('SIG'.length), ...handlers.map(({ pid }) => pid)]);
+      const handlers = isRunning() ? (await listProcesses(root)).filter((each) => handlesSignal(each, signal)) : [];
+      if (handlers.length > 0) supervisor.send(['signal', signal.slice('SIG'.length), ...handlers.map(({ pid }) => pid)]);
       return handlers.length;
     },
-    freeze: () => hold(state === 'running'),
+    freeze: () => supervisor.hold(isRunning()),
     async isFrozen() {
-      if (state !== 'running') return state === 'idle';
+      if (!isRunning()) return supervisor.state === 'idle';
       if (cgroup !== undefined) return cgroup.isFrozen();
       const first = await stoppedState(root);
       // An empty list means that the program has not been started yet.
       return first !== null && first !== '' && first === (await stoppedState(root));
     },
-    thaw: () => hold(false),
+    thaw: () => supervisor.hold(false),
     kill() {
       isClean = false;
-      if (state !== 'running') return killSandbox(child);
-      send(['kill']);
-      hold(false);
-      killing ??= scheduler.after(KILL_MS, () => killSandbox(child));
+      supervisor.kill();
     },
     close() {
       isClean = false;
       killSandbox(child);
-      closing ??= lost.then(() => Promise.allSettled([cgroup?.remove(), folder.remove()])).then(() => undefined);
+      closing ??= supervisor.lost.then(() => Promise.allSettled([cgroup?.remove(), folder.remove()])).then(() => undefined);
       return closing;
     },
   };

@@ -1,0 +1,144 @@
+import type { ChildProcess } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import type { Cancellable } from '#runtime/actor/host.ts';
+import { lowerSessionPriority } from '#runtime/os/priority.ts';
+import { signalGroup } from '#runtime/os/process-group.ts';
+import { isAlive } from '#runtime/os/processes.ts';
+
+import type { Cgroup } from '../cgroup.ts';
+import type { CommandEnd, TreeCommand, TreeOptions } from '../process-tree.ts';
+import { pipeOf } from './launch.ts';
+import type { NetworkPort } from './network-port.ts';
+import { encodeMessage, entryFields, listOf, readReports, type Report } from './supervisor-link.ts';
+import type { TreeFolder } from './tree-folder.ts';
+
+/** How long the supervisor may take to kill a command and deliver its last output. */
+const KILL_MS = 2000;
+const EMPTY_WITHIN_MS = 60_000;
+
+export interface StartedSupervisor {
+  /** Bubblewrap. */
+  readonly child: ChildProcess;
+  readonly pid: number;
+  /** Resolves to the reason when bubblewrap has exited. */
+  readonly ended: Promise<string>;
+  readonly cgroup: Cgroup | undefined;
+  readonly port: NetworkPort | undefined;
+}
+
+type State = 'idle' | 'preparing' | 'running' | 'ended';
+/** Returns the limit that a command has exceeded. It gets no report if the supervisor has died. */
+type Judge = (report?: ExitReport) => CommandEnd['exceeded'];
+type ExitReport = Extract<Report, { type: 'exit' }>;
+
+/**
+ * The agent's side of supervisor.pl, which runs one command at a time.
+ *
+ *   idle ──run──▶ preparing ──▶ running ──▶ idle        any state ──the death of the supervisor──▶ ended
+ */
+export class Supervisor {
+  /** Resolves when no process of the sandbox is left. */
+  readonly lost: Promise<CommandEnd>;
+  readonly #started: StartedSupervisor;
+  readonly #scheduler: TreeOptions['scheduler'];
+  readonly #judge: Judge;
+  #state: State = 'idle';
+  #current: { readonly command: TreeCommand; readonly resolve: (end: CommandEnd) => void } | null = null;
+  #drained: (() => void) | undefined;
+  #isHeld = false;
+  #killing: Cancellable | undefined;
+
+  constructor(started: StartedSupervisor, scheduler: TreeOptions['scheduler'], judge: Judge) {
+    this.#started = started;
+    this.#scheduler = scheduler;
+    this.#judge = judge;
+    this.lost = this.#serve(lowerSessionPriority(scheduler, started.child.pid ?? started.pid));
+  }
+
+  get state(): State {
+    return this.#state;
+  }
+
+  run(command: TreeCommand, files: Awaited<ReturnType<TreeFolder['handOver']>>): Promise<CommandEnd> {
+    this.#state = 'preparing';
+    return new Promise((resolve) => {
+      this.#current = { command, resolve };
+      this.#started.port?.serve(command.connection);
+      const settings = [files.stdin, files.stdout, command.maxFileBytes, command.cwd ?? ''];
+      const own = entryFields(command.entries, (file) => files.sourceOf(file));
+      this.send(['run', ...settings, ...listOf(command.argv), ...listOf(Object.entries(command.env).flat()), ...own]);
+    });
+  }
+
+  send(fields: readonly (string | number)[]): void {
+    if (this.#state !== 'ended') pipeOf(this.#started.child, 0).write(encodeMessage(fields));
+  }
+
+  hold(isFrozen: boolean): void {
+    const { cgroup } = this.#started;
+    if (this.#isHeld === isFrozen) return;
+    this.#isHeld = isFrozen;
+    if (cgroup === undefined) this.send([isFrozen ? 'stop' : 'continue']);
+    else if (this.#state !== 'ended') cgroup.setFrozen(isFrozen);
+  }
+
+  async drainOutput(): Promise<void> {
+    if (this.#state !== 'running') return;
+    this.send(['drain']);
+    await new Promise<void>((resolve) => (this.#drained = resolve));
+  }
+
+  kill(): void {
+    const { child } = this.#started;
+    if (this.#state !== 'running') return killSandbox(child);
+    this.send(['kill']);
+    this.hold(false);
+    this.#killing ??= this.#scheduler.after(KILL_MS, () => killSandbox(child));
+  }
+
+  #finish(report: ExitReport): void {
+    const exceeded = this.#judge(report);
+    this.#killing?.cancel();
+    this.#started.port?.serve(undefined);
+    this.hold(false);
+    this.#state = 'idle';
+    this.#drained?.();
+    this.#current?.resolve({ ...report.exit, exceeded });
+    this.#current = null;
+  }
+
+  async #serve(lowering: Cancellable): Promise<CommandEnd> {
+    const { child, pid, port, ended } = this.#started;
+    try {
+      for await (const report of readReports(pipeOf(child, 1))) {
+        if (report.type === 'exit') this.#finish(report);
+        else if (report.type === 'drained') this.#drained?.();
+        else if (report.type === 'output') await this.#current?.command.output(report.stream, report.bytes);
+        else {
+          this.#state = 'running';
+          this.#current?.command.started();
+        }
+      }
+    } catch {
+      killSandbox(child);
+    }
+    this.#state = 'ended';
+    this.#drained?.();
+    port?.close();
+    const reason = await ended;
+    lowering.cancel();
+    this.#killing?.cancel();
+    // Bubblewrap exits before the namespace is empty. The supervisor ends only after all other processes have.
+    for (let waited = 0; waited < EMPTY_WITHIN_MS && isAlive(pid); waited += 2) await sleep(2);
+    for (const pipe of child.stdio) pipe?.destroy();
+    const end = { kind: 'lost', reason, exceeded: this.#judge() } as const;
+    this.#current?.resolve(end);
+    return end;
+  }
+}
+
+/** Kills bubblewrap and the supervisor, whose death ends the namespace. After bubblewrap's exit its guard has done that. */
+export function killSandbox(child: ChildProcess): void {
+  if (child.exitCode === null && child.signalCode === null) signalGroup(child, 'SIGKILL');
+}
