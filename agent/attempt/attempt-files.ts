@@ -1,0 +1,81 @@
+import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
+import path from 'node:path';
+
+import { inputRoom } from '#agent/bundle/disk-room.ts';
+import { appendObject, hashFile } from '#agent/bundle/fetch-object.ts';
+import { inputParts } from '#agent/bundle/input-parts.ts';
+import type { Transfer } from '#agent/bundle/transfer.ts';
+import type { DriverResult } from '#agent/drivers/driver.ts';
+import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
+import { INLINE_LIMIT, fenceText } from '#contract/primitives.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
+
+/** `bytes`: the output itself, if it is small enough to travel in the vote. */
+type Output = Pick<VoteMessage, 'output' | 'bytes'>;
+
+/** Whether the attempt's input and output can go through pipes, so that it needs no folder. A command's stdin must be a seekable file. */
+function needsNoFiles({ kind, input, inputList, framed, checkpoint, process }: AttemptSpec): boolean {
+  if (inputList !== undefined || framed || checkpoint !== undefined) return false;
+  const isInline = (): boolean => input.every(({ bytes, sha256 }) => bytes !== undefined && sha256Hex(bytes) === sha256);
+  if (kind === 'wasm') return isInline();
+  if (process?.argv === undefined || (process.worker === undefined ? input.some(({ size }) => size > 0) : !isInline())) return false;
+  return (process.outputs ?? process.file ?? process.fileSet ?? process.build) === undefined;
+}
+
+/** The input and output of one attempt on the disk. */
+export class AttemptFiles {
+  readonly folder: string;
+  readonly isPiped: boolean;
+  readonly inputPath: string;
+  readonly outputPath: string;
+  readonly failedPath: string | undefined;
+  #exist: boolean;
+
+  constructor(command: AttemptSpec, workFolder: string) {
+    this.folder = path.join(workFolder, fenceText(command.fence));
+    this.isPiped = needsNoFiles(command);
+    this.inputPath = path.join(this.folder, 'input');
+    this.outputPath = this.isPiped ? `${this.folder}.output` : path.join(this.folder, 'output');
+    this.failedPath = command.failedFiles === true ? path.join(this.folder, 'failed') : undefined;
+    this.#exist = !this.isPiped;
+  }
+
+  /** Makes the folder and concatenates the input parts, each preceded by its length if the command is `framed`. */
+  async writeInput(command: AttemptSpec, transfer: Transfer): Promise<void> {
+    const { folder, inputPath } = this;
+    await mkdir(folder, { mode: 0o700 });
+    const file = await open(inputPath, 'wx', 0o600);
+    const checkRoom = inputRoom(command, () => diskOf(folder));
+    try {
+      for await (const part of inputParts(command, path.join(folder, 'inputs'), transfer)) {
+        await checkRoom(part);
+        if (command.framed) {
+          const length = Buffer.alloc(4);
+          length.writeUInt32LE(part.size);
+          await file.writeFile(length);
+        }
+        await appendObject(part, file, transfer);
+      }
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** The driver writes a piped output to a file if it is large. */
+  ran(result: DriverResult): void {
+    this.#exist ||= result.ok && result.bytes === undefined;
+  }
+
+  async describeOutput(piped: Uint8Array | undefined): Promise<Output> {
+    const file = this.outputPath;
+    const size = piped?.length ?? (await stat(file)).size;
+    if (size > INLINE_LIMIT) return { output: { sha256: await hashFile(file), size } };
+    const bytes = new Uint8Array(piped ?? (await readFile(file)));
+    return { output: { sha256: sha256Hex(bytes), size }, bytes };
+  }
+
+  async remove(): Promise<void> {
+    return this.#exist ? rm(this.isPiped ? this.outputPath : this.folder, { recursive: true, force: true }) : undefined;
+  }
+}

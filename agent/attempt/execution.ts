@@ -1,0 +1,161 @@
+import { mkdir, open } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import { appendObject } from '#agent/bundle/fetch-object.ts';
+import { cachedObject } from '#agent/bundle/object-cache.ts';
+import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
+import type {
+  DriverCheckpoints,
+  DriverResult,
+  JobRunner,
+  PreparedAttempt,
+  PreparedProcess,
+  PreparedWorker,
+  WorkerSeat,
+} from '#agent/drivers/driver.ts';
+import { isSystemError } from '#agent/drivers/wasm/standard-streams.ts';
+import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
+import type { Holdings } from '#agent/erasure/holdings.ts';
+import { workerOwnerOf, type WorkerSeats } from '#agent/session/worker-seats.ts';
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
+import type { Body } from '#contract/primitives.ts';
+
+import type { AttemptFiles } from './attempt-files.ts';
+import { moduleInWorkdir } from './module-in-workdir.ts';
+import { keepWorkerFiles, withPreparedProcess } from './prepare-process.ts';
+
+export interface ExecutionArgs {
+  readonly command: AttemptSpec;
+  readonly runner: JobRunner;
+  readonly cacheFolder: string;
+  readonly bundles: BundleCache;
+  readonly environments: EnvironmentCache;
+  readonly jobData?: { readonly holdings: Pick<Holdings, 'use'> } | undefined;
+  readonly seats?: Pick<WorkerSeats, 'take'> | undefined;
+}
+
+/** What an execution gets from its actor. */
+interface Surroundings extends Required<Pick<PreparedAttempt, 'log' | 'started'>> {
+  readonly files: AttemptFiles;
+  readonly transfer: Transfer;
+  /** Resolves when the attempt has a slot, or is stopped. */
+  readonly turn: Promise<void>;
+  readonly now: () => number;
+  readonly checkpoints: Pick<DriverCheckpoints, 'made' | 'started'>;
+  /** Tells the grid that no other attempt shall start from this checkpoint. */
+  readonly refuse: (from: Body, reason: string) => void;
+}
+
+/** Fetches what an attempt needs, waits for its turn and for its worker's seat, and runs it. */
+export async function execute(args: ExecutionArgs, around: Surroundings): Promise<DriverResult> {
+  const { command, bundles, environments } = args;
+  const { job, kind, limits, kernel, gpus, process: order } = command;
+  const { files, transfer, log, started } = around;
+  const { folder, inputPath, outputPath, failedPath } = files;
+  const place = { folder, outputPath, failedPath, limits, bundles, environments, transfer };
+
+  async function runInTurn(process?: PreparedProcess): Promise<DriverResult> {
+    await around.turn;
+    transfer.signal.throwIfAborted();
+    const seat = args.seats?.take(command);
+    try {
+      if (seat?.vacated !== undefined) await seat.vacated;
+      return await run(process && { ...process, worker: seat && workerIn(seat) });
+    } finally {
+      seat?.leave();
+    }
+  }
+
+  function workerIn(seat: WorkerSeat): PreparedWorker | undefined {
+    if (order?.worker === undefined) return undefined;
+    const keepFiles = (until: Promise<void>): void => {
+      const kept = keepWorkerFiles(order, place, until);
+      // The erasure of a job waits for its uses, and must not wait for the worker of its group.
+      args.jobData?.holdings.use({ ...command, job: workerOwnerOf(command) })(() => kept);
+    };
+    return {
+      index: command.shard,
+      values: Object.fromEntries(order.worker.values),
+      startSeconds: order.worker.startSeconds,
+      seat,
+      keepFiles,
+    };
+  }
+
+  async function run(process?: PreparedProcess): Promise<DriverResult> {
+    // The module is fetched last, because the cache protects it only for a while and the inputs may take long.
+    const cache = { folder: args.cacheFolder, now: around.now };
+    const modulePath = process?.argv === undefined ? await cachedObject(command.module, cache, transfer) : '';
+    const module = { ...command.module, file: modulePath, args: command.args };
+    const request = {
+      job,
+      kind,
+      modulePath,
+      args: command.args,
+      inputPath,
+      input: files.isPiped ? Buffer.concat(command.input.flatMap(({ bytes }) => bytes ?? [])) : undefined,
+      outputPath,
+      limits,
+      kernel,
+      gpus,
+      access: order?.access,
+      process: process && (await moduleInWorkdir(process, module, path.join(folder, 'module'))),
+      log,
+      signal: transfer.signal,
+      started,
+    };
+    return runWithCheckpoints(request, args, around);
+  }
+
+  if (!files.isPiped) await files.writeInput(command, transfer);
+  return order === undefined ? runInTurn() : withPreparedProcess(order, place, runInTurn);
+}
+
+/** Runs a request with the checkpoints that its command asks for, and from the command's checkpoint if that is valid. */
+async function runWithCheckpoints(
+  request: Parameters<JobRunner['run']>[0],
+  { command, runner }: ExecutionArgs,
+  around: Surroundings,
+): Promise<DriverResult> {
+  const { files, transfer, refuse } = around;
+  const { checkpoint } = command;
+  if (checkpoint === undefined) return runner.run(request);
+  const kept = path.join(files.folder, 'checkpoints');
+  await mkdir(kept, { mode: 0o700 });
+  const checkpoints = {
+    everyMs: checkpoint.everySeconds * 1_000,
+    signal: checkpoint.signal,
+    folder: kept,
+    module: command.module.sha256,
+    inputDigest: command.inputDigest,
+    ...around.checkpoints,
+  };
+  const from = checkpoint.from === undefined ? null : await fetchCheckpoint(checkpoint.from, command, around);
+  if (checkpoint.from === undefined || from === null) return runner.run({ ...request, checkpoints });
+  const result = await runner.run({ ...request, checkpoints: { ...checkpoints, from } });
+  if (result.ok || result.machineFailed === true || transfer.signal.aborted) return result;
+  // The checkpoint may be the cause of the failure.
+  refuse(checkpoint.from, result.reason);
+  return result.checkpointRefused === true ? runner.run({ ...request, checkpoints }) : result;
+}
+
+/** Null if the checkpoint is invalid; the attempt then starts from the beginning. */
+async function fetchCheckpoint(from: Body, command: AttemptSpec, { files, transfer, refuse }: Surroundings): Promise<string | null> {
+  const file = path.join(files.folder, 'from');
+  const handle = await open(file, 'wx', 0o600);
+  try {
+    if (from.size > maxCheckpointBytes(command.limits)) throw new TransferError('it is larger than the limits of the job');
+    await appendObject(from, handle, transfer);
+    return file;
+  } catch (error) {
+    // A full disk, an unavailable store or an expired URL does not show that the checkpoint is bad.
+    const isItsFault = error instanceof TransferError && !(error instanceof AddressError) && !isSystemError(error.cause);
+    if (transfer.signal.aborted || !isItsFault) throw error;
+    refuse(from, error.message);
+    return null;
+  } finally {
+    await handle.close();
+  }
+}
