@@ -7,6 +7,7 @@ import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
 import { inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
 import { upstreamModels } from '#agent/inference/upstream/upstream-models.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
+import { ModelFiles } from '#agent/models/model-files.ts';
 import type { OfferedModel, OfferedUpstream } from '#agent/models/offered-model.ts';
 import { isProjectorName, withProjectors } from '#agent/models/own-projectors.ts';
 import { memoryBytes } from '#agent/telemetry/memory.ts';
@@ -33,7 +34,19 @@ export function sized(
   };
 }
 
-export async function readModels({ models, llamaServer: program, log }: AgentOptions): Promise<UnsizedModel[]> {
+/** `own`: the files that the options name. `others`: the files that came from the grid, and the models of upstream servers. */
+export async function listModels(
+  options: AgentOptions,
+  folder: string,
+  host: Host,
+): Promise<{ readonly own: UnsizedModel[]; readonly others: (OfferedModel | OfferedUpstream)[] }> {
+  const own = await readModels(options);
+  const fetched = await new ModelFiles({ folder, quotaBytes: 0, inUse: () => new Set() }).list();
+  const kept = fetched.map((model) => (options.llamaServer === undefined ? { ...model, projector: undefined } : model));
+  return { own, others: [...kept, ...(await readUpstreams(options, host))] };
+}
+
+async function readModels({ models, llamaServer: program, log }: AgentOptions): Promise<UnsizedModel[]> {
   const offered: UnsizedModel[] = [];
   const projectors: string[] = [];
   for (const given of models) {
@@ -56,7 +69,7 @@ export async function readModels({ models, llamaServer: program, log }: AgentOpt
 /** Listed for an upstream that does not report its context. The upstream enforces its own limit. */
 const UPSTREAM_CONTEXT = 32_768;
 
-export async function readUpstreams(
+async function readUpstreams(
   { upstreams = [], upstreamKey, contextSize = UPSTREAM_CONTEXT, log }: AgentOptions,
   host: Host,
 ): Promise<OfferedUpstream[]> {

@@ -1,0 +1,78 @@
+import type { DriverContext } from '#agent/drivers/driver.ts';
+import { createDrivers, selectDrivers, type SelectedDrivers } from '#agent/drivers/registry.ts';
+import { gpuCapabilities, type GpuPlan, planGpus } from '#agent/inference/gpu-plan.ts';
+import { tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
+import type { StartStage } from '#agent/models/model-stages.ts';
+import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
+import { logSandbox } from '#agent/sandbox/log-sandbox.ts';
+import { bareProcess } from '#agent/sandbox/sandbox.ts';
+import type { GpusFound } from '#agent/telemetry/gpus/find-gpus.ts';
+import { memoryBytes } from '#agent/telemetry/memory.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { Log } from '#runtime/observe/log.ts';
+
+import type { AgentOptions } from './agent-options.ts';
+
+/** What this machine computes with: its GPUs and its sandbox. */
+export interface Compute {
+  readonly found: GpusFound;
+  readonly plan: GpuPlan;
+  readonly usableGpus: Capabilities['gpus'];
+  /** Undefined for an agent without slots. */
+  readonly confinement: FoundSandbox | undefined;
+}
+
+/** An agent without slots only serves models, and needs a sandbox only for its first stage of a split model. */
+export function searchSandbox({ slots, installBubblewrap }: AgentOptions): Promise<FoundSandbox> | undefined {
+  return slots === 0 ? undefined : findSandbox({ installBubblewrap });
+}
+
+export async function planCompute(options: AgentOptions, found: GpusFound, confining: Promise<FoundSandbox> | undefined): Promise<Compute> {
+  const plan = await planGpus(found.gpus, {
+    selection: options.gpu ?? 'auto',
+    environment: process.env,
+    tryEngine: options.llamaServer === undefined ? tryOwnEngine : tryLlamaServer.bind(null, options.llamaServer),
+  });
+  const usableGpus = gpuCapabilities(plan, memoryBytes());
+  const confinement = await confining;
+  if (confinement !== undefined) logSandbox(confinement, options.log);
+  return { found, plan, usableGpus, confinement };
+}
+
+/** Selects the drivers that run jobs. */
+export function openRunner(
+  options: AgentOptions,
+  { plan, usableGpus, confinement }: Compute,
+  context: Pick<DriverContext, 'host' | 'isOverDiskLimit' | 'trialFolder'>,
+): Promise<SelectedDrivers> {
+  const offered = plan.gpus.map((gpu, at) => ({ ...gpu, isWithheld: usableGpus[at]?.withheld }));
+  const offersNoGpu = options.gpu === 'off' || (offered.length > 0 && offered.every(({ isWithheld }) => isWithheld === true));
+  const drivers = createDrivers({
+    ...context,
+    sandbox: confinement?.sandbox ?? bareProcess,
+    gpus: confinement === undefined || offersNoGpu ? null : gpuAccess(process.env, offered, options.systemRoot),
+    nativeKernels: options.nativeKernels,
+  });
+  return selectDrivers(drivers, { allowed: options.jobs, log: options.log });
+}
+
+export function stageStarter({ installBubblewrap, systemRoot, log }: AgentOptions, { found, plan, confinement }: Compute): StartStage {
+  let confining = confinement && Promise.resolve(confinement);
+  return async (stage) => {
+    confining ??= findSandbox({ installBubblewrap }).then((first) => {
+      logSandbox(first, log);
+      return first;
+    });
+    const [{ sandbox }, { createStage }] = await Promise.all([confining, import('#agent/inference/stages/stage.ts')]);
+    return createStage({ ...stage, sandbox, gpus: plan.uses.length === 0 ? undefined : gpuAccess(process.env, found.gpus, systemRoot) });
+  };
+}
+
+export function printGpus(gpus: Capabilities['gpus'], problems: readonly string[], log: Log): void {
+  for (const { name, memoryBytes, engine, unused } of gpus) {
+    if (engine === undefined) log.warn({ gpu: name, reason: unused }, 'models do not use this GPU');
+    else log.info({ gpu: name, memoryBytes, engine }, 'models use this GPU');
+  }
+  for (const problem of problems) log.warn({ problem }, 'GPU detection failed');
+}

@@ -1,0 +1,50 @@
+import { loadavg } from 'node:os';
+
+import type { StateFolder } from '#agent/session/state-folder.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import type { Log } from '#runtime/observe/log.ts';
+
+import type { GpuWatch } from './gpus/find-gpus.ts';
+import { holdReading } from './held-reading.ts';
+import { logFullDisk } from './log-full-disk.ts';
+import { readFreeMemory } from './memory.ts';
+import { watchOwner } from './owner.ts';
+import { readVitals } from './vitals.ts';
+import { openWindowsSensors } from './windows.ts';
+
+interface SensorOptions {
+  readonly clock: Clock;
+  readonly folder: StateFolder;
+  /** The root of /sys; tests pass a fake tree. */
+  readonly root: string | undefined;
+  readonly gpus: GpuWatch;
+  /** The agent does not watch for the machine's user. */
+  readonly whileInUse: boolean;
+  readonly log: Log;
+}
+
+interface Sensors {
+  /** The machine's vitals, with those of the cache of environments. */
+  read(environments: { vitals(): Pick<Vitals, 'environments'> }): Promise<Vitals>;
+  /** The free memory is that of the last reading. */
+  readonly readLoad: () => { readonly load: number; readonly memoryFreeBytes: number };
+}
+
+export function openSensors({ clock, folder, root, gpus, whileInUse, log }: SensorOptions): Sensors {
+  const { platform } = process;
+  const windows = platform === 'win32' ? openWindowsSensors() : undefined;
+  const owner = whileInUse ? undefined : watchOwner({ clock, platform, root, windows });
+  let memoryFreeBytes = 0;
+  const readMachine = async (): Promise<Omit<Vitals, 'owner'>> => {
+    memoryFreeBytes = await readFreeMemory({ platform, root });
+    return readVitals({ folder: folder.work, platform, root: root ?? '/', readGpus: () => gpus.read(), windows });
+  };
+  // On a Mac these readings start two programs, so they are cached while it runs on battery.
+  const machine = holdReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
+  const logged = logFullDisk(folder.root, log);
+  return {
+    read: async (environments) => logged({ ...(await machine()), ...environments.vitals(), owner: (await owner?.read()) ?? 'unwatched' }),
+    readLoad: () => ({ load: loadavg()[0] ?? 0, memoryFreeBytes }),
+  };
+}
