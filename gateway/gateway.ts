@@ -47,10 +47,12 @@ import { erasureRoutes } from './rest/erasure-routes.ts';
 import { eventRoutes } from './rest/event-routes.ts';
 import { healthRoutes } from './rest/health-routes.ts';
 import { historyRoutes } from './rest/history-routes.ts';
+import { jobOutputRoutes } from './rest/job-output-routes.ts';
 import { jobRoutes } from './rest/job-routes.ts';
 import { JobUpdates } from './rest/job-updates.ts';
 import { logRoutes } from './rest/log-routes.ts';
 import { modelRoutes } from './rest/model-routes.ts';
+import { storedModelRoutes } from './rest/stored-model-routes.ts';
 import { objectRoutes, RELAYED_UPLOAD } from './rest/object-routes.ts';
 import { receiptRoutes } from './rest/receipt-routes.ts';
 import { secretRoutes } from './rest/secret-routes.ts';
@@ -124,6 +126,7 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   objectRoutes(app, args);
   const jobUpdates = new JobUpdates(args);
   jobRoutes(app, args, jobUpdates);
+  jobOutputRoutes(app, args);
   openJobRoutes(app, args);
   deploymentRoutes(app, args);
   archiveRoutes(app, args);
@@ -134,6 +137,7 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   environmentRoutes(app, args);
   historyRoutes(app, args);
   modelRoutes(app, args);
+  storedModelRoutes(app, args);
   logRoutes(app, args);
   adminRoutes(app, args);
   whoamiRoute(app, args);

@@ -41,6 +41,7 @@ import * as history from '../rest/history-routes.ts';
 import * as jobs from '../rest/job-routes.ts';
 import * as log from '../rest/log-routes.ts';
 import * as models from '../rest/model-routes.ts';
+import { ByPull } from '../rest/stored-model-routes.ts';
 import * as objects from '../rest/object-routes.ts';
 import * as pools from '../rest/pool-routes.ts';
 import * as receipts from '../rest/receipt-routes.ts';
@@ -201,8 +202,8 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /api/models/pull': { id: 'pullModel', summary: 'Start downloading a model', admin, body: PullModel, status: 202 },
     'POST /api/models/preview': { id: 'previewModel', summary: 'Estimate where a remote model would fit, without downloading it', admin, body: PreviewModel },
     'GET /api/models/pulls': { id: 'listPulls', summary: 'List model downloads', admin },
-    'GET /api/models/pulls/:id': { id: 'getPull', summary: 'Get the progress of a model download', admin, params: models.ByPull },
-    'POST /api/models/pulls/:id/cancel': { id: 'cancelPull', summary: 'Cancel a model download', admin, params: models.ByPull },
+    'GET /api/models/pulls/:id': { id: 'getPull', summary: 'Get the progress of a model download', admin, params: ByPull },
+    'POST /api/models/pulls/:id/cancel': { id: 'cancelPull', summary: 'Cancel a model download', admin, params: ByPull },
     'DELETE /api/models/:name': { id: 'removeModel', summary: 'Remove a stored model', admin, ...model },
     'GET /api/models/:name/settings': { id: 'getModelSettings', summary: 'Get a model with its settings', ...model },
     'GET /api/models/:name/fit': { id: 'getModelFit', summary: 'Estimate where a stored model fits', ...model, query: FitQuery },

@@ -3,24 +3,15 @@ import { z } from 'zod';
 
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { checkLoadSettings, configureModel } from '#actors/model-pool/configure-model.ts';
-import { factsOf, modelFit, previewOf } from '#actors/model-pool/model-fit.ts';
+import { factsOf, modelFit } from '#actors/model-pool/model-fit.ts';
 import type { ModelPoolRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { speedOf } from '#actors/model-pool/recent-speeds.ts';
 import { previewSplit } from '#actors/model-pool/split/preview-split.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
-import { FitQuery, PreviewModel } from '#contract/inference/model-fit.ts';
+import { FitQuery } from '#contract/inference/model-fit.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
-import {
-  AddModel,
-  ConfigureModel,
-  JoinModel,
-  LoadModel,
-  ModelName,
-  PullModel,
-  UnloadModel,
-  type ModelReport,
-} from '#contract/inference/models.ts';
+import { ConfigureModel, LoadModel, ModelName, UnloadModel, type ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -28,85 +19,14 @@ import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts
 import { mayCall } from '../inference/model-names.ts';
 
 export const ByName = z.object({ name: ModelName });
-export const ByPull = z.object({ id: z.string().max(100) });
-
-/** Long, because an uploaded file is read once before it is registered. */
-const CHECK = { timeoutMs: 600_000 };
-/** Longer than the preview's own timeout. */
-const PREVIEW = { timeoutMs: 60_000 };
 
 /** The models that the grid serves or could serve. Any key may list them; only administrators may change them. */
-export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownloads, deviceService, services }: GatewayArgs): void {
+export function modelRoutes(app: FastifyInstance, { tenants, models, deviceService, services }: GatewayArgs): void {
   app.get('/api/models', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
     const reports = await models.list(undefined, SLOW_ASK);
     const listed = await withPlans(reports.filter(({ model }) => isInScope(by.models, model.name)));
     return listed.sort((a, b) => (a.name < b.name ? -1 : 1));
-  });
-
-  app.post('/api/models', async (request, reply) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    requireAdmin(by);
-    const { name, sha256, size } = await modelDownloads.add({ ...parse(AddModel, request.body), tenant: by.tenant }, CHECK);
-    return reply.code(201).send({ name, sha256, size });
-  });
-
-  app.post('/api/models/parts', async (request, reply) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    requireAdmin(by);
-    return reply.code(202).send(await modelDownloads.join({ ...parse(JoinModel, request.body), tenant: by.tenant }, SLOW_ASK));
-  });
-
-  app.post('/api/models/pull', async (request, reply) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return reply.code(202).send(await modelDownloads.pull(parse(PullModel, request.body), SLOW_ASK));
-  });
-
-  app.post('/api/models/preview', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const wanted = parse(PreviewModel, request.body);
-    const remote = await modelDownloads.inspect(wanted, PREVIEW);
-    checkLoadSettings(remote.name, remote, { contextSize: wanted.contextSize });
-    return previewOf(remote, wanted.contextSize, await models.machines(undefined, SLOW_ASK));
-  });
-
-  app.get('/api/models/pulls', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return modelDownloads.pulls(undefined, SLOW_ASK);
-  });
-
-  app.get('/api/models/pulls/:id', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { id } = parse(ByPull, request.params);
-    const found = (await modelDownloads.pulls(undefined, SLOW_ASK)).find((p) => p.id === id);
-    if (found === undefined) throw new GridError('NOT_FOUND', `there is no pull ${id}`);
-    return found;
-  });
-
-  app.post('/api/models/pulls/:id/cancel', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { id } = parse(ByPull, request.params);
-    const pull = await modelDownloads.cancel(id, SLOW_ASK);
-    if (pull === null) throw new GridError('NOT_FOUND', `there is no pull ${id}`);
-    return pull;
-  });
-
-  app.delete('/api/models/:name', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { name } = parse(ByName, request.params);
-    const removed = await modelDownloads.remove(name, SLOW_ASK);
-    const left = (await models.list(undefined, SLOW_ASK)).find(({ model }) => model.name === name);
-    const offeredBy = left?.replicas.map(({ device }) => device) ?? [];
-    if (removed) return { name, removed, offeredBy };
-    if (left === undefined) throw unknown(name);
-    throw new GridError(
-      'NOT_FOUND',
-      `the grid keeps no copy of ${name}: agents offer it themselves (${offeredBy.join(', ') || 'none now'})`,
-      {
-        path: 'name',
-        fix: 'restart those agents without it in --models or --upstream',
-      },
-    );
   });
 
   app.get('/api/models/:name/settings', async (request) => {
@@ -202,12 +122,12 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, modelDownlo
 
   async function poolOf(name: string, by: Pick<Principal, 'models'> = {}): Promise<ModelPoolRef> {
     const found = await models.find(name, SLOW_ASK);
-    if (found === null || !mayCall(by, name, found)) throw unknown(name);
+    if (found === null || !mayCall(by, name, found)) throw unknownModel(name);
     return found.pool;
   }
 }
 
-function unknown(name: string): GridError {
+export function unknownModel(name: string): GridError {
   return new GridError('NOT_FOUND', `there is no model ${name}`, { path: 'name', fix: '`corpgrid models` lists them' });
 }
 

@@ -4,23 +4,20 @@ import { Server, type Socket } from 'socket.io';
 import { z } from 'zod';
 
 import type { Audience } from '#actors/feed/feed.actor.ts';
-import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import { JOBS_AT_ONCE, JobsBefore, type Answer } from '#contract/api/live.ts';
+import { JOBS_AT_ONCE, JobsBefore } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
 import { JobId, MAX_SHARDS } from '#contract/primitives.ts';
-import { isTooDeep } from '#contract/json-depth.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
-import { GridError, statusOf } from '#runtime/errors.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import type { AuditLog } from '../access/audit-log.ts';
-import { changesState, denial } from '../access/permissions.ts';
+import { denial } from '../access/permissions.ts';
 import type { GatewayArgs } from '../context.ts';
-import { clientAddress } from '../http/client-address.ts';
-import { MAX_JSON_BYTES, tooDeep } from '../http/limits.ts';
-import { refreshKey } from '../http/recheck-key.ts';
+import { MAX_JSON_BYTES } from '../http/limits.ts';
 import { authenticate, bearerOf, parse, problemOf, tenantScope } from '../http/requests.ts';
 import { createClusterMap } from './cluster-map.ts';
 import { limitUnauthenticated } from './limit-unauthenticated.ts';
+import { serveRequests, type Visitor } from './socket-requests.ts';
 
 /** How often the key of each open socket is checked again. */
 const KEY_AGAIN_MS = 5_000;
@@ -29,21 +26,8 @@ const Watch = z.strictObject({ job: JobId });
 const Why = z.strictObject({ job: JobId, index: z.number().int().min(0).max(MAX_SHARDS).optional() });
 const Shard = z.strictObject({ job: JobId, index: z.number().int().min(0).max(MAX_SHARDS) });
 
-/** The client of a socket. */
-interface Visitor {
-  readonly key: string | undefined;
-  readonly principal: Principal;
-}
-
 function noKey(): GridError {
   return new GridError('UNAUTHENTICATED', 'the connection has no API key', { fix: 'connect with io(url, { auth: { key: "cg_…" } })' });
-}
-
-/** Splits the arguments of an event. A client that asks for no acknowledgement receives a failure as a `problem` event. */
-function requestOf(socket: Socket, sent: readonly unknown[]): { payload: unknown; reply: (answer: Answer<unknown>) => void } {
-  const acknowledge = sent.at(-1);
-  if (typeof acknowledge === 'function') return { payload: sent.slice(0, -1)[0], reply: (answer) => void acknowledge(answer) };
-  return { payload: sent[0], reply: (answer) => void (answer.ok || socket.emit('problem', answer.error)) };
 }
 
 /** Job submission and the live feed over socket.io. docs/socketio.md lists the events. */
@@ -81,50 +65,13 @@ export function openJobSocket(
   });
 
   io.on('connection', (socket: Socket) => {
-    const { key, principal } = socket.data as Visitor;
+    const { principal } = socket.data as Visitor;
     const scope = tenantScope(principal);
     void socket.join(scope === null ? 'tenants' : `tenant:${scope}`);
     if (socket.handshake.auth['deviceEvents'] !== false) void socket.join('devices');
     const mapAudience = scope === null ? 'admin' : 'tenant';
 
-    const events = new Set<unknown>();
-    socket.onAny((event: unknown, ...sent: unknown[]) => {
-      if (events.has(event)) return;
-      const error = new GridError('NOT_FOUND', `there is no event ${JSON.stringify(String(event).slice(0, 100))}`, {
-        fix: `use one of these: ${[...events].join(', ')}`,
-      });
-      requestOf(socket, sent).reply({ ok: false, error: problemOf(error) });
-    });
-
-    /** Every request is authenticated and authorised again, audited if it changes state, and acknowledged whether it succeeds or not. */
-    function on(event: string, handle: (payload: unknown) => unknown): void {
-      const action = `socket ${event}`;
-      const writes = changesState(action);
-      events.add(event);
-      socket.on(event, (...sent: unknown[]) => {
-        const { payload, reply } = requestOf(socket, sent);
-        const record = (status: number, response?: unknown): void => {
-          const address = clientAddress(socket.handshake.address, socket.handshake.headers, args.trustedProxies);
-          if (writes) audit.record({ action, requestId: args.randomId(), address, by: principal, body: payload, status, response });
-        };
-        (writes ? refreshKey(tenants, key) : Promise.resolve())
-          .then(() => authenticate(tenants, key))
-          .then(() => {
-            const refusal = denial(principal, action) ?? (isTooDeep(payload) ? tooDeep() : undefined);
-            return refusal === undefined ? handle(payload) : Promise.reject(refusal);
-          })
-          .then((value) => {
-            record(200, value);
-            reply({ ok: true, value });
-          })
-          .catch((error: unknown) => {
-            if (!Refusal.is(error)) services.log.error({ error, event }, 'socket request failed');
-            record(statusOf(error));
-            reply({ ok: false, error: problemOf(error) });
-          });
-      });
-    }
-
+    const on = serveRequests(socket, args, audit);
     on('jobs', (payload) => jobs.list(scope, JOBS_AT_ONCE, { before: parse(JobsBefore.optional(), payload) }));
     on('devices', async () => {
       await socket.join('devices');

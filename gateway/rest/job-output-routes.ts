@@ -1,0 +1,72 @@
+import { Readable } from 'node:stream';
+
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+
+import type { ObjectRef } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { parseRange } from '#runtime/objects/byte-range.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import { jsonArray } from '../http/json-array.ts';
+import { ById, ByShard, jobReader } from './job-routes.ts';
+
+/** The outputs and receipts of jobs. */
+export function jobOutputRoutes(app: FastifyInstance, { tenants, jobs, services }: GatewayArgs): void {
+  const { objects } = services;
+  const read = jobReader(app, tenants);
+
+  read('/api/jobs/:id/outputs', ById, ({ id }, tenant) => jobs.outputs(id, tenant));
+
+  read('/api/jobs/:id/receipts', ById, async ({ id }, tenant, reply) => {
+    const portions = await jobs.receipts(id, null, tenant);
+    return reply.type('application/json; charset=utf-8').send(Readable.from(jsonArray(portions)));
+  });
+
+  read('/api/jobs/:id/result', ById, async ({ id }, tenant, reply) => {
+    const summary = await jobs.summary(id, tenant);
+    if (!summary.hasMerge) {
+      throw new GridError('CONFLICT', 'the job has no merge step, so it has one output per shard', {
+        fix: 'read /api/jobs/ID/outputs, or use `corpgrid results ID --out DIR`',
+      });
+    }
+    return sendOutput(reply, await jobs.output(id, summary.shards - 1, tenant));
+  });
+
+  read('/api/jobs/:id/shards/:index/output', ByShard, async ({ id, index }, tenant, reply) => {
+    return sendOutput(reply, await jobs.output(id, index, tenant));
+  });
+
+  read('/api/jobs/:id/shards/:index/failed-files', ByShard, async ({ id, index }, tenant, reply) => {
+    const [report] = await jobs.shardReports(id, { from: index, to: index + 1 }, tenant);
+    if (report?.failedOutput === undefined)
+      throw new GridError('NOT_FOUND', `shard ${index} of job ${id} has no files of a failed attempt`);
+    return sendOutput(reply, { ref: report.failedOutput, bytes: null });
+  });
+
+  read('/api/jobs/:id/shards/:index/receipt', ByShard, async ({ id, index }, tenant) => {
+    for await (const [receipt] of await jobs.receipts(id, index, tenant)) if (receipt !== undefined) return receipt;
+    throw new GridError('NOT_FOUND', `job ${id} has no shard ${index}`);
+  });
+
+  async function sendOutput(reply: FastifyReply, { ref, bytes }: { ref: ObjectRef; bytes: Uint8Array | null }): Promise<FastifyReply> {
+    // An output is untrusted data from a user's program: a browser must not run it as a page of this origin.
+    void reply
+      .type('application/octet-stream')
+      .header('content-disposition', 'attachment')
+      .header('content-security-policy', "sandbox; default-src 'none'")
+      .header('etag', `"${ref.sha256}"`);
+    if (bytes !== null) return reply.send(Buffer.from(bytes));
+    const range = wantedPart(reply.request, ref);
+    const opened = await objects.open(ref.sha256, range);
+    if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is missing from the store`);
+    if (range !== undefined) void reply.code(206).header('content-range', `bytes ${range.first}-${range.last}/${ref.size}`);
+    const length = range === undefined ? opened.size : range.last - range.first + 1;
+    return reply.headers({ 'accept-ranges': 'bytes', 'content-length': length }).send(opened.stream satisfies Readable);
+  }
+}
+
+/** The proper part of an object that a request asks for. Any other `Range` is ignored, as is one for an output that has changed. */
+function wantedPart({ headers }: FastifyRequest, { sha256, size }: ObjectRef): { first: number; last: number } | undefined {
+  const range = (headers['if-range'] ?? `"${sha256}"`) === `"${sha256}"` ? parseRange(headers.range, size) : null;
+  return range === null || range === 'unsatisfiable' || range.last - range.first + 1 === size ? undefined : range;
+}
