@@ -1,5 +1,6 @@
 import type { JobRoutes, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import { singleTimer } from '#actors/single-timer.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { Candidate, ClaimRequest, Draw, Lease } from '#store/claims.ts';
 
@@ -8,20 +9,41 @@ import { assignModelHosts } from './model-room.ts';
 import type { PlacementContext } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 
+/**
+ * The states of the loop. In all but `idle` a claim is in flight, and the state says what that claim has not seen.
+ *
+ *   idle ──started──▶ claiming ──capacity──▶ missedCapacity
+ *   claiming, missedCapacity ──change──▶ missedChanges
+ *   claiming ──finished──▶ idle
+ *   missedCapacity ──finished──▶ idle      jobs that fitted nowhere are tried again
+ *   missedChanges ──finished──▶ idle       all jobs that were set aside are tried again
+ *
+ * Shortly after a claim, the loop stays idle to batch further requests, unless one of them is urgent.
+ */
+type LoopState = 'idle' | 'claiming' | 'missedCapacity' | 'missedChanges';
+type LoopEvent = 'started' | 'capacity' | 'change' | 'finished';
+
+const TRANSITIONS: Record<LoopState, Partial<Record<LoopEvent, LoopState>>> = {
+  idle: { started: 'claiming' },
+  claiming: { capacity: 'missedCapacity', change: 'missedChanges', finished: 'idle' },
+  missedCapacity: { change: 'missedChanges', finished: 'idle' },
+  missedChanges: { finished: 'idle' },
+};
+
 /** The most shards that one transaction claims. */
 const BATCH = 1_000;
 /** With capacity for this many shards, a claim does not wait to be batched. */
 const UNBATCHED_CLAIM_SIZE = 500;
 /** After a claim, further claims wait this long to be batched, unless there is capacity for very many. */
-const GATHER_MS = 10;
+const BATCH_MS = 10;
 /**
  * While work exceeds capacity, they wait as long as the claim took, up to this limit: a batch for one machine costs one message each way.
  */
-const GATHER_CROWDED_MS = 50;
+const CROWDED_BATCH_MS = 50;
 /** A round that only examines the queues is followed by a rest of this many times its duration. */
 const REST = 4;
 /** The interval of a full scan, so that a lost wake-up cannot block anything. */
-const SWEEP_MS = 1_000;
+const RESCAN_MS = 1_000;
 
 export interface ClaimArgs {
   readonly services: Services<'claim'>;
@@ -30,11 +52,7 @@ export interface ClaimArgs {
   readonly isAlone: () => boolean;
 }
 
-/**
- * Runs the rounds of placement.state.ts: one claim at a time, and another while there may be more to place.
- *
- *   idle ──`claim`──▶ gathering, shortly after the last claim ──▶ claiming ──leases are delivered──▶ idle, and `claim` again
- */
+/** Runs the rounds of placement.state.ts: one claim at a time, and another while there may be more to place. */
 export class ClaimLoop {
   /** The memory of stored models in MiB, by name. Null unless a job that calls models is open. */
   storedModels: ReadonlyMap<string, number> | null = null;
@@ -42,73 +60,72 @@ export class ClaimLoop {
   readonly #args: ClaimArgs;
   readonly #placement: PlacementState;
   readonly #sessions: DeviceSessions;
-  /** What has arrived during the claim in flight; null if there is none. */
-  #meanwhile: 'nothing' | 'capacity' | 'anything' | null = null;
-  #gatherUntil = Number.NEGATIVE_INFINITY;
-  #isGathering = false;
+  readonly #claimAfter: (ms: number) => void;
+  readonly #rescanAfter: (ms: number) => void;
+  #state: LoopState = 'idle';
+  /** Until then, requests wait to be batched. Monotonic, ms. */
+  #batchUntil = Number.NEGATIVE_INFINITY;
   /** Lost attempts need replacing, or a client waits, so the next claim does not wait to be batched. */
   #isUrgent = false;
-  #isSweepPlanned = false;
 
   constructor(context: PlacementContext, args: ClaimArgs, placement: PlacementState, sessions: DeviceSessions) {
     this.#context = context;
     this.#args = args;
     this.#placement = placement;
     this.#sessions = sessions;
+    this.#claimAfter = singleTimer(context, this.claim);
+    this.#rescanAfter = singleTimer(context, () => {
+      this.rescan();
+      if (placement.jobs.size > 0) this.scheduleRescan();
+    });
   }
 
   get isClaiming(): boolean {
-    return this.#meanwhile !== null;
+    return this.#state !== 'idle';
   }
 
   readonly claim = (): void => {
-    if (this.isClaiming) return void (this.#meanwhile = 'anything');
+    if (this.isClaiming) return this.#apply('change');
     // Slots become free one by one; waiting briefly fills them in one transaction.
-    const waitMs = this.#gatherUntil - this.#context.clock.now();
+    const waitMs = this.#batchUntil - this.#context.clock.now();
     if (waitMs <= 0 || this.#isUrgent || this.#placement.freeSlots(UNBATCHED_CLAIM_SIZE) >= UNBATCHED_CLAIM_SIZE) return this.#round();
-    if (this.#isGathering) return;
-    this.#isGathering = true;
-    this.#context.after(waitMs, () => {
-      this.#isGathering = false;
-      this.claim();
-    });
+    this.#claimAfter(waitMs);
   };
 
   /** A new session adds capacity but no shards. Another claim after each would make a reconnecting fleet repeat the same empty query. */
   capacityAdded(): void {
-    if (!this.isClaiming) this.claim();
-    else if (this.#meanwhile === 'nothing') this.#meanwhile = 'capacity';
+    if (this.isClaiming) this.#apply('capacity');
+    else this.claim();
   }
 
   /** Claims without the wait for a batch, but after the queued messages, so that attempts that were lost together are replaced together. */
-  hurry(): void {
+  claimUrgently(): void {
     // The claim in flight may have read the job before this change, and would set it aside.
-    if (this.isClaiming) this.#meanwhile = 'anything';
+    this.#apply('change');
     if (!this.#isUrgent) this.#context.self.turnEnded();
     this.#isUrgent = true;
   }
 
   /** Puts everything that was set aside back into the rounds. */
-  readonly sweep = (): void => {
-    this.#placement.sweep();
+  readonly rescan = (): void => {
+    this.#placement.rescan();
     this.claim();
   };
 
-  /** Plans the next sweep, which repeats while there are jobs. */
-  keepSweeping(): void {
-    if (this.#isSweepPlanned) return;
-    this.#isSweepPlanned = true;
-    this.#context.after(SWEEP_MS, () => {
-      this.#isSweepPlanned = false;
-      this.sweep();
-      if (this.#placement.jobs.size > 0) this.keepSweeping();
-    });
+  /** Schedules the next rescan, which repeats while there are jobs. */
+  scheduleRescan(): void {
+    this.#rescanAfter(RESCAN_MS);
   }
 
   /** Asks devices for the queued attempts that should not wait there. */
   reclaim(): void {
     for (const { device, fences } of this.#placement.ahead.reclaims(this.#context.clock.wall()))
       this.#sessions.refOf(device)?.reclaim(fences);
+  }
+
+  /** An event without a transition leaves the state as it is. */
+  #apply(event: LoopEvent): void {
+    this.#state = TRANSITIONS[this.#state][event] ?? this.#state;
   }
 
   #round(): void {
@@ -123,7 +140,7 @@ export class ClaimLoop {
     if (placement.hasMoreToSee()) self.turnEnded();
     if (!placement.ahead.isActive) return;
     this.reclaim();
-    this.#gatherUntil = clock.now() + REST * (clock.now() - startedAt);
+    this.#batchUntil = clock.now() + REST * (clock.now() - startedAt);
   }
 
   #claimDrawn(draws: readonly Draw[], at: number): void {
@@ -151,23 +168,23 @@ export class ClaimLoop {
         return assignments;
       },
     };
-    this.#meanwhile = 'nothing';
+    this.#apply('started');
     context.pipe(services.store.claim(request), (result) => {
-      const meanwhile = this.#meanwhile;
-      this.#meanwhile = null;
+      const state = this.#state;
+      this.#apply('finished');
       const now = context.clock.now();
-      this.#gatherUntil = now + (placement.isCrowded() ? Math.max(GATHER_MS, Math.min(now - startedAt, GATHER_CROWDED_MS)) : GATHER_MS);
-      if (result.ok && !isAlone()) placement.doubt();
+      this.#batchUntil = now + (placement.isCrowded() ? Math.max(BATCH_MS, Math.min(now - startedAt, CROWDED_BATCH_MS)) : BATCH_MS);
+      if (result.ok && !isAlone()) placement.noteSkippedShards();
       if (result.ok) placement.settle(result.value, draws, seen);
       else placement.settle([]);
       sessions.tellPromised(charged);
       this.#deliver(result.ok ? result.value : [], scopes);
-      // PostgreSQL may be restarting. The sweep tries again.
+      // PostgreSQL may be restarting. The rescan tries again.
       if (!result.ok) return services.log.warn({ error: result.error }, 'claim failed');
       this.reclaim();
       // Capacity or shards that arrived meanwhile may be what the jobs just set aside were waiting for.
-      if (meanwhile === 'anything') placement.lookAgain();
-      else if (meanwhile === 'capacity') placement.aside.unstick();
+      if (state === 'missedChanges') placement.retrySetAside();
+      else if (state === 'missedCapacity') placement.aside.retryStuck();
       // The loop ends, because jobs that yielded nothing are left out of the next round.
       this.claim();
     });

@@ -55,7 +55,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at }: Ro
       else if (nodes.length > 0) rivals.push(job.job);
       else {
         missed += 1;
-        aside.stick(job.job);
+        aside.markStuck(job.job);
         if (room > 0 && reservation.foundNone(job, at, () => fleet.able(job, at).some((n) => couldServe(n, job.demand)))) waited.push(job);
       }
     }

@@ -35,7 +35,7 @@ interface Filling {
  */
 export class LeaseAhead {
   readonly #fleet: Fleet;
-  /** For each job that had shards left over in a placement since the last sweep: the first of them. */
+  /** For each job that had shards left over in a placement since the last rescan: the first of them. */
   readonly #waiting = new Map<string, ShardRequest>();
   readonly #movedAt = new WeakMap<OpenJob, number>();
 

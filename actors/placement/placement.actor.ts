@@ -73,7 +73,7 @@ export const placementActor = defineActor({
         if (node === undefined) return;
         node[why] = on;
         if (on) loop.reclaim();
-        else loop.sweep();
+        else loop.rescan();
       },
       open({ id, tenant, spec, submittedAt }) {
         const { priority, deadlineSeconds } = spec;
@@ -81,7 +81,7 @@ export const placementActor = defineActor({
         const job = { job: id, tenant, priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
         reads.prepare(job, () => {
           sessions.tellPromised(placement.openJob(job));
-          loop.keepSweeping();
+          loop.scheduleRescan();
           loop.claim();
         });
       },
@@ -95,11 +95,11 @@ export const placementActor = defineActor({
       },
       lost(job) {
         placement.wanting(job);
-        loop.hurry();
+        loop.claimUrgently();
       },
       appended(job) {
         placement.wanting(job);
-        if (placement.freeSlots(1) > 0) loop.hurry();
+        if (placement.freeSlots(1) > 0) loop.claimUrgently();
         else loop.claim();
       },
       turnEnded: loop.claim,
@@ -108,7 +108,7 @@ export const placementActor = defineActor({
         placement.reputations.backoff.pauses(device, clock.wall()).filter(({ job }) => job === null || placement.jobs.has(job)),
       pardoned({ device, app }) {
         placement.reputations.backoff.pardon(device, app);
-        loop.sweep();
+        loop.rescan();
       },
       ledgers: (device) => [...placement.nodes.values()].filter((node) => device === undefined || node.device === device).map(nodeLedger),
       completeLedgers: () => [...placement.nodes.values()].map(nodeLedger),

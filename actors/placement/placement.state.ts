@@ -50,8 +50,8 @@ export class PlacementState extends Fleet {
     this.byPools.add(node);
     addCapacity(this.total, node, 1);
     for (const attempt of held) this.held.add(attempt, node, this.jobs.get(attempt.job));
-    this.doubt();
-    this.#unstick(node);
+    this.noteSkippedShards();
+    this.#retryStuckOn(node);
   }
 
   removeNode(device: string): void {
@@ -69,7 +69,7 @@ export class PlacementState extends Fleet {
     node.membership = membership;
     node.trusted = trusted;
     this.byPools.add(node);
-    this.lookAgain();
+    this.retrySetAside();
   }
 
   /** Returns the devices that already held attempts of the job and are charged for them now. */
@@ -102,19 +102,19 @@ export class PlacementState extends Fleet {
   }
 
   /** Notes that past claims, and the one in flight, may have skipped shards for a reason unknown here. */
-  doubt(): void {
-    this.aside.doubt();
+  noteSkippedShards(): void {
+    this.aside.noteSkippedShards();
   }
 
   /** Puts set-aside jobs and over-quota tenants back into the rounds. */
-  lookAgain(): void {
-    this.aside.sweep();
-    this.tenants.sweep();
+  retrySetAside(): void {
+    this.aside.rescan();
+    this.tenants.rescan();
   }
 
-  /** Like `lookAgain`, and forgets what the queues know of other jobs. */
-  sweep(): void {
-    this.lookAgain();
+  /** Like `retrySetAside`, and forgets what the queues know of other jobs. */
+  rescan(): void {
+    this.retrySetAside();
     this.ahead.forget();
     this.held.dropEmptyQueues();
   }
@@ -134,7 +134,7 @@ export class PlacementState extends Fleet {
     if (outcome === 'accepted' && held.vacated && held.open?.demand.hasParallelLimit !== true) this.aside.voted(job);
     else this.aside.takeUp(job);
     this.#tenantFreed(job);
-    this.#unstick(node);
+    this.#retryStuckOn(node);
     return held.open;
   }
 
@@ -147,7 +147,7 @@ export class PlacementState extends Fleet {
       const held = this.held.vacate(fence);
       if (held === undefined) continue;
       this.aside.seesAll = false;
-      this.#unstick(held.node);
+      this.#retryStuckOn(held.node);
     }
   }
 
@@ -346,8 +346,8 @@ export class PlacementState extends Fleet {
   }
 
   /** Jobs that fitted nowhere may fit on this node now, or into their queue there. */
-  #unstick(node: FleetNode): void {
-    this.aside.unstickWhere((id) => {
+  #retryStuckOn(node: FleetNode): void {
+    this.aside.retryStuckWhere((id) => {
       const job = this.jobs.get(id);
       const queue = this.held.queues.get(id)?.get(node.device);
       if (job === undefined || (queue?.room(queue.slots) ?? 0) > 0) return true;

@@ -2,11 +2,11 @@ import type { Candidate, Draw, Lease } from '#store/claims.ts';
 
 /**
  * Jobs that yield nothing now and are excluded from rounds: `exhausted` until one of their shards needs an attempt, `stuck` (nothing fits
- * now) until capacity is freed. The sweep ends both, so that a lost message cannot block a job.
+ * now) until capacity is freed. The rescan ends both, so that a lost message cannot block a job.
  */
 export class SetAside {
   readonly #exhausted = new Set<string>();
-  /** The exhausted jobs whose claim skipped no shard (`seesAll`). The sweep finds a shard that is in backoff after a failure. */
+  /** The exhausted jobs whose claim skipped no shard (`seesAll`). The rescan finds a shard that is in backoff after a failure. */
   readonly #surelyExhausted = new Set<string>();
   readonly #stuck = new Set<string>();
   /**
@@ -28,7 +28,7 @@ export class SetAside {
     return this.#exhausted.has(job);
   }
 
-  stick(job: string): void {
+  markStuck(job: string): void {
     this.#stuck.add(job);
   }
 
@@ -45,25 +45,25 @@ export class SetAside {
   }
 
   /** Notes that past claims may have skipped shards: a machine is new, or another coordinator was claiming too. */
-  doubt(): void {
+  noteSkippedShards(): void {
     this.seesAll = false;
     this.#surelyExhausted.clear();
   }
 
   /** Jobs that fitted nowhere may fit now. */
-  unstick(): void {
+  retryStuck(): void {
     if (this.isThrough) this.#stuck.clear();
   }
 
   /** Capacity was freed that these jobs fit into. */
-  unstickWhere(fits: (job: string) => boolean): void {
+  retryStuckWhere(fits: (job: string) => boolean): void {
     for (const job of this.#stuck) if (fits(job)) this.#stuck.delete(job);
   }
 
-  sweep(): void {
+  rescan(): void {
     this.#exhausted.clear();
     this.#surelyExhausted.clear();
-    this.unstick();
+    this.retryStuck();
   }
 
   /**

@@ -60,7 +60,7 @@ export class StoreReads {
         tenants.setWeight(tenant, weight);
         if (maxRunning === null && maxGpus === null) tenants.setRoom(tenant, undefined);
       }
-      this.#loop.sweep();
+      this.#loop.rescan();
     });
     if ([...jobs.values()].some(needsRecord)) this.#devices(this.#loop.claim);
   }

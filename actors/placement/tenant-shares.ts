@@ -68,7 +68,7 @@ export class TenantShares {
   }
 
   /** Attempts may have ended on other coordinators. */
-  sweep(): void {
+  rescan(): void {
     for (const tenant of this.#rooms.keys()) this.#freed.add(tenant);
   }
 

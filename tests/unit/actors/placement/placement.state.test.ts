@@ -265,11 +265,11 @@ describe('a placement round', () => {
     for (const _round of [1, 2]) {
       expect(state.draws(100, 0)).toEqual([]);
       expect(state.hasMoreToSee()).toBe(true);
-      state.sweep();
+      state.rescan();
     }
     expect(state.draws(100, 0)).toMatchObject([{ jobs: ['small'] }]);
     expect(state.hasMoreToSee()).toBe(false);
-    state.sweep();
+    state.rescan();
     expect(state.draws(100, 0)).toEqual([]);
   });
 
@@ -331,7 +331,7 @@ describe('a placement round', () => {
     // Another coordinator was quicker.
     expect(place(0)).toEqual([]);
     expect(state.draws(100, 0)).toEqual([]);
-    state.sweep();
+    state.rescan();
     expect(state.draws(100, 0)).toMatchObject([{ jobs: ['j'] }]);
     expect(place(1)).toHaveLength(1);
   });

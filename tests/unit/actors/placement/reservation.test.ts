@@ -63,7 +63,7 @@ class BusyFleet {
         this.running.splice(this.running.indexOf(ended), 1);
         this.state.release(ended.fence);
       }
-      if (this.at % 1_000 === 0) this.state.sweep();
+      if (this.at % 1_000 === 0) this.state.rescan();
       this.place();
       this.mostIdle = Math.max(this.mostIdle, this.idle());
     }
@@ -118,7 +118,7 @@ describe('a job that needs more than is freed at once', () => {
     fleet.open(job('large', { resources: { cores: 4 } }, { tenant: 'large' }), 5);
     fleet.endUntilReserved();
     fleet.state.closeJob('large');
-    fleet.state.sweep();
+    fleet.state.rescan();
     fleet.place();
     expect(fleet.idle()).toBe(0);
   });

@@ -45,7 +45,7 @@ describe('a job whose last claim found nothing', () => {
   });
 
   it('is retried if another claim ran concurrently', () => {
-    expect(isAskedAfter('accepted', exhausted(4, { during: (state) => state.doubt() }))).toBe(true);
+    expect(isAskedAfter('accepted', exhausted(4, { during: (state) => state.noteSkippedShards() }))).toBe(true);
   });
 
   it('is retried if a machine joined during or after that claim', () => {
