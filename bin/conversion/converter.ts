@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import type { Conversion, ConversionEvents, ConversionPlan, ModelConverter } from '#actors/model-download/model-converter.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 import { lowerPriority } from '#runtime/os/priority.ts';
+import { signalGroup } from '#runtime/os/process-group.ts';
 
 export interface ConversionRequest extends Conversion {
   readonly method: keyof ModelConverter;
@@ -26,13 +27,18 @@ export const modelConverter: ModelConverter = {
 
 async function run(request: ConversionRequest, { signal, onStep }: ConversionEvents): Promise<ConversionPlan | string> {
   signal.throwIfAborted();
-  const child = fork(PROGRAM, [JSON.stringify(request)], { execArgv: ['--no-warnings'], stdio: ['ignore', 'ignore', 'pipe', 'ipc'] });
+  const child = fork(PROGRAM, [JSON.stringify(request)], {
+    execArgv: ['--no-warnings'],
+    stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+    // Linux divides CPU time among sessions first, so a low priority takes effect only in a session of its own.
+    detached: process.platform !== 'win32',
+  });
   lowerPriority(child.pid);
   let stderr = '';
   let last = null as Exclude<ConversionReport, { step: string }> | null;
   child.stderr?.on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-2_000)));
   child.on('message', (report: ConversionReport) => ('step' in report ? onStep(report.step) : (last = report)));
-  const kill = (): void => void child.kill('SIGKILL');
+  const kill = (): void => signalGroup(child, 'SIGKILL');
   signal.addEventListener('abort', kill);
   await once(child, 'close').finally(() => signal.removeEventListener('abort', kill));
   signal.throwIfAborted();

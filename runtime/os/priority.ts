@@ -7,9 +7,8 @@ const PRIORITY = constants.priority.PRIORITY_BELOW_NORMAL;
 const RETRY_MS = 150;
 
 /**
- * Lowers the priority of a process and of its session. Call it right after the start: threads keep the priority that they started with.
- *
- * @param pid of a process that leads a session of its own
+ * Lowers the priority of a process, and of its session if it leads one (`detached`). Call it right after the start: threads keep the
+ * priority that they started with.
  */
 export function lowerPriority(pid: number | undefined): void {
   if (pid === undefined) return;
@@ -18,14 +17,26 @@ export function lowerPriority(pid: number | undefined): void {
   } catch {
     // The process has already exited.
   }
-  lowerSession(`/proc/${pid}`);
+  lowerOwnSession(pid);
+}
+
+/** A process that leads no session shares that of its parent or of a terminal, which would stay lowered after the process has ended. */
+function lowerOwnSession(pid: number): boolean {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+    const [, , , session] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+    return Number(session) !== pid || lowerSession(`/proc/${pid}`);
+  } catch {
+    // The process has ended, or the system has no /proc.
+    return true;
+  }
 }
 
 /** Lowers the priority of the session alone, with retries: Linux accepts one such change per 100 ms from all unprivileged users together. */
 export function lowerSessionPriority(scheduler: Pick<Scheduler, 'after'>, pid: number): Cancellable {
   let timer: Cancellable | undefined;
   function ask(): void {
-    if (!lowerSession(`/proc/${pid}`)) timer = scheduler.after(RETRY_MS, ask);
+    if (!lowerOwnSession(pid)) timer = scheduler.after(RETRY_MS, ask);
   }
   ask();
   return { cancel: () => timer?.cancel() };
