@@ -63,15 +63,50 @@ export async function withProgress<T>(work: (progress: Progress) => Promise<T>):
   }
 }
 
-/** Runs one of the client's `follow` functions and shows each state that it reports as a progress line. */
-export function showFollowing<State, Result = State>(
-  lineOf: (state: State) => string,
-  start: (listener: FollowListener<State>) => Promise<Result>,
-): Promise<Result> {
-  return withProgress((progress) =>
-    start({
-      onProgress: (state) => progress.update(lineOf(state)),
-      onUnreachable: () => progress.update('the grid does not answer, trying again ...'),
-    }),
-  );
+/** A line that has not changed for this long gets the time that it has lasted. */
+const HEARTBEAT_SECONDS = 4;
+
+/**
+ * As `withProgress`, but the wait is never silent: an unchanged line is repeated with its duration. `first` describes the wait until the
+ * first update, and appears only if that takes long. `clear` stops the repetition until the next update.
+ */
+export async function withHeartbeat<T>(
+  first: string,
+  work: (progress: Progress) => Promise<T>,
+  stream: Parameters<typeof createProgress>[0] = process.stderr,
+): Promise<T> {
+  const progress = createProgress(stream);
+  let line: { text: string; since: number; isShown: boolean } | null = { text: first, since: performance.now(), isShown: false };
+  function show(): void {
+    if (line === null) return;
+    const seconds = Math.floor((performance.now() - line.since) / 1000);
+    if (seconds < HEARTBEAT_SECONDS) return line.isShown ? progress.update(line.text) : undefined;
+    const duration = ` (${stream.isTTY ? seconds : seconds - (seconds % HEARTBEAT_SECONDS)} s)`;
+    progress.update((stream.isTTY ? line.text.slice(0, (stream.columns || 80) - 1 - duration.length) : line.text) + duration);
+  }
+  const timer = setInterval(show, 250);
+  try {
+    return await work({
+      update(text) {
+        if (text !== line?.text) line = { text, since: performance.now(), isShown: true };
+        show();
+      },
+      end: () => progress.end(),
+      clear() {
+        line = null;
+        progress.clear();
+      },
+    });
+  } finally {
+    clearInterval(timer);
+    progress.end();
+  }
+}
+
+/** The listener for one of the client's `follow` functions that shows each state as a progress line. */
+export function listenerOf<State>(progress: Progress, lineOf: (state: State) => string): FollowListener<State> {
+  return {
+    onProgress: (state) => progress.update(lineOf(state)),
+    onUnreachable: () => progress.update('the grid does not answer, trying again ...'),
+  };
 }

@@ -6,7 +6,7 @@ import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
-import { showFollowing } from '#bin/terminal/progress.ts';
+import { listenerOf, withProgress } from '#bin/terminal/progress.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Batch } from '#sdk/client/api/models.ts';
 import { follow } from '#sdk/client/follow.ts';
@@ -92,7 +92,7 @@ async function run(file: string, options: RunOptions): Promise<void> {
   const created = await client.createBatch({ input_file_id: id, endpoint, completion_window: '24h' });
   if (!options.wait) return printBatch(created, options);
   const poll = (): Promise<Batch> => client.batch(created.id);
-  const ended = await showFollowing(lineOf, (listener) => follow(poll, ({ status }) => ENDS.has(status), listener));
+  const ended = await withProgress((progress) => follow(poll, ({ status }) => ENDS.has(status), listenerOf(progress, lineOf)));
   await finish(client, ended, options);
 }
 

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
 
 import { printJson } from '#bin/terminal/print.ts';
-import { createReplyPrinter, type ReplyPrinter } from '#bin/terminal/reply-printer.ts';
+import { createReplyPrinter } from '#bin/terminal/reply-printer.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -20,8 +20,6 @@ interface ChatOptions extends GridOptions {
   readonly system?: string;
   readonly stop?: readonly string[];
 }
-
-const SILENT: ReplyPrinter = { onReasoning() {}, onContent() {}, end() {} };
 
 export function chatCommand(program: Command): void {
   const command = withGrid(program.command('chat'))
@@ -57,7 +55,7 @@ async function replyOnce(client: GridClient, request: ChatRequest, asJson: boole
   const readerLeft = new Error('standard output is closed');
   process.stdout.once('error', () => controller.abort(readerLeft));
   try {
-    const reply = await askModel(client, request, asJson ? SILENT : createReplyPrinter(), controller.signal);
+    const reply = await askModel(client, request, asJson ? null : createReplyPrinter(), controller.signal);
     if (asJson) printJson(reply);
   } catch (error) {
     if (error !== readerLeft) throw error;

@@ -1,4 +1,4 @@
-import { showFollowing } from '#bin/terminal/progress.ts';
+import { listenerOf, withHeartbeat } from '#bin/terminal/progress.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 import { follow } from '#sdk/client/follow.ts';
@@ -27,9 +27,10 @@ export async function untilLoaded(client: GridClient, name: string, device: stri
     if (model === undefined) throw new GridError('MODEL_FAILED', `${name} was removed while it was being loaded`);
     return model;
   };
-  const model = await showFollowing(
-    (now: ModelReport) => `${name}: ${isReady(now) ? 'ready' : arrivalsOf(replicasOf(now)).join(', ') || 'not loaded'}`,
-    (listener) => follow(poll, (now) => isReady(now) || !replicasOf(now).some(isArriving), listener),
+  const lineOf = (now: ModelReport): string =>
+    `${name}: ${isReady(now) ? 'ready' : arrivalsOf(replicasOf(now)).join(', ') || 'not loaded'}`;
+  const model = await withHeartbeat(`loading ${name}`, (progress) =>
+    follow(poll, (now) => isReady(now) || !replicasOf(now).some(isArriving), listenerOf(progress, lineOf)),
   );
   if (isReady(model)) return model;
   const reason = replicasOf(model).find(({ state }) => state === 'failed')?.reason ?? 'it was unloaded, or its device disconnected';

@@ -1,8 +1,11 @@
 import { note } from '#bin/terminal/print.ts';
+import { withHeartbeat } from '#bin/terminal/progress.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { type ChatListener, type ChatReply, type ChatRequest, streamChat } from '#sdk/client/stream-chat.ts';
 
-/** How long the first token may take before the user is told why. */
+import { arrivalsOf } from '../load-model.ts';
+
+/** How long the first token may take before the user is told why, and how often the reason is read again. */
 const QUIET_MS = 1_000;
 
 /** Null if the model is loaded: it is reading the prompt, or serving other requests. */
@@ -11,36 +14,48 @@ async function reasonToWait(client: GridClient, name: string): Promise<string | 
   const models = await client.models().catch(() => []);
   const model = models.find((known) => known.name === name || known.settings?.aliases.includes(name));
   if (model === undefined) return `waiting for ${name} ...`;
-  return model.replicas.some(({ state }) => state === 'ready') ? null : `loading ${name} ...`;
+  if (model.replicas.some(({ state }) => state === 'ready')) return null;
+  const [download] = arrivalsOf(model.replicas.filter(({ state }) => state === 'downloading'));
+  return download === undefined ? `loading ${name} ...` : `loading ${name}: a device is ${download}`;
 }
 
-/** As `streamChat`, with notes on stderr while the model loads and when the reply is cut short. */
+/** As `streamChat`, with progress on stderr until the reply appears, and a note when it is cut short. Without a printer it never appears. */
 export async function askModel(
   client: GridClient,
   request: ChatRequest,
-  printer: ChatListener & { end(): void },
+  printer: (ChatListener & { end(): void }) | null,
   signal: AbortSignal,
 ): Promise<ChatReply> {
-  let isWaiting = true;
-  const timer = setTimeout(() => {
-    if (!isWaiting) return;
-    void reasonToWait(client, request.model).then((reason) => {
-      if (isWaiting && reason !== null) note(reason);
-    });
-  }, QUIET_MS);
-  const onText = (kind: keyof ChatListener) => (text: string) => {
-    isWaiting = false;
-    printer[kind](text);
-  };
-  try {
-    const reply = await streamChat(client, request, { onReasoning: onText('onReasoning'), onContent: onText('onContent') }, signal);
-    printer.end();
-    if (reply.finishReason === 'length')
-      note(`the reply was cut at ${reply.usage.completionTokens === request['max_tokens'] ? 'the token limit' : 'the end of the context'}`);
-    return reply;
-  } finally {
-    isWaiting = false;
-    clearTimeout(timer);
-    printer.end();
-  }
+  const waiting = `waiting for the reply of ${request.model}`;
+  const reply = await withHeartbeat(waiting, async (progress) => {
+    let [isWaiting, hadReason] = [true, false];
+    const timer = setTimeout(() => {
+      void reasonToWait(client, request.model).then((reason) => {
+        if (!isWaiting) return;
+        hadReason ||= reason !== null;
+        if (hadReason) progress.update(reason ?? waiting);
+        timer.refresh();
+      });
+    }, QUIET_MS);
+    function stopWaiting(): void {
+      isWaiting = false;
+      clearTimeout(timer);
+      progress.clear();
+      progress.end();
+    }
+    const onText = (kind: keyof ChatListener) => (text: string) => {
+      if (printer === null) return;
+      stopWaiting();
+      printer[kind](text);
+    };
+    try {
+      return await streamChat(client, request, { onReasoning: onText('onReasoning'), onContent: onText('onContent') }, signal);
+    } finally {
+      stopWaiting();
+      printer?.end();
+    }
+  });
+  if (reply.finishReason === 'length')
+    note(`the reply was cut at ${reply.usage.completionTokens === request['max_tokens'] ? 'the token limit' : 'the end of the context'}`);
+  return reply;
 }

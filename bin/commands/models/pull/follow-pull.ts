@@ -1,5 +1,5 @@
-import { shown } from '#bin/terminal/print.ts';
-import { showFollowing } from '#bin/terminal/progress.ts';
+import { note } from '#bin/terminal/print.ts';
+import { listenerOf, type Progress } from '#bin/terminal/progress.ts';
 import { gib } from '#contract/gib.ts';
 import type { PullReport } from '#contract/inference/models.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -13,13 +13,12 @@ const BAD_INPUT = ['BAD_MODEL', 'BAD_REQUEST', 'BAD_CONFIGURATION'] as const;
 export const STORING = 'checking the model and storing it on the grid';
 
 /** Shows the progress of a pull until it has finished, and returns the model's name. `size` stands in until the coordinator reports one. */
-export async function followPull(client: GridClient, { id, size }: PullReport, doing: string): Promise<string> {
+export async function followPull(client: GridClient, { id, size }: PullReport, doing: string, progress: Progress): Promise<string> {
   const poll = (): Promise<PullReport> => client.pull(id);
-  const report = await showFollowing(
-    (pull: PullReport) => pullLine({ ...pull, size: pull.size ?? size }, doing),
-    (listener) => follow(poll, ({ state }) => state === 'done' || state === 'failed', listener),
-  );
-  if (report.state === 'done' && report.reason !== null) process.stderr.write(shown(`corpgrid: ${report.reason}\n`));
+  const listener = listenerOf(progress, (pull: PullReport) => pullLine({ ...pull, size: pull.size ?? size }, doing));
+  const report = await follow(poll, ({ state }) => state === 'done' || state === 'failed', listener);
+  progress.end();
+  if (report.state === 'done' && report.reason !== null) note(`corpgrid: ${report.reason}`);
   if (report.state !== 'failed') return report.name;
   const code = BAD_INPUT.find((known) => known === report.code) ?? 'MODEL_FAILED';
   throw new GridError(code, report.reason ?? 'the model could not be pulled', report.fix === null ? {} : { fix: report.fix });

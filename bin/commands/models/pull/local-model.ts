@@ -5,7 +5,7 @@ import path from 'node:path';
 import { modelConverter } from '#bin/conversion/converter.ts';
 import { openLocalGguf } from '#bin/conversion/local-gguf.ts';
 import { EXIT } from '#bin/terminal/print.ts';
-import { withProgress } from '#bin/terminal/progress.ts';
+import type { Progress } from '#bin/terminal/progress.ts';
 import { partPathsOf, stemOf } from '#contract/gguf/gguf-split.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { Quantization } from '#contract/inference/quantization.ts';
@@ -41,7 +41,7 @@ export function openLocalModel(model: LocalModel): Promise<ByteFile | null> {
 }
 
 /** Converts into the cache, because the system's temporary folder may be in memory. The result is deleted when the process exits. */
-export async function convertLocalModel(model: LocalModel, quantize: Quantization | undefined): Promise<ByteFile> {
+export async function convertLocalModel(model: LocalModel, quantize: Quantization | undefined, progress: Progress): Promise<ByteFile> {
   await mkdir(CACHE_FOLDER, { recursive: true });
   const workFolder = await mkdtemp(path.join(CACHE_FOLDER, 'conversion-'));
   const stopping = new AbortController();
@@ -51,15 +51,13 @@ export async function convertLocalModel(model: LocalModel, quantize: Quantizatio
   });
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(EXIT.interrupted));
   const conversion = { source: path.resolve(model.path), quantize, workFolder };
-  return withProgress(async (progress) => {
-    function onStep(step: string): void {
-      progress.update(step);
-      progress.end();
-    }
-    const events = { signal: stopping.signal, onStep };
-    if (model.isSafetensors) await modelConverter.inspect(conversion, events);
-    return openLocalGguf(await modelConverter.convert(conversion, events));
-  });
+  function onStep(step: string): void {
+    progress.update(step);
+    progress.end();
+  }
+  const events = { signal: stopping.signal, onStep };
+  if (model.isSafetensors) await modelConverter.inspect(conversion, events);
+  return openLocalGguf(await modelConverter.convert(conversion, events));
 }
 
 async function findInFolder(folder: string): Promise<LocalModel> {

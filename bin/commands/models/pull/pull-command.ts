@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 
 import { print, printJson } from '#bin/terminal/print.ts';
+import { type Progress, withHeartbeat } from '#bin/terminal/progress.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import type { ModelReport, PullModel } from '#contract/inference/models.ts';
 import { Quantization } from '#contract/inference/quantization.ts';
@@ -41,7 +42,7 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
     .option('--dry-run', 'read only the header of a remote model, and show its size and the devices that it would fit')
     .action(async (source: string, options: PullOptions) => {
       if (options.dryRun) return preview(source, options);
-      const model = await pull(source, options);
+      const model = await withHeartbeat(`preparing to pull ${source}`, (progress) => pull(source, options, progress));
       if (options.json) printJson(model);
       else printModels([model]);
     });
@@ -58,12 +59,8 @@ async function preview(source: string, options: PullOptions): Promise<void> {
       fix: 'give an hf: source or an http(s) address, without --base and --projector',
     });
   }
-  const found = await clientOf(options).previewModel({
-    source,
-    contextSize: contextOf(options),
-    withProjector: options.projector !== false,
-    quantize: options.quantize,
-  });
+  const wanted = { source, contextSize: contextOf(options), withProjector: options.projector !== false, quantize: options.quantize };
+  const found = await withHeartbeat(`reading the header of ${source}`, () => clientOf(options).previewModel(wanted));
   const named = { ...found, name: options.name ?? found.name };
   if (options.json) printJson(named);
   else printPreview(named);
@@ -86,24 +83,24 @@ function contextOf({ context }: PullOptions): number | undefined {
   return context === undefined ? undefined : parseWhole(context, '--context', 64, 1_048_576);
 }
 
-async function pull(source: string, options: PullOptions): Promise<ModelReport> {
+async function pull(source: string, options: PullOptions, progress: Progress): Promise<ModelReport> {
   const client = clientOf(options);
   const contextSize = contextOf(options);
   // Undefined fields are not sent.
   const { sha256, base, scale, quantize } = options;
   const wanted = { source, name: options.name, sha256, contextSize, base, scale, quantize };
-  const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false });
-  if (typeof options.projector === 'string') await addFile(client, { source: options.projector, name, asProjector: true });
+  const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false }, progress);
+  if (typeof options.projector === 'string') await addFile(client, { source: options.projector, name, asProjector: true }, progress);
   const model = (await client.models()).find((m) => m.name === name);
   if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
   return model;
 }
 
 /** Returns the model's name. */
-async function addFile(client: GridClient, wanted: PullModel): Promise<string> {
+async function addFile(client: GridClient, wanted: PullModel, progress: Progress): Promise<string> {
   return REMOTE.test(wanted.source)
-    ? followPull(client, await client.pullModel(wanted), 'downloading to the coordinator')
-    : (await import('./upload-model.ts')).uploadModel(client, wanted);
+    ? followPull(client, await client.pullModel(wanted), 'downloading to the coordinator', progress)
+    : (await import('./upload-model.ts')).uploadModel(client, wanted, progress);
 }
 
 function parseQuantization(text: string): Quantization {

@@ -1,6 +1,6 @@
 import { checkModel } from '#actors/model-download/check-model.ts';
 import { modelSize } from '#bin/terminal/model-size.ts';
-import { withProgress } from '#bin/terminal/progress.ts';
+import type { Progress } from '#bin/terminal/progress.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { ModelName, type PullModel } from '#contract/inference/models.ts';
 import { MODEL_LIMIT } from '#contract/primitives.ts';
@@ -12,7 +12,7 @@ import { followPull, storedLine, STORING, transferLine } from './follow-pull.ts'
 import { convertLocalModel, findLocalModel, openLocalModel } from './local-model.ts';
 
 /** Uploads a model from this machine and returns its name. Everything that is quick to check is checked before the weights are read. */
-export async function uploadModel(client: GridClient, given: PullModel): Promise<string> {
+export async function uploadModel(client: GridClient, given: PullModel, progress: Progress): Promise<string> {
   const { source, sha256, quantize, withProjector: _withProjector, ...wanted } = given;
   if (wanted.scale !== undefined && wanted.base === undefined) {
     throw new GridError('BAD_REQUEST', 'a scale applies only to an adapter', {
@@ -30,18 +30,17 @@ export async function uploadModel(client: GridClient, given: PullModel): Promise
   if ((await client.whoami()).role !== 'admin') {
     throw new GridError('FORBIDDEN', 'adding a model requires an admin key', { fix: 'ask an administrator of the grid' });
   }
-  const whole = opened === null || quantize !== undefined ? await convertLocalModel(local, quantize) : opened;
-  const { file, parts } = await sendFile(client, whole, sha256, whole === opened && local.isSafetensors);
+  const whole = opened === null || quantize !== undefined ? await convertLocalModel(local, quantize, progress) : opened;
+  const { file, parts } = await sendFile(client, whole, sha256, whole === opened && local.isSafetensors, progress);
   const model = { ...wanted, name, file };
   if (parts.length > 1) {
     const joining = await client.joinModel({ ...model, parts: [...parts] });
-    return followPull(client, { ...joining, size: file.size }, 'joining the uploaded parts');
+    return followPull(client, { ...joining, size: file.size }, 'joining the uploaded parts', progress);
   }
-  await withProgress(async (progress) => {
-    progress.update(STORING);
-    await client.addModel(model);
-    progress.update(storedLine(name));
-  });
+  progress.update(STORING);
+  await client.addModel(model);
+  progress.update(storedLine(name));
+  progress.end();
   return name;
 }
 
@@ -55,15 +54,20 @@ function checkedName(given: string): string {
 }
 
 /** Reads the file twice: for its hash, and to upload it. @throws GridError HASH_MISMATCH before anything is sent */
-function sendFile(client: GridClient, file: ByteFile, expected: string | undefined, convertsWhileRead: boolean): Promise<CutFile> {
-  return withProgress(async (progress) => {
-    const show = (doing: string) => (bytes: number) => progress.update(transferLine(doing, bytes, file.size));
-    const cut = await cutFile(file, { onRead: show(`${convertsWhileRead ? 'converting the weights and ' : ''}computing the checksum`) });
-    const { sha256 } = cut.file;
-    if (expected !== undefined && expected !== sha256) {
-      throw new GridError('HASH_MISMATCH', `the file's SHA-256 is ${sha256}`, { path: '--sha256' });
-    }
-    await uploadParts(client, file, cut, show('uploading to the grid'));
-    return cut;
-  });
+async function sendFile(
+  client: GridClient,
+  file: ByteFile,
+  expected: string | undefined,
+  convertsWhileRead: boolean,
+  progress: Progress,
+): Promise<CutFile> {
+  const show = (doing: string) => (bytes: number) => progress.update(transferLine(doing, bytes, file.size));
+  const cut = await cutFile(file, { onRead: show(`${convertsWhileRead ? 'converting the weights and ' : ''}computing the checksum`) });
+  const { sha256 } = cut.file;
+  if (expected !== undefined && expected !== sha256) {
+    throw new GridError('HASH_MISMATCH', `the file's SHA-256 is ${sha256}`, { path: '--sha256' });
+  }
+  await uploadParts(client, file, cut, show('uploading to the grid'));
+  progress.end();
+  return cut;
 }

@@ -1,6 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
-import { createProgress } from '#bin/terminal/progress.ts';
+import { createProgress, type Progress, withHeartbeat } from '#bin/terminal/progress.ts';
 
 function recorded(isTTY: boolean): { written: string[]; stream: Parameters<typeof createProgress>[0] } {
   const written: string[] = [];
@@ -44,5 +44,44 @@ describe('progress', () => {
     progress.update('2 of 2');
     progress.end();
     expect(written).toEqual(['\r\u001b[2K1 of 2', '\r\u001b[2K2 of 2', '\n']);
+  });
+});
+
+describe('progress with a heartbeat', () => {
+  async function written(isTTY: boolean, work: (progress: Progress) => void): Promise<string[]> {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const output = recorded(isTTY);
+    await withHeartbeat('preparing', (progress) => Promise.resolve(work(progress)), output.stream);
+    expect(vi.getTimerCount()).toBe(0);
+    return output.written;
+  }
+
+  it('without a terminal repeats an unchanged line every four seconds, also before the first update', async () => {
+    const lines = await written(false, (progress) => {
+      vi.advanceTimersByTime(5_000);
+      for (let second = 0; second < 9; second += 1) {
+        progress.update('looking up');
+        vi.advanceTimersByTime(1_000);
+      }
+    });
+    expect(lines).toEqual(['preparing (4 s)\n', 'looking up\n', 'looking up (4 s)\n', 'looking up (8 s)\n']);
+  });
+
+  it('on a terminal keeps the duration visible at the end of a long line', async () => {
+    const lines = await written(true, (progress) => {
+      progress.update('x'.repeat(200));
+      vi.advanceTimersByTime(5_000);
+    });
+    expect(lines.slice(1)).toEqual([...[4, 5].map((seconds) => `\r\u001b[2K${'x'.repeat(73)} (${seconds} s)`), '\n']);
+  });
+
+  it('says nothing about a short wait, or after the line was cleared', async () => {
+    const lines = await written(false, (progress) => {
+      vi.advanceTimersByTime(3_000);
+      progress.clear();
+      vi.advanceTimersByTime(60_000);
+    });
+    expect(lines).toEqual([]);
   });
 });
