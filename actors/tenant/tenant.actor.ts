@@ -1,4 +1,5 @@
 import type { Services } from '#actors/services.ts';
+import { NEW_KEY_FIX } from '#contract/api/key-state.ts';
 import { defineActor, type Reply } from '#runtime/actor/actor.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
@@ -185,5 +186,5 @@ function expired(row: ApiKeyRow | undefined): GridError {
     return new GridError('UNAUTHENTICATED', `the login expired at ${at}`, { fix: 'sign in again with `corpgrid login --sso`' });
   return row?.session === true
     ? new GridError('UNAUTHENTICATED', `the session expired at ${at}`, { fix: 'sign in again' })
-    : new GridError('UNAUTHENTICATED', `the key expired at ${at}`, { fix: 'create a new one with `corpgrid keys create`' });
+    : new GridError('UNAUTHENTICATED', `the key expired at ${at}`, { fix: NEW_KEY_FIX });
 }

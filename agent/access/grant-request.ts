@@ -29,8 +29,8 @@ function explain(refusal: Refusal): string {
   const refused = `the connection to ${refusal.target} was refused`;
   if (refusal.kind === 'host') return `${refused}: ask for it with --allow-host ${refusal.target}, or in network.allow`;
   return refusal.scope === 'private'
-    ? `${refused}, as it has a private address: an admin must name it without a wildcard in \`corpgrid tenants set --allow-host\``
-    : `${refused}, as it has an address of this machine or a link-local address: both \`corpgrid tenants set --allow-host\` and \`corpgrid agent --allow-host\` must name it without a wildcard`;
+    ? `${refused}, as it has a private address: an admin must name it without a wildcard in \`corpgrid tenants set TENANT --allow-host\``
+    : `${refused}, as it has an address of this machine or a link-local address: both \`corpgrid tenants set TENANT --allow-host\` and \`corpgrid agent --allow-host\` must name it without a wildcard`;
 }
 
 /** Adds the network and the secrets. The job's own variables override those of the network. */

@@ -1,5 +1,6 @@
 import { lstat, rename } from 'node:fs/promises';
 
+import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 import { encodeListing, type FileEntry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
@@ -66,7 +67,7 @@ async function describeOutputs(
   let [bytes, listingBytes] = [0, LISTING_BYTES];
   const checkSize = (size: number): void => {
     if (size <= maxBytes) return;
-    throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: raise it with --max-output or limits.outputMiB`);
+    throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
   };
   for (const { name, location, original, isOptional } of files) {
     const { size, mtimeMs } = await readable(name, lstat(location));

@@ -1,15 +1,31 @@
-import type { Limits } from '#contract/jobs/job-spec.ts';
+import { Limits } from '#contract/jobs/job-spec.ts';
 
 /** The reasons for exceeded limits. Each names the limit, its value, and both ways to raise it. */
 
+const ADVICE = {
+  memoryMiB: ['--memory', 'split the work into more shards'],
+  timeoutSeconds: ['--time', 'split the work into more shards'],
+  outputMiB: ['--max-output', 'compress the output, or split the work into more shards'],
+  processes: ['--processes', 'start fewer at a time'],
+  scratchMiB: ['--scratch', 'delete temporary files earlier, or split the work into more shards'],
+} as const;
+
+/** How to raise a limit from `value`, or what to do instead if the job spec allows no higher one. */
+export function raiseAdvice(limit: keyof Limits, value: number): string {
+  const [flag, instead] = ADVICE[limit];
+  return Limits.shape[limit].safeParse(value + 1).success
+    ? `raise it with ${flag} or limits.${limit}`
+    : `${instead} (this limit is the maximum)`;
+}
+
 export function memoryReason({ memoryMiB }: Limits): string {
-  return `the program exceeded its memory limit of ${memoryMiB} MiB: raise it with --memory or limits.memoryMiB`;
+  return `the program exceeded its memory limit of ${memoryMiB} MiB: ${raiseAdvice('memoryMiB', memoryMiB)}`;
 }
 
 export function timeReason({ timeoutSeconds }: Limits): string {
-  return `the program exceeded its time limit of ${timeoutSeconds} s: raise it with --time or limits.timeoutSeconds`;
+  return `the program exceeded its time limit of ${timeoutSeconds} s: ${raiseAdvice('timeoutSeconds', timeoutSeconds)}`;
 }
 
 export function outputReason({ outputMiB }: Limits): string {
-  return `the program exceeded its output limit of ${outputMiB} MiB: raise it with --max-output or limits.outputMiB`;
+  return `the program exceeded its output limit of ${outputMiB} MiB: ${raiseAdvice('outputMiB', outputMiB)}`;
 }

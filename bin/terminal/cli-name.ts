@@ -1,6 +1,7 @@
 import { realpathSync } from 'node:fs';
 import path from 'node:path';
 
+import { shellWord } from '#runtime/os/shell-word.ts';
 import { INSTALL_FOLDER, IS_CLONE, ROOT } from '#runtime/programs/locations.js';
 
 /** How hints name the CLI: as the user started it. */
@@ -15,10 +16,6 @@ export interface Start {
   readonly installed: string | null;
   /** The file that Node was given. */
   readonly script: string | undefined;
-}
-
-export function shellWord(text: string): string {
-  return /^[\p{L}\p{N}_./:=+,@-]+$/u.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 }
 
 function realPath(file: string): string | undefined {

@@ -9,3 +9,7 @@ export function keyState({ revokedAt, expiresAt }: KeySummary, now: number): 'va
 export function signInOf({ session, cli }: KeySummary): 'browser' | 'cli' | undefined {
   return cli === true ? 'cli' : session === true ? 'browser' : undefined;
 }
+
+/** The fix for a key that is not valid. Its holder cannot create another with it. */
+export const NEW_KEY_FIX =
+  'ask an administrator for a new one (`corpgrid keys create NAME`); on the coordinator’s machine, `corpgrid keys recover` creates an admin key';

@@ -5,6 +5,7 @@ import type { z } from 'zod';
 
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Principal, TenantRef } from '#actors/tenant/tenant.protocol.ts';
+import { NEW_KEY_FIX } from '#contract/api/key-state.ts';
 import type { ProblemJson } from '#contract/api/live.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
@@ -23,8 +24,7 @@ export async function authenticate(tenants: TenantRef, key: string | undefined):
     });
   }
   const principal = await tenants.authenticate(key, ASK);
-  if (principal === null)
-    throw new GridError('UNAUTHENTICATED', 'the key is unknown or revoked', { fix: 'create a new one with `corpgrid keys create`' });
+  if (principal === null) throw new GridError('UNAUTHENTICATED', 'the key is unknown or revoked', { fix: NEW_KEY_FIX });
   return principal;
 }
 

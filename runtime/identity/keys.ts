@@ -18,6 +18,7 @@ import {
 import { basename, dirname, join, resolve } from 'node:path';
 
 import { GridError } from '#runtime/errors.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 
 /**
  * The identity of a process: an Ed25519 key in a PKCS#8 PEM file of mode 0600, in a folder of mode 0700, both owned by the process's user.
@@ -131,7 +132,7 @@ function read(file: string, uid: number | undefined): KeyObject | null {
     if (code === 'ENOENT') return null;
     if (code === 'ELOOP')
       throw new GridError('INSECURE_KEY', `the key file ${file} is a symbolic link`, {
-        fix: `Put the key itself there, with: chmod 600 ${file}`,
+        fix: `Put the key itself there, with: chmod 600 ${shellWord(file)}`,
       });
     // Another user's file cannot be opened, and naming its owner helps more than EACCES.
     if (code === 'EACCES') checkAccess(lstatSync(file), file, '600', uid);
@@ -163,12 +164,12 @@ function checkAccess(stats: Stats, path: string, mode: '600' | '700', uid: numbe
   if (uid === undefined) return;
   if (stats.uid !== uid) {
     throw new GridError('INSECURE_KEY', `${path} belongs to user ${stats.uid}, not to user ${uid} who runs this process`, {
-      fix: `Run: chown ${uid} ${path} && chmod ${mode} ${path}`,
+      fix: `Run: chown ${uid} ${shellWord(path)} && chmod ${mode} ${shellWord(path)}`,
     });
   }
   if ((stats.mode & 0o077) !== 0) {
     const found = (stats.mode & 0o777).toString(8).padStart(3, '0');
-    throw new GridError('INSECURE_KEY', `${path} is open to other users (mode ${found})`, { fix: `Run: chmod ${mode} ${path}` });
+    throw new GridError('INSECURE_KEY', `${path} is open to other users (mode ${found})`, { fix: `Run: chmod ${mode} ${shellWord(path)}` });
   }
 }
 

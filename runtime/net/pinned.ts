@@ -36,7 +36,7 @@ export function pinOrigins(urls: readonly string[], pin: string | undefined, { o
     if (origin.protocol !== 'https:')
       throw new GridError('BAD_URL', `${origin.origin} is not encrypted, so its certificate cannot be pinned`, {
         path: '--url',
-        fix: 'use the https:// URL, or `--pin none`',
+        fix: 'use the https:// URL, or give `none` as the pin',
       });
     // An unchanged entry keeps its open connections.
     if (JSON.stringify(pinned.get(origin.host)?.trust) !== JSON.stringify(trust)) pinned.set(origin.host, { origin, trust });

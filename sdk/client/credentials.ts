@@ -3,6 +3,7 @@ import { homedir } from 'node:os';
 import path from 'node:path';
 
 import { GridError } from '#runtime/errors.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 
 import { checkGridUrls, DEFAULT_URL } from './grid-client.ts';
 
@@ -72,7 +73,7 @@ function readPrivate(file: string): string | undefined {
     // Windows has no such modes; there the profile's access control list protects the file.
     if (process.getuid !== undefined && (uid !== process.getuid() || (mode & 0o077) !== 0))
       throw new GridError('INSECURE_KEY', `other users can access ${file}`, {
-        fix: `run chown ${process.getuid()} ${file} && chmod 600 ${file}, and revoke its keys if they may have been read`,
+        fix: `run chown ${process.getuid()} ${shellWord(file)} && chmod 600 ${shellWord(file)}, and revoke its keys if they may have been read`,
       });
     return readFileSync(descriptor, 'utf8');
   } finally {

@@ -1,7 +1,7 @@
 import type { CommandExit } from '#agent/sandbox/process-tree.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 
-import { memoryReason, outputReason, timeReason } from '../limit-reasons.ts';
+import { memoryReason, outputReason, raiseAdvice, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { causeOf, commandProblem, type Surroundings } from './failure-hints.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -14,15 +14,14 @@ const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
   time: timeReason,
   memory: memoryReason,
   output: outputReason,
-  tasks: ({ processes }) =>
-    `the program exceeded its limit of ${processes} processes and threads: raise it with --processes or limits.processes`,
-  scratch: ({ scratchMiB }) => `the program exceeded its scratch limit of ${scratchMiB} MiB: raise it with --scratch or limits.scratchMiB`,
+  tasks: ({ processes }) => `the program exceeded its limit of ${processes} processes and threads: ${raiseAdvice('processes', processes)}`,
+  scratch: ({ scratchMiB }) => `the program exceeded its scratch limit of ${scratchMiB} MiB: ${raiseAdvice('scratchMiB', scratchMiB)}`,
   files: ({ files, scratchMiB }) =>
-    `the program created more than the ${files} files and folders that its scratch limit of ${scratchMiB} MiB allows: raise it with --scratch or limits.scratchMiB`,
-  log: ({ logMiB }) => `the program exceeded its log limit of ${logMiB} MiB: print less, or raise it with --max-output or limits.outputMiB`,
+    `the program created more than the ${files} files and folders that its scratch limit of ${scratchMiB} MiB allows: ${raiseAdvice('scratchMiB', scratchMiB)}`,
+  log: ({ logMiB }) => `the program exceeded its log limit of ${logMiB} MiB: print less, or ${raiseAdvice('outputMiB', logMiB)}`,
   disk: () => 'the disk of this machine is full',
   diskLimit: () =>
-    'its files exceed the disk limit that the user or the pool of this machine has set: reserve the space with resources.diskMiB',
+    'its files exceed the disk limit that the user or the pool of this machine has set: reserve the space with resources.diskMiB in a job file',
 };
 
 export function reasonFor(cause: Cause, limits: ProgramLimits): string {
@@ -88,5 +87,5 @@ export function exitReason({ code, signal }: CommandExit, stderr: string, limits
 function hintFor(code: number | null, stderr: string, { processes }: ProgramLimits, install: string): string {
   if (code === NOT_FOUND && /not found|no such file/i.test(stderr)) return ` (a command was not found: ${install})`;
   if (!/can(no|')t (fork|start new thread)|fork.*temporarily unavailable|BlockingIOError: \[Errno 11\]/i.test(stderr)) return '';
-  return ` (it may have reached its limit of ${processes} processes and threads: raise it with --processes or limits.processes)`;
+  return ` (it may have reached its limit of ${processes} processes and threads: ${raiseAdvice('processes', processes)})`;
 }

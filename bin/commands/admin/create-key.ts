@@ -22,7 +22,7 @@ export async function createKey(given: string | undefined, options: CreateKeyOpt
   if (name === undefined || (given !== undefined && given !== name))
     throw new GridError('BAD_REQUEST', name === undefined ? 'a key needs a name' : 'a key has one name', {
       path: 'name',
-      fix: 'name its user or program: `keys create my-app`',
+      fix: 'name its user or program: `corpgrid keys create my-app`',
     });
   const ttlSeconds = options.expires === undefined ? undefined : parseSeconds(options.expires, '--expires', 3_650);
   const models = options.models?.split(',').map((model) => model.trim());

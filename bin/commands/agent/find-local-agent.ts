@@ -7,6 +7,7 @@ import { agentIn } from '#agent/session/state-folder.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 
 import { DATA_FOLDER, STATE_FOLDER } from '../settings.ts';
@@ -93,5 +94,5 @@ async function ownerOf(folder: string): Promise<'we' | 'another' | null> {
 
 /** The hint repeats `--state`, because the plain command is ambiguous if several agents run. */
 export function resumeCommand({ state }: LocalOptions): string {
-  return `\`${CLI} agent resume${state === undefined ? '' : ` --state ${state}`}\``;
+  return `\`${CLI} agent resume${state === undefined ? '' : ` --state ${shellWord(state)}`}\``;
 }

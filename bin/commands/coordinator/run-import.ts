@@ -14,6 +14,7 @@ import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 import { checkDump } from '#store/dump/dump-file.ts';
 import { importGrid, type ImportReport } from '#store/dump/import-grid.ts';
 import { entities } from '#store/entities.ts';
@@ -47,7 +48,7 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     print(`${dataFolder}: ${report.rows} rows, ${report.objects} objects of the grid ${header.gridKey}`);
     printFaults(faults);
     if (hasFaults(faults)) print('These objects were damaged before the export. Everything else was imported.');
-    print(`Stop the old coordinator permanently, then start this one: ${CLI} up --data ${options.data}`);
+    print(`Stop the old coordinator permanently, then start this one: ${CLI} up --data ${shellWord(options.data)}`);
   } catch (error) {
     await folder.discard();
     throw error;

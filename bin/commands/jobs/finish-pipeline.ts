@@ -1,6 +1,6 @@
 import path from 'node:path';
 
-import { CLI, shellWord } from '#bin/terminal/cli-name.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
@@ -9,6 +9,7 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
 import { fileNameOf, foldedName } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { type FetchedResults } from '#sdk/client/results/fetch-results.ts';
 

@@ -1,8 +1,9 @@
-import { CLI, shellWord } from '#bin/terminal/cli-name.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
 import { note } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 

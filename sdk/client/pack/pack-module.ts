@@ -53,7 +53,10 @@ async function packModule(packing: Packing, files: readonly string[], field: str
   for (const file of files) {
     const bytes = await readBounded(path.resolve(packing.folder, file), maxBytes, `the ${field}`).catch((error: unknown) => {
       if (!(error instanceof GridError)) throw error;
-      throw new GridError(error.code, error.message, { path: field, fix: 'paths are relative to the job file' });
+      throw new GridError(error.code, error.message, {
+        path: field,
+        fix: error.code === 'TOO_LARGE' ? fix : 'paths are relative to the job file',
+      });
     });
     const verdict = judge(bytes, limits, [languageOfFile(file)]);
     if (!verdict.ok) throw new GridError('BAD_BUNDLE', `${file}: ${verdict.reason}`, { path: field, fix: verdict.fix ?? fix });

@@ -31,7 +31,7 @@ export async function* outputBytes(
   }
   if (size === output.size && hash.digest('hex') === output.sha256) return;
   throw new GridError('HASH_MISMATCH', `the output of shard ${shard} does not have the SHA-256 that its devices signed`, {
-    fix: 'download it again; if it stays damaged, run `corpgrid objects verify` and submit the job again',
+    fix: 'download it again; if it stays damaged, ask an admin to run `corpgrid objects verify`, and submit the job again',
   });
 }
 
@@ -70,7 +70,7 @@ export async function stageFiles(
   } catch (cause) {
     if (!(cause instanceof FileSetError)) throw cause;
     throw new GridError('BAD_BUNDLE', `the outputs of shard ${report.shard} from ${report.deviceName} were refused: ${cause.message}`, {
-      fix: 'the device or the store may be faulty: run `corpgrid objects verify`, and submit the job again with --quorum 2',
+      fix: 'the device or the store may be faulty: ask an admin to run `corpgrid objects verify`, and submit the job again with a quorum of 2',
       cause,
     });
   }

@@ -1,4 +1,5 @@
-import { CLI, shellWord } from '#bin/terminal/cli-name.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 
 const MAX_LENGTH = 300;
 /** A local run of one shard must not replace what the job has delivered. */

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -98,7 +99,8 @@ def _read_grids(file: Path | None) -> list[dict[str, Any]]:
         return []
     # Windows has no such modes; there the profile's access control list protects the file.
     if sys.platform != "win32" and (status.st_uid != os.getuid() or status.st_mode & 0o077):
-        fix = f"run chown {os.getuid()} {file} && chmod 600 {file}, and revoke its keys if they may have been read"
+        word = shlex.quote(str(file))
+        fix = f"run chown {os.getuid()} {word} && chmod 600 {word}, and revoke its keys if they may have been read"
         raise grid_error("INSECURE_KEY", f"other users can access {file}", fix=fix)
     try:
         grids = json.loads(content)["grids"]

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from ._console import printable
 from ._decode import decode, malformed
 from ._errors import RemoteTraceback, ResultError, StartError, TooLargeError, UnpicklableError, not_data
-from ._options import Options
+from ._options import MAX_RESULT_MIB, Options
 from ._pickling import source_files
 from ._worker.messages import RECORD, Outcome
 
@@ -54,7 +54,9 @@ def ending_of(record: Record, options: Options, device: str) -> tuple[Any, BaseE
             return None, failure
         if outcome == Outcome.TOO_LARGE:
             message = f"The result exceeds the limit of {options.result_mib} MiB."
-            return None, TooLargeError("TOO_LARGE", message, fix='Return less, or raise the limit, as in Executor(result_limit="1G").')
+            higher = min(4 * options.result_mib, MAX_RESULT_MIB)
+            other = f'raise the limit, as in Executor(result_limit="{higher}M")' if higher > options.result_mib else "use several calls"
+            return None, TooLargeError("TOO_LARGE", message, fix=f"Return less, or {other}.")
         if outcome in (Outcome.NOT_DATA, Outcome.NOT_PICKLABLE) and type(text := decode(payload)) is str:
             text = printable(text[:1000])
             return None, not_data(text) if outcome == Outcome.NOT_DATA else UnpicklableError(
