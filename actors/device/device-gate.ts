@@ -1,9 +1,6 @@
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import { haveSamePools, mayHave, type Membership, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { DeviceSettings } from '#store/pools.ts';
-import type { DeviceRow } from '#store/rows.ts';
-
-import type { Assignment } from './pool-watch.ts';
 
 /** The reason of an attempt or a completion that is taken from a device. */
 export const NOT_ALLOWED = 'the pools or the trust of the device no longer allow this work';
@@ -29,10 +26,4 @@ export class DeviceGate {
   endsStagesOf(before: DeviceGate): boolean {
     return !haveSamePools(this.membership.pools, before.membership.pools) || (before.trusted && !this.trusted);
   }
-}
-
-export function withSettings(row: DeviceRow, { settings }: Assignment): DeviceRow {
-  if (settings === undefined) return row;
-  const { pools: _pools, ...rest } = row;
-  return { ...rest, ...settings };
 }

@@ -8,25 +8,21 @@ import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { ERASURE, MAX_ERASE_ORDERS } from '#contract/agent/erasure-link.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
-import { GridError } from '#runtime/errors.ts';
-import type { DeviceRow } from '#store/rows.ts';
 
+import type { DeviceArgs } from './device-args.ts';
 import { scopeErasureId } from './device-erasures.ts';
-import { deviceSummary } from './device-view.ts';
-import type { DeviceArgs } from './device.actor.ts';
 import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
-import { IDLE_LEASE_MS } from './device.state.ts';
 import { DevicesProtocol } from './devices.protocol.ts';
 import { DrainOrders } from './draining.ts';
+import type { SessionListener } from './held-session.ts';
 import { PoolWatch } from './pool-watch.ts';
-import { StrayLeases, takeBack } from './attempts/stray-leases.ts';
+import { type RecordMethods, sessionRecords } from './session-records.ts';
+import { strayLeaseScan } from './attempts/stray-leases.ts';
 
 /** The heartbeats of all sessions are written in one statement at this interval. */
 const HEARTBEAT_FLUSH_MS = 5_000;
 /** The interval for comparing the stored leases with those that sessions hold. */
 const LEASES_MS = 5_000;
-/** Limits the leases of absent devices per scan: after a long outage they may exceed the ledger's capacity. Later scans take the rest. */
-const TAKEN_BACK_AT_ONCE = 500;
 /** How often the pools are checked for a change that this coordinator was not told of. */
 const POOLS_MS = 5_000;
 /** How long the tenant and the pools of a job are cached at most. */
@@ -37,9 +33,7 @@ const ERASURES_MS = 3_000;
 type ErasureMethods = 'openErasures' | 'confirmErasures' | 'orderScopeErasure';
 
 export interface DevicesArgs {
-  readonly services: Services<
-    'openSession' | 'renewSessions' | 'findDevice' | 'setDeviceState' | 'leasedAttempts' | 'poolSnapshot' | 'findJob' | ErasureMethods
-  >;
+  readonly services: Services<'openSession' | 'leasedAttempts' | 'poolSnapshot' | 'findJob' | RecordMethods | ErasureMethods>;
   readonly device: ActorDefinition<typeof DeviceProtocol, DeviceArgs>;
   readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
@@ -55,8 +49,7 @@ export const devicesActor = defineActor({
     const { services, feed } = args;
     /** The newest session of each device, by its epoch. */
     const live = new Map<string, { ref: DeviceRef; sessionEpoch: number; link: DeviceArgs['link']; erases: boolean }>();
-    const heartbeats = new Map<string, number>();
-    const strays = new StrayLeases();
+    const records = sessionRecords(context, services, feed);
     const drains = new DrainOrders();
     const pools = new PoolWatch(services, async (assignmentOf) => {
       const applying = [...live].flatMap(([device, { ref, link }]) => {
@@ -75,36 +68,13 @@ export const devicesActor = defineActor({
     });
     context.every(SCOPES_MS, () => pools.forgetScopes());
 
-    context.every(HEARTBEAT_FLUSH_MS, () => {
-      if (heartbeats.size === 0) return;
-      const batch = [...heartbeats].map(([device, sessionEpoch]) => ({ device, sessionEpoch }));
-      heartbeats.clear();
-      context.pipe(services.store.renewSessions(batch, context.clock.wall()), (result) => {
-        // While PostgreSQL is unavailable, sessions continue in memory. The next flush writes them again.
-        if (!result.ok) return services.log.warn({ error: result.error }, 'heartbeats could not be stored');
-        for (const { device, sessionEpoch } of batch) {
-          const entry = live.get(device);
-          if (!result.value.has(device) && entry?.sessionEpoch === sessionEpoch) entry.ref.closed('fenced by a newer session');
-        }
-      });
-    });
-
-    context.every(LEASES_MS, () => {
-      context.pipe(services.store.leasedAttempts([...live.keys()]), (result) => {
-        if (!result.ok) return services.log.warn({ error: result.error }, 'leases could not be read');
-        const byDevice = Map.groupBy(strays.settled(result.value), ({ device }) => device);
-        let room = TAKEN_BACK_AT_ONCE;
-        for (const [device, attempts] of byDevice) {
-          const session = live.get(device);
-          if (session !== undefined) session.ref.onRecord(attempts);
-          else {
-            for (const attempt of attempts.slice(0, room)) void takeBack(services, attempt, context.clock.wall());
-            room = Math.max(room - attempts.length, 0);
-          }
-        }
-      });
-    });
-
+    context.every(HEARTBEAT_FLUSH_MS, () =>
+      records.flush((device, sessionEpoch) => {
+        const entry = live.get(device);
+        if (entry?.sessionEpoch === sessionEpoch) entry.ref.closed('fenced by a newer session');
+      }),
+    );
+    context.every(LEASES_MS, strayLeaseScan(context, services, live));
     context.every(ERASURES_MS, () => {
       const devices = [...live].flatMap(([device, { erases }]) => (erases ? [device] : []));
       if (devices.length === 0) return;
@@ -113,12 +83,6 @@ export const devicesActor = defineActor({
         for (const [device, orders] of result.value) if (live.get(device)?.erases === true) live.get(device)?.ref.erase(orders);
       });
     });
-
-    async function rowOf(id: string): Promise<DeviceRow> {
-      const row = await services.store.findDevice(id);
-      if (row === null) throw new GridError('NOT_FOUND', `no device ${id}`, { fix: '`corpgrid devices` lists them' });
-      return row;
-    }
 
     return {
       opened({ session, hello }) {
@@ -140,22 +104,12 @@ export const devicesActor = defineActor({
             args: { ...args, session: result.value, link, hello, graceSeconds, assignment, pools, devices: context.self },
           });
           live.set(device.id, { ref, sessionEpoch, link, erases: hello.capabilities.features?.includes(ERASURE) === true });
-          session.attach({
-            message(message) {
-              // A full mailbox means that this coordinator is overloaded. The agent keeps its votes in its journal meanwhile.
-              const { promise, resolve } = Promise.withResolvers<void>();
-              if (ref.fromAgent({ message, consumed: resolve }) === 'full') link.close('the coordinator is overloaded');
-              return promise;
-            },
-            suspended: () => void ref.suspended(),
-            resumed: () => void ref.resumed(),
-            closed: (reason) => void ref.closed(reason),
-          });
+          session.attach(listenerOf(ref, link));
           context.watch(ref, () => {
             link.close('the session ended');
             if (live.get(device.id)?.sessionEpoch !== sessionEpoch) return;
             live.delete(device.id);
-            markAbsent(device.id, sessionEpoch);
+            records.markAbsent(device.id, sessionEpoch);
           });
           services.log.info({ device: device.id, name: device.name, sessionEpoch }, 'session opened');
         });
@@ -165,7 +119,7 @@ export const devicesActor = defineActor({
           const entry = live.get(id);
           if (entry !== undefined && String(entry.sessionEpoch) === token) entry.ref.leaseExpired();
           // A session of a coordinator that is gone. The write is fenced: a newer session anywhere is not touched.
-          else if (entry === undefined || entry.sessionEpoch < Number(token)) expireElsewhere(id, Number(token));
+          else if (entry === undefined || entry.sessionEpoch < Number(token)) records.expireElsewhere(id, Number(token));
         }
       },
       reportHeld(job) {
@@ -177,9 +131,7 @@ export const devicesActor = defineActor({
       jobEnded(job) {
         for (const { ref } of live.values()) ref.jobEnded(job);
       },
-      beat({ device, sessionEpoch }) {
-        heartbeats.set(device, sessionEpoch);
-      },
+      beat: ({ device, sessionEpoch }) => records.beat(device, sessionEpoch),
       erased({ device, ids }) {
         context.pipe(services.store.confirmErasures(device, ids, context.clock.wall()), (result) => {
           if (!result.ok) services.log.warn({ device, error: result.error }, 'confirmed erasures could not be stored');
@@ -199,11 +151,7 @@ export const devicesActor = defineActor({
       drainOrdered(order) {
         drains.given(order, context.clock.now());
       },
-      changed(device) {
-        context.pipe(rowOf(device), (result) => {
-          if (result.ok) feed.device(deviceSummary(result.value));
-        });
-      },
+      changed: (device) => records.publish(device),
       refreshPools: () => answerWhenDone(context, pools.refresh(), () => {}),
       mayRead: ({ device, job }) => answerWhenDone(context, pools.mayRead(device, job), (may) => may),
       find(device) {
@@ -213,26 +161,19 @@ export const devicesActor = defineActor({
         return new Map([...live].map(([device, entry]) => [device, entry.ref]));
       },
     };
-
-    /** Expires a session of another coordinator. If that coordinator still writes the session's heartbeats, the check is repeated later. */
-    function expireElsewhere(device: string, sessionEpoch: number): void {
-      context.pipe(services.store.findDevice(device), (result) => {
-        if (!result.ok || result.value === null || result.value.sessionEpoch !== sessionEpoch) return;
-        const { lastSeenAt } = result.value;
-        if (lastSeenAt !== null && context.clock.wall() - lastSeenAt < IDLE_LEASE_MS) {
-          return void services.presence.set(device, String(sessionEpoch), IDLE_LEASE_MS);
-        }
-        markAbsent(device, sessionEpoch);
-      });
-    }
-
-    function markAbsent(device: string, sessionEpoch: number): void {
-      context.pipe(services.store.setDeviceState(device, sessionEpoch, 'absent', context.clock.wall()), (result) => {
-        if (!result.ok) return services.log.warn({ device, error: result.error }, 'the absence of a device could not be stored');
-        context.pipe(rowOf(device), (row) => {
-          if (row.ok) feed.device(deviceSummary(row.value));
-        });
-      });
-    }
   },
 });
+
+function listenerOf(ref: DeviceRef, link: DeviceArgs['link']): SessionListener {
+  return {
+    message(message) {
+      // A full mailbox means that this coordinator is overloaded. The agent keeps its votes in its journal meanwhile.
+      const { promise, resolve } = Promise.withResolvers<void>();
+      if (ref.fromAgent({ message, consumed: resolve }) === 'full') link.close('the coordinator is overloaded');
+      return promise;
+    },
+    suspended: () => void ref.suspended(),
+    resumed: () => void ref.resumed(),
+    closed: (reason) => void ref.closed(reason),
+  };
+}

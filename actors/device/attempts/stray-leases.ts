@@ -1,24 +1,44 @@
 import type { Services } from '#actors/services.ts';
 import { fenceText } from '#contract/primitives.ts';
+import type { Context } from '#runtime/actor/actor.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 
+import type { DeviceRef } from '../device.protocol.ts';
+import type { DevicesProtocol } from '../devices.protocol.ts';
+
+/** Limits the leases of absent devices per scan: after a long outage they may exceed the ledger's capacity. Later scans take the rest. */
+const TAKEN_BACK_AT_ONCE = 500;
+
 /**
- * Finds stored leases that no device holds. They arise when a lease, its command or its end is lost between coordinators, or when a device
- * never returns. Their shards would wait for a vote for ever.
+ * Returns a scan for stored leases that no device holds. They arise when a lease, its command or its end is lost between coordinators, or
+ * when a device never returns. Their shards would wait for a vote for ever.
  *
  * Each coordinator compares the stored leases with its sessions. A lease that is present in two consecutive scans and held by no session is
  * expired directly in the store. A false positive costs only a second attempt, because an expired attempt may still vote.
  */
-export class StrayLeases {
-  #before: ReadonlySet<string> = new Set();
-
-  /** Leases that were also recorded at the previous scan: their holder has had time to learn of them. */
-  settled(leased: readonly LeasedAttempt[]): LeasedAttempt[] {
-    const before = this.#before;
-    this.#before = new Set(leased.map(({ fence }) => fenceText(fence)));
-    return leased.filter(({ fence }) => before.has(fenceText(fence)));
-  }
+export function strayLeaseScan(
+  context: Context<typeof DevicesProtocol>,
+  services: Services<'leasedAttempts'>,
+  sessions: ReadonlyMap<string, { readonly ref: DeviceRef }>,
+): () => void {
+  let before: ReadonlySet<string> = new Set();
+  return () =>
+    context.pipe(services.store.leasedAttempts([...sessions.keys()]), (result) => {
+      if (!result.ok) return services.log.warn({ error: result.error }, 'leases could not be read');
+      // The holder of a lease that was also recorded at the previous scan has had time to learn of it.
+      const settled = result.value.filter(({ fence }) => before.has(fenceText(fence)));
+      before = new Set(result.value.map(({ fence }) => fenceText(fence)));
+      let room = TAKEN_BACK_AT_ONCE;
+      for (const [device, attempts] of Map.groupBy(settled, (attempt) => attempt.device)) {
+        const session = sessions.get(device);
+        if (session !== undefined) session.ref.onRecord(attempts);
+        else {
+          for (const attempt of attempts.slice(0, room)) void takeBack(services, attempt, context.clock.wall());
+          room = Math.max(room - attempts.length, 0);
+        }
+      }
+    });
 }
 
 /** This may fail, for example while the partition is moving; the next scan retries. */

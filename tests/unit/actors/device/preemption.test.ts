@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { type DeviceArgs, deviceActor } from '#actors/device/device.actor.ts';
+import type { DeviceArgs } from '#actors/device/device-args.ts';
+import { deviceActor } from '#actors/device/device.actor.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import { poolRouterActor } from '#actors/model-pool/pool-router.actor.ts';

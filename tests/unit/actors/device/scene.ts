@@ -1,4 +1,5 @@
-import { type DeviceArgs, deviceActor } from '#actors/device/device.actor.ts';
+import type { DeviceArgs } from '#actors/device/device-args.ts';
+import { deviceActor } from '#actors/device/device.actor.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { AttemptEvent } from '#actors/job/jobs.protocol.ts';
 import type { ServingDevice } from '#actors/model-pool/model-pool.protocol.ts';

@@ -1,0 +1,81 @@
+import type { FromAgent } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+
+import type { DeviceParts } from './device-parts.ts';
+import { DeviceUpdate } from './device-update.ts';
+import { showsOtherVitals } from './device-view.ts';
+import { SUSPECT_MS } from './device.state.ts';
+
+/** Applies what makes a device take more or less work: heartbeats, drains, updates of its agent, and the loss of its connection. */
+export class Availability {
+  readonly update: DeviceUpdate;
+  readonly #parts: DeviceParts;
+
+  constructor(parts: DeviceParts) {
+    this.#parts = parts;
+    this.update = new DeviceUpdate({ command: parts.downlink.send, drainChanged: (graceSeconds) => this.#drainChanged(graceSeconds) });
+  }
+
+  get isDrained(): boolean {
+    const { status, attempts, inference } = this.#parts;
+    return status.draining.isDrained(attempts.held.size + inference.generations.size + inference.stages.owned);
+  }
+
+  beat(message: Extract<FromAgent, { type: 'beat' }>): void {
+    const { context, args, id, status, inference, renewLease } = this.#parts;
+    const { load, memoryFreeBytes } = message;
+    const vitals = status.limits.beat(message.vitals, context.clock.wall());
+    if (status.load !== load || (vitals && showsOtherVitals(status.condition.vitals, vitals))) status.changed();
+    status.load = load;
+    if (vitals !== undefined) this.applyVitals(vitals);
+    inference.models.beat(message);
+    args.placement().condition({ ...id, vitals: vitals ?? null, load, memoryFreeBytes });
+    renewLease();
+    args.devices.beat(id);
+  }
+
+  applyVitals(vitals: Vitals): void {
+    const { status, inference } = this.#parts;
+    const wasTooHot = status.condition.tooHot;
+    inference.models.limit(vitals);
+    if (status.condition.received(vitals)) inference.availabilityChanged();
+    if (wasTooHot !== status.condition.tooHot) status.changed();
+  }
+
+  drain(on: boolean, graceSeconds: number): void {
+    const { args, id, status } = this.#parts;
+    status.setState(on ? 'draining' : 'present');
+    args.devices.drainOrdered({ ...id, graceSeconds: on ? graceSeconds : null });
+    this.#drainChanged(graceSeconds);
+  }
+
+  suspended(): void {
+    const { context, args, id, status, inference, attempts } = this.#parts;
+    args.placement().hold({ ...id, why: 'suspended', on: true });
+    status.condition.isDisconnected = true;
+    inference.stages.conditionChanged();
+    inference.generations.turn(status.condition.stay);
+    context.after(SUSPECT_MS, () => {
+      if (status.condition.isDisconnected) attempts.notifyJobs('suspect', 'the socket was lost and not resumed at once');
+    });
+  }
+
+  resumed(): void {
+    const { args, id, status, inference, renewLease } = this.#parts;
+    status.condition.isDisconnected = false;
+    inference.stages.conditionChanged();
+    args.placement().hold({ ...id, why: 'suspended', on: false });
+    renewLease();
+    inference.generations.turn(status.condition.stay);
+  }
+
+  #drainChanged(graceSeconds: number): void {
+    const { args, id, status, downlink, inference } = this.#parts;
+    const on = status.mustDrain || this.update.drains;
+    if (status.draining.on && !on) status.condition.becameAvailable();
+    downlink.send(status.draining.turn(on, graceSeconds));
+    inference.availabilityChanged();
+    args.placement().hold({ ...id, why: 'draining', on });
+    status.changed();
+  }
+}

@@ -1,0 +1,30 @@
+import type { FeedRef } from '#actors/feed/feed.protocol.ts';
+import type { Revive } from '#actors/generation/revive.ts';
+import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
+import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { Services } from '#actors/services.ts';
+import type { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { LinkSession } from '#runtime/link/session.ts';
+import type { Session } from '#store/rows.ts';
+
+import type { DevicesRef } from './devices.protocol.ts';
+import type { Assignment, PoolWatch } from './pool-watch.ts';
+
+export interface DeviceArgs {
+  readonly services: Omit<Services, 'store'>;
+  readonly session: Session;
+  readonly link: LinkSession<FromAgent, ToAgent>;
+  readonly hello: AgentHello;
+  /** The rest of the grace period, if the device is draining. */
+  readonly graceSeconds: number;
+  /** The settings and rules at the start of the session. Later ones arrive as `assigned`. */
+  readonly assignment: Assignment;
+  readonly pools: Pick<PoolWatch, 'hasChanges' | 'scopeOf'>;
+  readonly devices: DevicesRef;
+  readonly jobs: () => JobRoutes;
+  readonly placement: () => PlacementRef;
+  readonly models: () => ModelsRef;
+  readonly feed: FeedRef;
+  readonly revive: Revive;
+}

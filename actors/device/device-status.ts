@@ -1,0 +1,80 @@
+import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
+import type { Context } from '#runtime/actor/actor.ts';
+import type { DeviceRow } from '#store/rows.ts';
+
+import { Condition } from './condition.ts';
+import type { DeviceArgs } from './device-args.ts';
+import { DeviceGate } from './device-gate.ts';
+import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
+import { Draining } from './draining.ts';
+import { PoolLimits } from './pool-limits.ts';
+import type { Assignment } from './pool-watch.ts';
+import { featuresOf } from './shared-features.ts';
+
+/** What a session knows about its device: what admins have decided, what the agent reports, and whether the feed has yet to learn of it. */
+export class DeviceStatus {
+  readonly features: ReadonlySet<string>;
+  readonly slots: number;
+  readonly limits: PoolLimits;
+  readonly draining: Draining;
+  readonly condition: Condition;
+  /** Null before the first heartbeat. */
+  load: number | null = null;
+  readonly #self: DeviceRef;
+  readonly #isCheckOnly: boolean;
+  #row: DeviceRow;
+  #gate: DeviceGate;
+  #isTurnEndQueued = false;
+
+  constructor({ self, clock }: Context<typeof DeviceProtocol>, { session, assignment, hello: { capabilities, vitals } }: DeviceArgs) {
+    this.#self = self;
+    this.#isCheckOnly = capabilities.checkOnly === true;
+    this.#row = withSettings(session.device, assignment);
+    this.#gate = new DeviceGate(this.#row, assignment.rules);
+    this.features = featuresOf(capabilities);
+    this.slots = capabilities.kinds.some((kind) => kind !== 'inference') ? capabilities.slots : 0;
+    this.limits = new PoolLimits(this.features.has(MACHINE_LIMITS), vitals, this.#gate.membership);
+    this.draining = new Draining(this.features, this.mustDrain);
+    this.condition = new Condition(this.limits.vitals(clock.wall()), this.draining, () => clock.now());
+  }
+
+  get row(): DeviceRow {
+    return this.#row;
+  }
+
+  get gate(): DeviceGate {
+    return this.#gate;
+  }
+
+  /** An update of the agent drains the device too, but is not counted here. */
+  get mustDrain(): boolean {
+    return this.#row.state === 'draining' || this.#isCheckOnly;
+  }
+
+  assign(assignment: Assignment): void {
+    this.#row = withSettings(this.#row, assignment);
+    this.#gate = new DeviceGate(this.#row, assignment.rules);
+    this.limits.assign(this.#gate.membership);
+  }
+
+  setState(state: DeviceRow['state']): void {
+    this.#row = { ...this.#row, state };
+  }
+
+  /** Publishes the summary and sends the pending commands after the messages that are already queued, so that they go out together. */
+  changed(): void {
+    if (this.#isTurnEndQueued) return;
+    this.#isTurnEndQueued = true;
+    this.#self.turnEnded();
+  }
+
+  turnEnded(): void {
+    this.#isTurnEndQueued = false;
+  }
+}
+
+function withSettings(row: DeviceRow, { settings }: Assignment): DeviceRow {
+  if (settings === undefined) return row;
+  const { pools: _pools, ...rest } = row;
+  return { ...rest, ...settings };
+}

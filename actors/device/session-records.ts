@@ -1,0 +1,64 @@
+import type { FeedRef } from '#actors/feed/feed.protocol.ts';
+import type { Services } from '#actors/services.ts';
+import type { Context } from '#runtime/actor/actor.ts';
+
+import { deviceSummary } from './device-view.ts';
+import { IDLE_LEASE_MS } from './device.state.ts';
+import type { DevicesProtocol } from './devices.protocol.ts';
+
+export type RecordMethods = 'renewSessions' | 'findDevice' | 'setDeviceState';
+
+/** What the store knows of sessions: their last heartbeat, and their end. */
+export interface SessionRecords {
+  beat(device: string, sessionEpoch: number): void;
+  /** Writes the heartbeats since the last flush. `fenced` is called for each session that a newer one has replaced. */
+  flush(fenced: (device: string, sessionEpoch: number) => void): void;
+  /** Expires a session of another coordinator. If that coordinator still writes the session's heartbeats, the check is repeated later. */
+  expireElsewhere(device: string, sessionEpoch: number): void;
+  markAbsent(device: string, sessionEpoch: number): void;
+  /** Sends the stored state of a device to the feed. */
+  publish(device: string): void;
+}
+
+export function sessionRecords(context: Context<typeof DevicesProtocol>, services: Services<RecordMethods>, feed: FeedRef): SessionRecords {
+  const heartbeats = new Map<string, number>();
+
+  function publish(device: string): void {
+    context.pipe(services.store.findDevice(device), (result) => {
+      if (result.ok && result.value !== null) feed.device(deviceSummary(result.value));
+    });
+  }
+
+  function markAbsent(device: string, sessionEpoch: number): void {
+    context.pipe(services.store.setDeviceState(device, sessionEpoch, 'absent', context.clock.wall()), (result) => {
+      if (result.ok) publish(device);
+      else services.log.warn({ device, error: result.error }, 'the absence of a device could not be stored');
+    });
+  }
+
+  return {
+    publish,
+    markAbsent,
+    beat: (device, sessionEpoch) => void heartbeats.set(device, sessionEpoch),
+    flush(fenced) {
+      if (heartbeats.size === 0) return;
+      const batch = [...heartbeats].map(([device, sessionEpoch]) => ({ device, sessionEpoch }));
+      heartbeats.clear();
+      context.pipe(services.store.renewSessions(batch, context.clock.wall()), (result) => {
+        // While PostgreSQL is unavailable, sessions continue in memory. The next flush writes them again.
+        if (!result.ok) return services.log.warn({ error: result.error }, 'heartbeats could not be stored');
+        for (const { device, sessionEpoch } of batch) if (!result.value.has(device)) fenced(device, sessionEpoch);
+      });
+    },
+    expireElsewhere(device, sessionEpoch) {
+      context.pipe(services.store.findDevice(device), (result) => {
+        if (!result.ok || result.value === null || result.value.sessionEpoch !== sessionEpoch) return;
+        const { lastSeenAt } = result.value;
+        if (lastSeenAt !== null && context.clock.wall() - lastSeenAt < IDLE_LEASE_MS) {
+          return void services.presence.set(device, String(sessionEpoch), IDLE_LEASE_MS);
+        }
+        markAbsent(device, sessionEpoch);
+      });
+    },
+  };
+}
