@@ -4,25 +4,22 @@ import { type BuiltEnvironment, canMount } from '#contract/environments/built-en
 import type { JobSystems } from '#contract/jobs/job-systems.ts';
 import { kernelBlock, type KernelNeeds, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
-import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
-import { deviceMayHave, NO_RULES, type WorkScope } from '#contract/pools/pool-rules.ts';
+import { deviceMayHave, type WorkScope } from '#contract/pools/pool-rules.ts';
 import { insideText } from '#contract/pools/pool-words.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { PRIOR_A, PRIOR_B } from '#store/rules/reputation-rules.ts';
-import type { DeviceRow, ReputationRow } from '#store/rows.ts';
+import type { ReputationRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import type { Fleet, SandboxVersion } from './quorum.state.ts';
 import type { Machines } from './reputation-updates.ts';
+import { type Member, Roster, shared } from './roster.ts';
 
-/** The cached list of devices is refreshed when it is older than this. */
-const DEVICE_LIST_TTL_MS = 5_000;
-/** The same for the devices' reputation for one module. */
+/** The devices' cached reputation for one module is refreshed when it is older than this. */
 const REPUTATION_CACHE_MS = 1_000;
 
 type EnvironmentNeeds = Pick<BuiltEnvironment, 'platform' | 'layout'>;
-type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities' | 'pools'>;
 
 /** What a device needs to vote on a job. Devices that lack it are never waited for. */
 interface VoterNeeds {
@@ -84,202 +81,182 @@ function takesWork({ state }: Member): boolean {
   return state === 'present';
 }
 
-/** Wraps a read so that concurrent callers share it. Its result is reused for `ttlMs` from its start. */
-function shared(clock: Clock, ttlMs: number, read: () => Promise<void>): () => Promise<void> {
-  let readAt = Number.NEGATIVE_INFINITY;
-  let reading: Promise<void> | null = null;
-  return () => {
-    if (reading !== null) return reading;
-    if (clock.now() - readAt < ttlMs) return Promise.resolve();
-    const began = clock.now();
-    reading = read()
-      .then(() => void (readAt = began))
-      .finally(() => (reading = null));
-    return reading;
-  };
+interface PageSources {
+  readonly roster: Roster;
+  readonly store: Pick<Store, 'reputations'>;
+  readonly clock: Clock;
+}
+
+class Page implements AppTrust {
+  readonly app: string;
+  readonly kind: JobKind;
+  readonly refresh: () => Promise<void>;
+  readonly #roster: Roster;
+  readonly #store: PageSources['store'];
+  #reputations = new Map<string, ReputationRow>();
+  /** For each pending read, the commit results that have arrived since it started. */
+  readonly #readings = new Set<Map<string, ReputationRow>>();
+  /** The principals that may vote, by machine class (empty: any). Computed again after a change. */
+  readonly #voices = new Map<string, ReadonlySet<string>>();
+  #countedAt = -1;
+  readonly #needs: VoterNeeds;
+
+  constructor({ roster, store, clock }: PageSources, app: string, kind: JobKind, needs: VoterNeeds) {
+    this.#roster = roster;
+    this.#store = store;
+    this.#needs = needs;
+    this.app = app;
+    this.kind = kind;
+    this.refresh = shared(clock, REPUTATION_CACHE_MS, () => this.reload());
+  }
+
+  credibility(device: string): number | null {
+    if (this.isRevoked(device)) return null;
+    const reputation = this.#reputations.get(device);
+    if (reputation === undefined) return PRIOR_A / (PRIOR_A + PRIOR_B);
+    return reputation.quarantine === null ? reputation.a / (reputation.a + reputation.b) : null;
+  }
+
+  hasVoiceBesides(principals: ReadonlySet<string>, machineClass = ''): boolean {
+    const voices = this.#countVoices(machineClass);
+    if (voices.size > principals.size) return true;
+    for (const principal of voices) if (!principals.has(principal)) return true;
+    return false;
+  }
+
+  hasDeviceBesides(devices: ReadonlySet<string>): boolean {
+    for (const member of this.#roster.members.values()) if (this.#takesShards(member) && !devices.has(member.id)) return true;
+    return false;
+  }
+
+  hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean {
+    for (const member of this.#roster.members.values())
+      if (isHere(member) && this.#takesShards(member) && !devices.has(member.id)) return true;
+    return false;
+  }
+
+  sandboxOf(device: string): SandboxVersion | undefined {
+    const hasTree = this.kind === 'process' ? this.#roster.hasProcessTree(device) : undefined;
+    return hasTree === undefined ? undefined : hasTree ? 'process-tree' : 'single-process';
+  }
+
+  hasCoreBesides(devices: ReadonlySet<string>, machineClass = ''): boolean {
+    return this.#hasCore(devices, machineClass, () => true);
+  }
+
+  hasCoreHere(devices: ReadonlySet<string>, machineClass = ''): boolean {
+    return this.#hasCore(devices, machineClass, takesWork);
+  }
+
+  platform(device: string): string {
+    const capabilities = this.#roster.members.get(device)?.capabilities;
+    if (!capabilities) return 'an unknown platform';
+    const { os, arch, cpu = [], gpus } = capabilities;
+    return [`${os}-${arch}`, cpu, gpus.map(({ backend, name, driver = '' }) => `${backend} ${name} ${driver}`.trim())].flat(2).join(', ');
+  }
+
+  ofPlatform(platform: string): readonly string[] {
+    return [...this.#roster.members.values()].filter((m) => !m.trusted && this.platform(m.id) === platform).map((m) => m.id);
+  }
+
+  wasConfirmed(device: string): boolean {
+    return (this.#reputations.get(device)?.a ?? PRIOR_A) > PRIOR_A;
+  }
+
+  counts(device: string): boolean {
+    return this.quarantineOf(device) === null;
+  }
+
+  keep(reputations: readonly ReputationRow[]): void {
+    for (const row of reputations) {
+      if (row.quarantine !== null && this.quarantineOf(row.device) === null) this.#roster.changed();
+      this.#reputations.set(row.device, row);
+      for (const since of this.#readings) since.set(row.device, row);
+    }
+  }
+
+  async reload(): Promise<void> {
+    const since = new Map<string, ReputationRow>();
+    this.#readings.add(since);
+    try {
+      const rows = await this.#store.reputations({ app: this.app });
+      // The read may be older than a commit result that arrived meanwhile, whose quarantine must not be lost.
+      this.#reputations = new Map([...rows.map((row) => [row.device, row] as const), ...since]);
+      this.#roster.changed();
+    } finally {
+      this.#readings.delete(since);
+    }
+  }
+
+  memberOf(device: string): Member | null {
+    return this.#roster.members.get(device) ?? null;
+  }
+
+  meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean): void {
+    this.#roster.meet({ id: device, principal, trusted }, hasProcessTree);
+  }
+
+  isRevoked(device: string): boolean {
+    return this.#roster.members.get(device)?.state === 'revoked';
+  }
+
+  votersText(): string | null {
+    const { scope } = this.#needs;
+    const isOutside = (member: Member): boolean => scope !== undefined && !deviceMayHave(this.#roster.rules, member, scope);
+    return scope !== undefined && [...this.#roster.members.values()].some(isOutside) ? insideText(this.#roster.rules, scope) : null;
+  }
+
+  quarantineOf(device: string): string | null {
+    return this.#reputations.get(device)?.quarantine ?? null;
+  }
+
+  #hasCore(besides: ReadonlySet<string>, machineClass: string, counts: (member: Member) => boolean): boolean {
+    for (const member of this.#roster.members.values())
+      if (member.trusted && counts(member) && this.#mayVote(member) && !besides.has(member.id) && isOf(member, machineClass)) return true;
+    return false;
+  }
+
+  #mayVote(member: Member): boolean {
+    return this.#takesShards(member) && this.quarantineOf(member.id) === null;
+  }
+
+  #takesShards(member: Member): boolean {
+    const { id, state, capabilities, trusted } = member;
+    const { needsProcessTree = false, kernel = null, systems, environment, access, scope } = this.#needs;
+    if (scope !== undefined && !deviceMayHave(this.#roster.rules, member, scope)) return false;
+    if (capabilities !== null && access !== undefined && accessBlock(access, capabilities.access, trusted) !== null) return false;
+    if (capabilities !== null && systems?.some((os) => os === capabilities.os) === false) return false;
+    if (capabilities !== null && environment !== undefined && !canMount(capabilities, environment)) return false;
+    if (kernel !== null && capabilities !== null && kernelBlock(kernel, kernelSupportOf(capabilities.features)) !== null) return false;
+    return state !== 'revoked' && takesShards(capabilities, this.kind) && !(needsProcessTree && this.#roster.hasProcessTree(id) === false);
+  }
+
+  /** While a trusted device is connected, disconnected machines are not counted, so that no shard waits for them. */
+  #countVoices(machineClass: string): ReadonlySet<string> {
+    if (this.#countedAt !== this.#roster.version) this.#voices.clear();
+    this.#countedAt = this.#roster.version;
+    const known = this.#voices.get(machineClass);
+    if (known !== undefined) return known;
+    const hasCore = this.hasCoreHere(new Set());
+    const voices = new Set<string>();
+    for (const member of this.#roster.members.values()) {
+      if (this.#mayVote(member) && (isHere(member) || !hasCore) && isOf(member, machineClass)) voices.add(member.principal);
+    }
+    this.#voices.set(machineClass, voices);
+    return voices;
+  }
 }
 
 export function createTrustRegistry(store: Pick<Store, 'listDevices' | 'poolRules' | 'reputations'>, clock: Clock): TrustRegistry {
-  const roster = new Map<string, Member>();
-  /** Whether a device's agent has the process-tree sandbox, where that is known. */
-  const processTrees = new Map<string, boolean>();
-  let rules = NO_RULES;
-  /** Increases whenever the devices or their reputation change, which invalidates cached counts. */
-  let version = 0;
+  const roster = new Roster(store, clock);
+  const { refresh } = roster;
   const pages = new Map<string, Promise<AppTrust>>();
-
-  const refresh = shared(clock, DEVICE_LIST_TTL_MS, async () => {
-    const [rows, read] = await Promise.all([store.listDevices(), store.poolRules()]);
-    rules = read;
-    for (const row of rows) {
-      roster.set(row.id, row);
-      if (row.capabilities !== null) processTrees.set(row.id, row.capabilities.features?.includes(PROCESS_TREE) === true);
-    }
-    version += 1;
-  });
 
   async function open(app: string, kind: JobKind, needs: VoterNeeds): Promise<AppTrust> {
     await refresh();
-    const page = new Page(app, kind, needs);
+    const page = new Page({ roster, store, clock }, app, kind, needs);
     await page.reload();
     return page;
-  }
-
-  class Page implements AppTrust {
-    readonly app: string;
-    readonly kind: JobKind;
-    #reputations = new Map<string, ReputationRow>();
-    readonly refresh = shared(clock, REPUTATION_CACHE_MS, () => this.reload());
-    /** For each pending read, the commit results that have arrived since it started. */
-    readonly #readings = new Set<Map<string, ReputationRow>>();
-    /** The principals that may vote, by machine class (empty: any). Computed again after a change. */
-    readonly #voices = new Map<string, ReadonlySet<string>>();
-    #countedAt = -1;
-    readonly #needs: VoterNeeds;
-
-    constructor(app: string, kind: JobKind, needs: VoterNeeds) {
-      this.#needs = needs;
-      this.app = app;
-      this.kind = kind;
-    }
-
-    credibility(device: string): number | null {
-      if (this.isRevoked(device)) return null;
-      const reputation = this.#reputations.get(device);
-      if (reputation === undefined) return PRIOR_A / (PRIOR_A + PRIOR_B);
-      return reputation.quarantine === null ? reputation.a / (reputation.a + reputation.b) : null;
-    }
-
-    hasVoiceBesides(principals: ReadonlySet<string>, machineClass = ''): boolean {
-      const voices = this.#countVoices(machineClass);
-      if (voices.size > principals.size) return true;
-      for (const principal of voices) if (!principals.has(principal)) return true;
-      return false;
-    }
-
-    hasDeviceBesides(devices: ReadonlySet<string>): boolean {
-      for (const member of roster.values()) if (this.#takesShards(member) && !devices.has(member.id)) return true;
-      return false;
-    }
-
-    hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean {
-      for (const member of roster.values()) if (isHere(member) && this.#takesShards(member) && !devices.has(member.id)) return true;
-      return false;
-    }
-
-    sandboxOf(device: string): SandboxVersion | undefined {
-      const hasTree = this.kind === 'process' ? processTrees.get(device) : undefined;
-      return hasTree === undefined ? undefined : hasTree ? 'process-tree' : 'single-process';
-    }
-
-    hasCoreBesides(devices: ReadonlySet<string>, machineClass = ''): boolean {
-      return this.#hasCore(devices, machineClass, () => true);
-    }
-
-    hasCoreHere(devices: ReadonlySet<string>, machineClass = ''): boolean {
-      return this.#hasCore(devices, machineClass, takesWork);
-    }
-
-    platform(device: string): string {
-      const capabilities = roster.get(device)?.capabilities;
-      if (!capabilities) return 'an unknown platform';
-      const { os, arch, cpu = [], gpus } = capabilities;
-      return [`${os}-${arch}`, cpu, gpus.map(({ backend, name, driver = '' }) => `${backend} ${name} ${driver}`.trim())].flat(2).join(', ');
-    }
-
-    ofPlatform(platform: string): readonly string[] {
-      return [...roster.values()].filter((m) => !m.trusted && this.platform(m.id) === platform).map((m) => m.id);
-    }
-
-    wasConfirmed(device: string): boolean {
-      return (this.#reputations.get(device)?.a ?? PRIOR_A) > PRIOR_A;
-    }
-
-    counts(device: string): boolean {
-      return this.quarantineOf(device) === null;
-    }
-
-    keep(reputations: readonly ReputationRow[]): void {
-      for (const row of reputations) {
-        if (row.quarantine !== null && this.quarantineOf(row.device) === null) version += 1;
-        this.#reputations.set(row.device, row);
-        for (const since of this.#readings) since.set(row.device, row);
-      }
-    }
-
-    async reload(): Promise<void> {
-      const since = new Map<string, ReputationRow>();
-      this.#readings.add(since);
-      try {
-        const rows = await store.reputations({ app: this.app });
-        // The read may be older than a commit result that arrived meanwhile, whose quarantine must not be lost.
-        this.#reputations = new Map([...rows.map((row) => [row.device, row] as const), ...since]);
-        version += 1;
-      } finally {
-        this.#readings.delete(since);
-      }
-    }
-
-    memberOf(device: string): Member | null {
-      return roster.get(device) ?? null;
-    }
-
-    meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean): void {
-      if (hasProcessTree !== undefined) processTrees.set(device, hasProcessTree);
-      if (roster.has(device)) return;
-      roster.set(device, { id: device, principal, trusted, state: 'present', capabilities: null });
-      version += 1;
-    }
-
-    isRevoked(device: string): boolean {
-      return roster.get(device)?.state === 'revoked';
-    }
-
-    votersText(): string | null {
-      const { scope } = this.#needs;
-      const isOutside = (member: Member): boolean => scope !== undefined && !deviceMayHave(rules, member, scope);
-      return scope !== undefined && [...roster.values()].some(isOutside) ? insideText(rules, scope) : null;
-    }
-
-    quarantineOf(device: string): string | null {
-      return this.#reputations.get(device)?.quarantine ?? null;
-    }
-
-    #hasCore(besides: ReadonlySet<string>, machineClass: string, counts: (member: Member) => boolean): boolean {
-      for (const member of roster.values())
-        if (member.trusted && counts(member) && this.#mayVote(member) && !besides.has(member.id) && isOf(member, machineClass)) return true;
-      return false;
-    }
-
-    #mayVote(member: Member): boolean {
-      return this.#takesShards(member) && this.quarantineOf(member.id) === null;
-    }
-
-    #takesShards(member: Member): boolean {
-      const { id, state, capabilities, trusted } = member;
-      const { needsProcessTree = false, kernel = null, systems, environment, access, scope } = this.#needs;
-      if (scope !== undefined && !deviceMayHave(rules, member, scope)) return false;
-      if (capabilities !== null && access !== undefined && accessBlock(access, capabilities.access, trusted) !== null) return false;
-      if (capabilities !== null && systems?.some((os) => os === capabilities.os) === false) return false;
-      if (capabilities !== null && environment !== undefined && !canMount(capabilities, environment)) return false;
-      if (kernel !== null && capabilities !== null && kernelBlock(kernel, kernelSupportOf(capabilities.features)) !== null) return false;
-      return state !== 'revoked' && takesShards(capabilities, this.kind) && !(needsProcessTree && processTrees.get(id) === false);
-    }
-
-    /** While a trusted device is connected, disconnected machines are not counted, so that no shard waits for them. */
-    #countVoices(machineClass: string): ReadonlySet<string> {
-      if (this.#countedAt !== version) this.#voices.clear();
-      this.#countedAt = version;
-      const known = this.#voices.get(machineClass);
-      if (known !== undefined) return known;
-      const hasCore = this.hasCoreHere(new Set());
-      const voices = new Set<string>();
-      for (const member of roster.values()) {
-        if (this.#mayVote(member) && (isHere(member) || !hasCore) && isOf(member, machineClass)) voices.add(member.principal);
-      }
-      this.#voices.set(machineClass, voices);
-      return voices;
-    }
   }
 
   return {

@@ -1,0 +1,76 @@
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
+import { NO_RULES, type PoolRules } from '#contract/pools/pool-rules.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import type { DeviceRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+/** The cached list of devices is refreshed when it is older than this. */
+const DEVICE_LIST_TTL_MS = 5_000;
+
+export type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities' | 'pools'>;
+
+/** Wraps a read so that concurrent callers share it. Its result is reused for `ttlMs` from its start. */
+export function shared(clock: Clock, ttlMs: number, read: () => Promise<void>): () => Promise<void> {
+  let readAt = Number.NEGATIVE_INFINITY;
+  let reading: Promise<void> | null = null;
+  return () => {
+    if (reading !== null) return reading;
+    if (clock.now() - readAt < ttlMs) return Promise.resolve();
+    const began = clock.now();
+    reading = read()
+      .then(() => void (readAt = began))
+      .finally(() => (reading = null));
+    return reading;
+  };
+}
+
+/** This coordinator's cache of the devices that may vote, and of the rules of their pools. */
+export class Roster {
+  /** Reads them again if the cache is stale. */
+  readonly refresh: () => Promise<void>;
+  readonly #members = new Map<string, Member>();
+  readonly #processTrees = new Map<string, boolean>();
+  #rules = NO_RULES;
+  #version = 0;
+
+  constructor(store: Pick<Store, 'listDevices' | 'poolRules'>, clock: Clock) {
+    this.refresh = shared(clock, DEVICE_LIST_TTL_MS, async () => {
+      const [rows, rules] = await Promise.all([store.listDevices(), store.poolRules()]);
+      this.#rules = rules;
+      for (const row of rows) {
+        this.#members.set(row.id, row);
+        if (row.capabilities !== null) this.#processTrees.set(row.id, row.capabilities.features?.includes(PROCESS_TREE) === true);
+      }
+      this.changed();
+    });
+  }
+
+  get members(): ReadonlyMap<string, Member> {
+    return this.#members;
+  }
+
+  get rules(): PoolRules {
+    return this.#rules;
+  }
+
+  /** Increases whenever the devices or their reputation change, which invalidates cached counts. */
+  get version(): number {
+    return this.#version;
+  }
+
+  changed(): void {
+    this.#version += 1;
+  }
+
+  /** Whether a device's agent has the process-tree sandbox; undefined if that is unknown. */
+  hasProcessTree(device: string): boolean | undefined {
+    return this.#processTrees.get(device);
+  }
+
+  meet(voter: Pick<Member, 'id' | 'principal' | 'trusted'>, hasProcessTree: boolean | undefined): void {
+    if (hasProcessTree !== undefined) this.#processTrees.set(voter.id, hasProcessTree);
+    if (this.#members.has(voter.id)) return;
+    this.#members.set(voter.id, { ...voter, state: 'present', capabilities: null });
+    this.changed();
+  }
+}

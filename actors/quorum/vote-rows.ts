@@ -1,0 +1,35 @@
+import type { IncomingVote } from '#actors/job/jobs.protocol.ts';
+import type { NewAttemptReport } from '#store/attempt-reports.ts';
+import type { VoteRow } from '#store/rows.ts';
+
+import type { PreparedVote, QuorumScope } from './quorum-scope.ts';
+
+export function voteRowOf(
+  { job, ballots }: Pick<QuorumScope, 'job' | 'ballots'>,
+  vote: PreparedVote,
+  { shardId, refusal, at }: Pick<VoteRow, 'shardId' | 'refusal' | 'at'>,
+): VoteRow {
+  const { message } = vote;
+  const batch = vote.place ?? message.batch;
+  return {
+    fence: message.fence,
+    job: job.id,
+    shardId,
+    index: message.shard,
+    device: vote.device,
+    output: message.output,
+    bytes: refusal === null ? (message.bytes ?? null) : null,
+    signature: message.signature,
+    ...(batch === undefined ? {} : { batch }),
+    refusal,
+    at,
+    ...ballots.machineOf(message.fence),
+  };
+}
+
+export function reportOf({ message: { job, shard: index, fence, report }, device }: IncomingVote): NewAttemptReport | undefined {
+  if (report === undefined) return undefined;
+  const { stdoutIsOutput, logs, ...rest } = report;
+  const stdout = stdoutIsOutput === true ? [{ stream: 'stdout' as const, offset: 0, bytes: new Uint8Array() }] : [];
+  return { job, index, attempt: fence.seq, device, logs: [...stdout, ...logs], ...rest };
+}
