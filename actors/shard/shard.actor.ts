@@ -1,28 +1,23 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { AttemptEvent } from '#actors/job/jobs.protocol.ts';
 import { resultTimeoutMs, type AttemptSpec } from '#contract/agent/agent-link.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
-import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
-import { type Fence, fenceText } from '#contract/primitives.ts';
+import type { Fence } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Lease } from '#store/claims.ts';
 import { NOT_NEEDED } from '#store/history.ts';
-import type { JobRow } from '#store/rows.ts';
-import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
-import { isHandedOver, isStaleEpoch } from '#store/stale-epoch.ts';
+import { isStaleEpoch } from '#store/stale-epoch.ts';
 
-import { createCheckpointRegistry, MAX_REFUSALS, type CheckpointRegistry, type CheckpointServices } from './checkpoint-registry.ts';
+import { MAX_REFUSALS, type CheckpointRegistry, type CheckpointServices } from './checkpoint-registry.ts';
+import { createEndCommitter, type EndArgs } from './end-committer.ts';
 import { failedFilesPermits, type FailedFilesServices } from './failed-files.ts';
 import { LiveAttempts } from './live-attempts.ts';
+import { ShardCheckpoints } from './shard-checkpoints.ts';
 import { ShardProtocol } from './shard.protocol.ts';
 import { moves, type EndState, type LiveAttempt } from './shard.state.ts';
 
-export interface ShardArgs {
+export interface ShardArgs extends EndArgs {
   readonly services: CheckpointServices & FailedFilesServices;
-  readonly job: JobRow;
-  readonly epoch: number;
-  readonly owner: JobRef;
   readonly commandsOf: (leases: readonly Lease[]) => Promise<readonly AttemptSpec[]>;
 }
 
@@ -31,15 +26,9 @@ export const shardActor = defineActor({
   protocol: ShardProtocol,
   mailbox: { capacity: 65_536 },
   start(context, args: ShardArgs) {
-    const { services, job, epoch, owner } = args;
-    const { retry } = job.spec;
-    const pause = retry === undefined ? {} : { pause: { firstMs: retry.pauseSeconds * 1_000, maxMs: retry.maxPauseSeconds * 1_000 } };
-    const limit = continuesOnFailure(job.spec) ? { failShardAt: job.spec.maxFailures } : {};
-    /**
-     * The checkpoint state of each attempt, by shard and fence. An expired attempt keeps it until its shard is accepted, because its agent
-     * may reconnect.
-     */
-    const registries = new Map<number, Map<string, CheckpointRegistry>>();
+    const { services, job, epoch } = args;
+    const checkpoints = new ShardCheckpoints(args, context.clock);
+    const commitEnd = createEndCommitter(context, args, closeShard);
     const attempts = new LiveAttempts(
       {
         watch: (device, ended) => context.watch(device, ended),
@@ -55,7 +44,7 @@ export const shardActor = defineActor({
     const permitFailedFiles = failedFilesPermits(services, job);
     context.showState(() => ({
       attempts: attempts.all().map(({ index, fence, state }) => ({ index, fence, state })),
-      checkpointBooks: Array.from(registries.values(), (ofShard) => ofShard.size).reduce((sum, size) => sum + size, 0),
+      checkpointBooks: checkpoints.size,
     }));
 
     function end(
@@ -69,63 +58,22 @@ export const shardActor = defineActor({
       if (state === 'expired') attempts.forget(fence);
       else if (state !== 'suspect') forget(fence);
       else if (attempt !== undefined) attempt.state = 'suspect';
-      const change = {
-        type: 'end',
-        partition: job.partition,
-        epoch,
-        fence,
-        state,
-        reason,
-        at: context.clock.wall(),
-        seconds,
-        ...pause,
-        ...limit,
-      } as const;
-      // Failures may wait for a group commit. Lost or released work is committed at once, so that it is leased again soon.
-      const lost = state !== 'failed';
-      context.pipe(services.ledger.submitOwed([change], { soon: lost }), (result) => {
-        if (!result.ok) {
-          if (isHandedOver(result.error)) return context.stop();
-          throw result.error;
-        }
-        const [{ applied, shardState, failures } = { applied: false, shardState: null, failures: 0 }] = result.value;
-        const hasFailed = state === 'failed' && failures >= job.spec.maxFailures;
-        // A commit whose answer was lost is repeated, and then applies nothing. The job must still learn that the shard has failed.
-        const isClosed = hasFailed && shardState === 'failed';
-        // An accepted shard needs no other attempt.
-        if (!isClosed && (!applied || shardState === null || !OPEN_SHARD_STATES.includes(shardState))) return;
-        if (hasFailed) {
-          if (isClosed) closeShard(index);
-          owner.shardFailed({
-            index,
-            reason: failures === 1 ? `its attempt failed: ${reason}` : `${failures} attempts failed, the last one: ${reason}`,
-            damagedObject,
-          });
-        } else {
-          owner.reopened({ index, lost });
-        }
-      });
+      commitEnd({ index, fence, state, reason, damagedObject, seconds });
     }
 
     function registryOf(fence: Fence): CheckpointRegistry | undefined {
       const attempt = attempts.get(fence);
-      return attempt && registries.get(attempt.index)?.get(fenceText(fence));
+      return attempt && checkpoints.of(attempt);
     }
 
     function keep(device: DeviceRef, leases: readonly { readonly index: number; readonly fence: Fence }[]): void {
       attempts.begin(device, leases);
-      if (job.spec.checkpoint === undefined) return;
-      for (const { index, fence } of leases) {
-        const key = fenceText(fence);
-        const ofShard = registries.get(index) ?? new Map<string, CheckpointRegistry>();
-        if (!ofShard.has(key)) ofShard.set(key, createCheckpointRegistry({ services, job, fence, epoch, at: context.clock.wall() }));
-        registries.set(index, ofShard);
-      }
+      checkpoints.open(leases);
     }
 
     function forget(fence: Fence): void {
       const attempt = attempts.get(fence);
-      if (attempt !== undefined) registries.get(attempt.index)?.delete(fenceText(fence));
+      if (attempt !== undefined) checkpoints.forget(attempt);
       attempts.forget(fence);
     }
 
@@ -158,7 +106,7 @@ export const shardActor = defineActor({
 
     function closeShard(index: number): void {
       for (const attempt of attempts.of(index)) stop(attempt, 'superseded');
-      registries.delete(index);
+      checkpoints.forgetShard(index);
     }
 
     return {
