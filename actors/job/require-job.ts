@@ -1,0 +1,13 @@
+import { GridError } from '#runtime/errors.ts';
+import type { JobRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+/** A `tenant` of null matches any tenant. @throws GridError NOT_FOUND */
+export async function requireJob(store: Pick<Store, 'findJob'>, id: string, tenant: string | null): Promise<JobRow> {
+  const job = await store.findJob(id);
+  // Another tenant's job looks like a missing one, so that ids cannot be probed.
+  if (job === null || (tenant !== null && job.tenant !== tenant)) {
+    throw new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' });
+  }
+  return job;
+}

@@ -1,0 +1,149 @@
+import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
+import type { Services } from '#actors/services.ts';
+import type { JobSummary } from '#contract/api/live.ts';
+import { mapShardCount, needsOf, type JobSpec, type Submission } from '#contract/jobs/job-spec.ts';
+import { takesShards } from '#contract/jobs/open-job.ts';
+import { substitutionCheck } from '#contract/jobs/shard-command.ts';
+import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
+import { MAX_INLINE_SHARDS } from '#contract/primitives.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { GridError } from '#runtime/errors.ts';
+import { emptyTally } from '#store/job-tally.ts';
+import { partitionOf } from '#store/rules/partition.ts';
+import type { InheritedShard } from '#store/rows.ts';
+
+import { checkEnvironment } from '#actors/services/environments/check-environment.ts';
+import { provideEnvironment } from '#actors/services/environments/provide-environment.ts';
+import { checkModules } from './check-module.ts';
+import { checkAccess } from './grant-access.ts';
+import { outputCount, specAgain } from './job-needs.ts';
+import { checkPools, withPoolsOf } from './job-pools.ts';
+import { jobSummary } from './views/job-view.ts';
+import { isFinal } from './job.state.ts';
+import type { JobService, JobRoutes, Submitter } from './jobs.protocol.ts';
+import { checkRepeatable, withChanges, withInheritance } from './retry-spec.ts';
+import { requireJob } from './require-job.ts';
+import { isMadeFrom } from './same-spec.ts';
+import { TableRows } from './attempts/table-rows.ts';
+
+/** A spec may name another tenant when an administrator submits it. */
+function tenantOf({ tenant }: JobSpec, by: Submitter): string {
+  if (tenant === undefined || tenant === by.tenant) return by.tenant;
+  if (by.role === 'admin') return tenant;
+  throw new GridError('FORBIDDEN', `tenant: the key belongs to ${by.tenant}, not to ${tenant}`, {
+    path: 'tenant',
+    fix: 'omit tenant, or use an admin key',
+  });
+}
+
+/** @throws GridError BAD_SPEC, OBJECT_MISSING */
+async function checkShardValues(spec: JobSpec, objects: Services['objects']): Promise<void> {
+  if ('table' in spec.shards) return new TableRows(objects, spec.shards.table).check(substitutionCheck(spec));
+  const problem = 'grid' in spec.shards ? substitutionCheck(spec)(null) : null;
+  if (problem !== null) throw new GridError('BAD_SPEC', `the grid is invalid: ${problem}`, { path: 'shards.grid' });
+}
+
+/** Checks that the job's dependencies exist and can still succeed, and takes the number of its inputs and its pools from them. */
+async function counted(store: Services['store'], spec: JobSpec, tenant: string): Promise<JobSpec> {
+  const path = (id: string): string => {
+    const field = (['from', 'needs'] as const).find((name) => spec[name]?.includes(id));
+    return field === undefined ? 'shards.outputsOf' : `${field}[${spec[field]?.indexOf(id)}]`;
+  };
+  let { shards } = spec;
+  const sources: JobSpec[] = [];
+  for (const id of needsOf(spec)) {
+    const job = await store.findJob(id);
+    const fix = `\`corpgrid jobs\` lists them; a job that was deleted, or that belongs to another tenant than ${tenant}, cannot be used`;
+    if (job === null || job.tenant !== tenant) throw new GridError('NOT_FOUND', `${path(id)}: no job ${id}`, { path: path(id), fix });
+    if (job.state === 'failed' || job.state === 'cancelled') {
+      const again = `\`corpgrid jobs ${id}\` says why; retry it or submit it again, and use the new id`;
+      throw new GridError('CONFLICT', `${path(id)}: job ${id} is ${job.state}: it will never be done`, { path: path(id), fix: again });
+    }
+    if (spec.from?.includes(id) === true) sources.push(job.spec);
+    if (!('outputsOf' in spec.shards) || spec.shards.outputsOf !== id) continue;
+    sources.push(job.spec);
+    const count = outputCount(job.spec);
+    if (count === 0) {
+      const fix = takesShards(job.spec) ? 'submit this job after that one was closed, or use `from`' : 'name another job';
+      throw new GridError('CONFLICT', `shards.outputsOf: job ${id} is an open job without a fixed number of outputs`, {
+        path: path(id),
+        fix,
+      });
+    }
+    if (count > MAX_INLINE_SHARDS || (spec.shards.count ?? count) !== count) {
+      const limitText = count > MAX_INLINE_SHARDS ? `; the limit is ${MAX_INLINE_SHARDS}` : '';
+      throw new GridError('BAD_SPEC', `shards.outputsOf: job ${id} has ${count} outputs${limitText}`, {
+        path: 'shards.outputsOf',
+        fix: count > MAX_INLINE_SHARDS ? 'give that job a merge step, or fewer shards' : 'omit shards.count',
+      });
+    }
+    shards = { outputsOf: id, count };
+  }
+  return withPoolsOf(sources, shards === spec.shards ? spec : { ...spec, shards });
+}
+
+/** The part of the JobService that checks and creates jobs. */
+export function createSubmissionService(
+  services: Services,
+  jobs: JobRoutes,
+  clock: Clock,
+): Pick<JobService, 'submit' | 'retry' | 'environment'> {
+  const { store, objects } = services;
+
+  async function submit(submission: Submission, by: Submitter, inherited?: readonly InheritedShard[]): Promise<JobSummary> {
+    const { id } = submission;
+    const tenant = tenantOf(submission.spec, by);
+    await checkAccess(services, tenant, submission.spec);
+    const sent = await counted(store, submission.spec, tenant);
+    await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(sent), clock.wall());
+    const spec = await checkModules(sent, objects);
+    await checkShardValues(spec, objects);
+    await checkEnvironment(spec.builtEnvironment, objects);
+    const epoch = services.epochs.get(partitionOf(id));
+    if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
+    const submittedKey = spec.network?.grid === true ? by.keyId : undefined;
+    const { created, job } = await store.createJob(
+      { id, tenant, submittedBy: by.name, submittedKey, spec, at: clock.wall(), ...(inherited && { inherited }) },
+      epoch,
+    );
+    if (job.tenant !== tenant) throw new GridError('CONFLICT', 'this job id is taken', { path: 'id', fix: 'use a fresh random UUID' });
+    if (!created && !isMadeFrom(job.spec, spec)) {
+      throw new GridError('CONFLICT', `id: job ${id} already exists with a different spec`, { path: 'id', fix: 'use a fresh random UUID' });
+    }
+    if (!isFinal(job.state)) jobs.created(id);
+    const provisional = inherited?.length ?? 0;
+    const counts = { ...emptyTally().counts, pending: mapShardCount(spec) - provisional, provisional, blocked: spec.merge ? 1 : 0 };
+    return jobSummary(job, { counts, votes: 0 });
+  }
+
+  return {
+    async submit(submission, by) {
+      // Not for a retry, which keeps its pools even if some have been closed to it since.
+      await checkPools(store, tenantOf(submission.spec, by), submission.spec.constraints?.pools);
+      return submit(submission, by);
+    },
+    async retry(job, id, by, failedOnly = false, changes = {}) {
+      const row = await requireJob(store, job, by.role === 'admin' ? null : by.tenant);
+      const { state, tenant } = row;
+      checkRepeatable(row);
+      if (state !== 'failed' && state !== 'cancelled') {
+        throw new GridError('CONFLICT', `job ${job} is ${state}: only failed or cancelled jobs can be retried`, {
+          fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it has finished, or cancel it',
+        });
+      }
+      const changed = withChanges({ ...(await specAgain(store, row)), tenant }, changes);
+      // The comparison of rows reads the new table, which the tenant must own.
+      if (changes.table !== undefined)
+        await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(changed), clock.wall());
+      const { spec, inherited } = failedOnly ? await withInheritance(services, row, changed) : { spec: changed };
+      return submit({ id, spec }, by, inherited);
+    },
+    async environment(wanted, id, by) {
+      await checkPools(store, by.tenant, wanted.pools);
+      // The id of a new build is a hash of `id` and of this number, which only has to differ between claims.
+      let claims = 0;
+      const resolver = { services, at: clock.wall(), random: () => (claims += 1), created: (build: string) => void jobs.created(build) };
+      return provideEnvironment(resolver, { id, tenant: by.tenant, submittedBy: by.name }, wanted);
+    },
+  };
+}
