@@ -1,17 +1,16 @@
-import type { GenerationFailure, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
-import type { Cancellable } from '#runtime/actor/host.ts';
+import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { type ComputeDevice, PROCESSOR } from './compute-device.ts';
-import type { EngineProcess, StartEngine } from './engine.ts';
+import type { StartEngine } from './engine.ts';
+import { EngineSession, type GenerationHandle } from './engine-session.ts';
 import { hostEnvironment } from './host-environment.ts';
 import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } from './host-options.ts';
-import { type FromHost, shortReason, type ToHost } from './host-protocol.ts';
+import { shortReason, type ToHost } from './host-protocol.ts';
 import { forkHost, SERIAL_POOL } from './llama-cpp/forked-host.ts';
 import { type CheckedFile, fileIdentity, inspectModelFile, inspectUnchanged } from './model-file.ts';
 import type { Offload } from './offload.ts';
 import { type GenerationSink, RunningGenerations } from './running-generations.ts';
-import { createWatchdog } from './watchdog.ts';
 
 /**
  * Manages one model on this machine, which runs in a separate process.
@@ -43,16 +42,6 @@ export interface ComputeRequest {
   readonly tenant?: string | undefined;
 }
 
-export interface GenerationHandle {
-  /** Ends the generation within one batch. */
-  cancel(): void;
-  /**
-   * Allows `tokens` more tokens. Grants are forwarded once they total a quarter of the initial credit. Without credit, the generation
-   * pauses and keeps its sequence.
-   */
-  credit(tokens: number): void;
-}
-
 export interface InferenceHost {
   /** Whether the host accepts generations. */
   readonly ready: boolean;
@@ -78,155 +67,15 @@ export interface InferenceHost {
   unload(): Promise<void>;
 }
 
-/** The state of one engine process, from its start to its exit. */
-interface Session {
-  readonly process: EngineProcess;
-  phase: 'loading' | 'ready' | 'draining';
-  /** Why the agent killed the process. If this is undefined, the exit itself gives the reason. */
-  verdict: { code: GenerationFailure; reason: string; crashed?: boolean } | undefined;
-  readonly ended: PromiseWithResolvers<void>;
-  readonly loaded: PromiseWithResolvers<void>;
-  readonly timers: Set<Cancellable>;
-  /** Generations that the host has not confirmed yet. */
-  readonly unconfirmed: Set<string>;
-  /** The process was told to unload, or was killed while loading. */
-  finishing: boolean;
-  /** What the engine writes from now on may quote a request, and is not logged. */
-  hasHadRequests: boolean;
-}
-
 export function createInferenceHost(options: InferenceHostOptions): InferenceHost {
-  const { host, name, log, adapter, projector } = options;
+  const { host, name, adapter, projector } = options;
   const limits: HostLimits = { ...LIMITS, ...options.limits };
   const running = new RunningGenerations();
-  let session: Session | undefined;
+  let session: EngineSession | undefined;
   let inspection: AbortController | undefined;
-  const expected = options.sha256 ?? options.file?.sha256;
-  let file = options.file;
-  /** The adapter and the projector. */
-  let otherFiles = [adapter?.file, projector].filter((other) => other !== undefined);
-  let memoryBytes = 0;
+  const inspect = fileInspector(options);
   let loadedOn = PROCESSOR;
   let threadsNow = options.threads ?? defaultThreads();
-
-  const watchdog = createWatchdog(host, limits.silenceMs, () =>
-    // An upstream is silent for reasons of its own too, such as loading a model.
-    terminate('HOST_SILENT', `the engine was unresponsive for ${limits.silenceMs} ms`, session?.process.pid !== undefined),
-  );
-  const pulse = createWatchdog(host, limits.frozenMs, () => terminate('HOST_SILENT', `its process was frozen for ${limits.frozenMs} ms`));
-  let computes = false;
-
-  function rest(): void {
-    watchdog.disarm();
-    pulse.disarm();
-  }
-
-  /** Kills the engine and records why. @param crashed the engine failed while computing, so a request may be the cause */
-  function terminate(code: GenerationFailure, reason: string, crashed = false): void {
-    if (session === undefined) return;
-    session.verdict ??= { code, reason: shortReason(reason), crashed };
-    session.process.kill();
-  }
-
-  function after(own: Session, ms: number, run: () => void): void {
-    own.timers.add(host.scheduler.after(ms, run));
-  }
-
-  /** Tells the engine to unload, once all generations have ended or the drain timeout has passed. */
-  function finish(own: Session): void {
-    if (own.finishing) return;
-    own.finishing = true;
-    own.process.send({ type: 'unload' });
-    after(own, limits.killMs, () => own.process.kill());
-  }
-
-  function onMessage(own: Session, message: FromHost): void {
-    // Ignore a killed engine, so that its generations fail with the reason for the kill and not with a connection error.
-    if (own.verdict !== undefined) return;
-    if (message.type === 'alive') {
-      pulse.feed();
-      return running.alive();
-    }
-    if (isOfEngine(message)) {
-      watchdog.feed();
-      pulse.feed();
-    }
-    switch (message.type) {
-      case 'estimated':
-        return options.onState('loading', message.memoryBytes);
-      case 'loadProgress':
-        return own.phase === 'loading' ? options.onLoadProgress?.(message.share) : undefined;
-      case 'loaded':
-        memoryBytes = message.memoryBytes;
-        return own.loaded.resolve();
-      case 'grown':
-        memoryBytes = message.memoryBytes;
-        return own.phase === 'ready' ? options.onState('ready', memoryBytes) : undefined;
-      case 'loadFailed':
-        return terminate('NOT_READY', message.reason);
-      case 'tokens':
-        if (!running.tokens(message.id, message)) terminate('HOST_LOST', 'the inference host lost tokens');
-        return undefined;
-      case 'values':
-        if (!running.values(message.id, message.values)) terminate('HOST_LOST', 'the inference host lost values');
-        return undefined;
-      case 'accepted':
-        own.unconfirmed.delete(message.id);
-        // The command is confirmed, so heartbeats are expected only while the engine computes.
-        if (!computes) pulse.disarm();
-        return undefined;
-      case 'ending':
-        return running.ending(message.id, message.ending);
-      case 'ended':
-        own.unconfirmed.delete(message.id);
-        running.end(message.id, message.end, own.phase === 'draining');
-        if (running.size > 0) return undefined;
-        rest();
-        return own.phase === 'draining' ? finish(own) : undefined;
-      case 'tick':
-        computes = message.evaluating > 0;
-        if (computes) {
-          watchdog.arm();
-          pulse.arm();
-        } else if (own.unconfirmed.size === 0) rest();
-        return undefined;
-      case 'log':
-        return own.hasHadRequests ? undefined : log[message.level]({ model: name }, message.text);
-      case 'outgrown':
-        return terminate(
-          'OUT_OF_MEMORY',
-          `its process took ${mib(message.usedBytes)} MiB of memory; the limit is ${mib(message.allowedBytes)} MiB`,
-        );
-      case 'defect':
-        return terminate('HOST_LOST', `the inference host failed: ${message.reason}`, true);
-      case 'unloaded':
-        return undefined;
-    }
-  }
-
-  function onExit(own: Session, reason: string, crashed: boolean): void {
-    rest();
-    computes = false;
-    for (const timer of own.timers) timer.cancel();
-    session = undefined;
-    memoryBytes = 0;
-    const verdict = own.verdict ?? { code: 'HOST_LOST' as const, reason, crashed };
-    if (own.phase === 'draining') {
-      running.failAll('UNLOADED', 'the model was unloaded');
-      options.onState('unloaded', 0);
-    } else {
-      log.warn({ model: name }, own.hasHadRequests ? `the engine ended with ${verdict.code}; the grid has the reason` : verdict.reason);
-      if (verdict.crashed === true) running.failCause(verdict.code, verdict.reason);
-      running.failAll(verdict.code, verdict.reason);
-      options.onState('failed', 0, verdict.reason);
-    }
-    own.loaded.reject(
-      new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${verdict.reason}.`, {
-        fix: "See the agent's log for what the engine wrote.",
-      }),
-    );
-    own.ended.resolve();
-  }
 
   const startEngine: StartEngine =
     options.engine ??
@@ -234,42 +83,6 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       const environment = hostEnvironment(options.environment ?? process.env, visible);
       return forkHost(loadedOn.engine === false ? { ...environment, ...SERIAL_POOL } : environment, events, options.isDedicated);
     });
-
-  function start({ visible }: ComputeDevice): Session {
-    const own: Session = {
-      phase: 'loading',
-      verdict: undefined,
-      ended: Promise.withResolvers(),
-      loaded: Promise.withResolvers(),
-      timers: new Set(),
-      unconfirmed: new Set(),
-      finishing: false,
-      hasHadRequests: false,
-      process: startEngine(
-        {
-          onMessage: (message) => onMessage(own, message),
-          onNonsense: (reason) => terminate('HOST_LOST', reason),
-          onLine: (line) => (own.hasHadRequests ? undefined : log.info({ model: name }, line)),
-          onExit: (reason, crashed = false) => onExit(own, reason, crashed),
-        },
-        visible,
-      ),
-    };
-    own.loaded.promise.catch(() => {}); // `load` awaits it; this only prevents an unhandled rejection
-    return own;
-  }
-
-  /** Checks the hashes of the model's files, and returns their current identities. */
-  async function inspect(modelPath: string, signal: AbortSignal): Promise<CheckedFile[]> {
-    otherFiles = await Promise.all(otherFiles.map((other) => inspectUnchanged(other, signal)));
-    file = await inspectModelFile(modelPath, file, signal);
-    if (expected !== undefined && file.sha256 !== expected) {
-      throw new GridError('HASH_MISMATCH', `The model file ${modelPath} has the SHA-256 ${file.sha256}, expected ${expected}.`, {
-        fix: 'Restore the file, or register the model again.',
-      });
-    }
-    return [file, ...otherFiles];
-  }
 
   async function load(device: ComputeDevice = PROCESSOR): Promise<void> {
     if (session !== undefined || inspection !== undefined)
@@ -281,12 +94,14 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     inspection = new AbortController();
     const { signal } = inspection;
     let files: CheckedFile[] = [];
-    let own: Session;
+    let own: EngineSession;
     try {
       if (modelPath !== null) files = await inspect(modelPath, signal);
       // A known, unchanged file is not read, so nothing has checked the signal yet.
       signal.throwIfAborted();
-      own = start(device);
+      own = new EngineSession({ options, limits, running, onGone: () => (session = undefined) }, (events) =>
+        startEngine(events, device.visible),
+      );
     } catch (error) {
       if (signal.aborted) options.onState('unloaded', 0);
       else options.onState('failed', 0, shortReason(error));
@@ -296,71 +111,35 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       inspection = undefined;
     }
     session = own;
-    after(own, limits.loadMs, () => {
-      if (own.phase === 'loading') terminate('NOT_READY', `loading took longer than ${limits.loadMs} ms`);
-    });
     const part = adapter && { path: adapter.file.path, size: adapter.file.size, scale: adapter.scale };
-    own.process.send({
-      type: 'load',
-      options: {
-        modelPath: modelPath ?? '', contextSize, sequences, threads, gpu: device.engine, adapter: part, overheadBytes: limits.overheadBytes,
-        projector, kvCache, offload: device.offload,
-      }, // prettier-ignore
-    });
-    await own.loaded.promise;
+    await own.load({
+      modelPath: modelPath ?? '', contextSize, sequences, threads, gpu: device.engine, adapter: part, overheadBytes: limits.overheadBytes,
+      projector, kvCache, offload: device.offload,
+    }); // prettier-ignore
     // The file might have been replaced between the check and the moment when the engine opened it.
     const now = await Promise.all(files.map(({ path }) => fileIdentity(path).catch(() => undefined)));
     if (files.some(({ identity }, i) => identity !== now[i]?.identity))
-      terminate('NOT_READY', 'the model file was replaced while it was loaded');
-    if (own.verdict !== undefined || own.phase !== 'loading') await own.ended.promise;
+      session?.terminate('NOT_READY', 'the model file was replaced while it was loaded');
+    if (own.killedFor !== undefined || own.phase !== 'loading') await own.ended;
     if (session !== own)
-      throw new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${own.verdict?.reason ?? 'its host ended'}.`);
-    own.phase = 'ready';
-    options.onState('ready', memoryBytes);
+      throw new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${own.killedFor ?? 'its host ended'}.`);
+    own.open();
   }
 
   async function unload(): Promise<void> {
     inspection?.abort();
     const own = session;
     if (own === undefined) return;
-    if (own.phase === 'loading') {
-      own.finishing = true;
-      own.verdict ??= { code: 'UNLOADED', reason: 'it was unloaded meanwhile' };
-      own.process.kill(); // a partly loaded model cannot be unloaded
-    } else if (running.size === 0) finish(own);
-    else if (own.phase === 'ready') after(own, limits.drainMs, () => finish(own));
-    own.phase = 'draining';
-    await own.ended.promise;
+    own.drain();
+    await own.ended;
   }
 
   function begin(generation: string, sink: GenerationSink, first: number, message: ToHost): GenerationHandle {
-    const own = session;
-    if (own?.phase !== 'ready' || running.has(generation)) {
-      const reason = running.has(generation) ? `generation ${generation} is already running` : `the model ${name} is not loaded here`;
-      const outcome = { outcome: 'failed', code: 'NOT_READY', reason, promptTokens: 0, completionTokens: 0, retryable: true } as const;
-      host.scheduler.microtask(() => sink.ended(outcome)); // never before the caller has its handle
-      return { cancel() {}, credit() {} };
-    }
-    running.add(generation, sink, first, message.type === 'generate' && message.request.grammar !== undefined);
-    own.unconfirmed.add(generation);
-    own.hasHadRequests = true;
-    own.process.send(message);
-    watchdog.arm();
-    pulse.arm();
-    let granted = 0;
-    return {
-      cancel() {
-        running.cancel(generation);
-        own.process.send({ type: 'cancel', id: generation });
-      },
-      credit(tokens) {
-        granted += tokens;
-        // Grants are batched, because each message wakes two threads of the host while it computes a token.
-        if (granted < limits.credit / 4) return;
-        own.process.send({ type: 'credit', id: generation, tokens: granted });
-        granted = 0;
-      },
-    };
+    if (session?.phase === 'ready' && !running.has(generation)) return session.begin(generation, sink, first, message);
+    const reason = running.has(generation) ? `generation ${generation} is already running` : `the model ${name} is not loaded here`;
+    const outcome = { outcome: 'failed', code: 'NOT_READY', reason, promptTokens: 0, completionTokens: 0, retryable: true } as const;
+    host.scheduler.microtask(() => sink.ended(outcome)); // never before the caller has its handle
+    return { cancel() {}, credit() {} };
   }
 
   return {
@@ -371,10 +150,10 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       return session === undefined && inspection === undefined;
     },
     get memoryBytes() {
-      return memoryBytes;
+      return session?.memoryBytes ?? 0;
     },
     get pid() {
-      return session?.process.pid;
+      return session?.pid;
     },
     get gpus() {
       return loadedOn.gpus;
@@ -390,18 +169,27 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     useThreads(threads) {
       if (session?.phase !== 'ready' || threads === threadsNow) return;
       threadsNow = threads;
-      session.process.send({ type: 'threads', threads });
+      session.useThreads(threads);
     },
     compute: ({ generation, task, tenant }, sink) => begin(generation, sink, 0, { type: 'compute', id: generation, task, tenant }),
     unload,
   };
 }
 
-/** Whether a message shows that the engine makes progress. A host with a hung engine still confirms and cancels generations. */
-function isOfEngine(message: FromHost): boolean {
-  return message.type === 'tick' ? message.computes : message.type !== 'accepted' && message.type !== 'ended';
-}
-
-function mib(bytes: number): number {
-  return Math.round(bytes / 1024 ** 2);
+/** Returns a function that checks the hashes of the model's files, and returns their current identities. */
+function fileInspector(options: InferenceHostOptions): (modelPath: string, signal: AbortSignal) => Promise<CheckedFile[]> {
+  const expected = options.sha256 ?? options.file?.sha256;
+  let file = options.file;
+  /** The adapter and the projector. */
+  let otherFiles = [options.adapter?.file, options.projector].filter((other) => other !== undefined);
+  return async (modelPath, signal) => {
+    otherFiles = await Promise.all(otherFiles.map((other) => inspectUnchanged(other, signal)));
+    file = await inspectModelFile(modelPath, file, signal);
+    if (expected !== undefined && file.sha256 !== expected) {
+      throw new GridError('HASH_MISMATCH', `The model file ${modelPath} has the SHA-256 ${file.sha256}, expected ${expected}.`, {
+        fix: 'Restore the file, or register the model again.',
+      });
+    }
+    return [file, ...otherFiles];
+  };
 }

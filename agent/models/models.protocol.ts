@@ -16,6 +16,19 @@ export interface LoadOrder {
   readonly gpus?: readonly number[] | undefined;
 }
 
+export interface GenerateOrder {
+  readonly generation: string;
+  readonly model: string;
+  readonly request: GenerationRequest;
+  readonly tenant?: string | undefined;
+  readonly note: string | undefined;
+  readonly receipt: z.infer<typeof GenerateMessage>['receipt'];
+  readonly reportsPrompt?: true | undefined;
+  readonly announceEnd?: true | undefined;
+}
+
+export type ComputeOrder = Pick<GenerateOrder, 'generation' | 'model' | 'tenant'> & { readonly task: ModelTask };
+
 /** The models that this machine serves: one inference host process for each that is loaded. */
 export const ModelsProtocol = protocol('agent-models', {
   load: tell<LoadOrder>(),
@@ -28,17 +41,8 @@ export const ModelsProtocol = protocol('agent-models', {
   unloadIdle: tell(),
   /** The machine's limits have changed: unloads the models if they no longer fit. */
   limited: tell(),
-  generate: tell<{
-    generation: string;
-    model: string;
-    request: GenerationRequest;
-    tenant?: string | undefined;
-    note: string | undefined;
-    receipt: z.infer<typeof GenerateMessage>['receipt'];
-    reportsPrompt?: true | undefined;
-    announceEnd?: true | undefined;
-  }>(),
-  compute: tell<{ generation: string; model: string; task: ModelTask; tenant?: string | undefined }>(),
+  generate: tell<GenerateOrder>(),
+  compute: tell<ComputeOrder>(),
   cancel: tell<string>(),
   /** A command about a stage of a split model. */
   stage: tell<StageCommand>(),

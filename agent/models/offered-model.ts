@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs';
+
 import type { StartEngine } from '#agent/inference/engine.ts';
 import type { CheckedFile, LoadedAdapter, ModelFile } from '#agent/inference/model-file.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
@@ -29,6 +31,8 @@ export interface OfferedUpstream {
   readonly engine: StartEngine;
 }
 
+export type Offer = OfferedModel | OfferedUpstream;
+
 /** The files that a model is made of, as receipts name them. */
 export interface ModelParts {
   /** SHA-256 of the model file. */
@@ -36,12 +40,12 @@ export interface ModelParts {
   readonly adapter?: AdapterPart;
 }
 
-export function partsOf({ file, adapter }: OfferedModel | OfferedUpstream): ModelParts {
+export function partsOf({ file, adapter }: Offer): ModelParts {
   return { model: file.sha256, ...(adapter && { adapter: { sha256: adapter.file.sha256, scale: adapter.scale } }) };
 }
 
 /** The model's estimated memory on this machine; an upstream model needs none. */
-export function needOf(offer: OfferedModel | OfferedUpstream, sequences: number): { needsBytes?: number; layers?: number } {
+export function needOf(offer: Offer, sequences: number): { needsBytes?: number; layers?: number } {
   if ('engine' in offer) return {};
   const { file, adapter, contextSize } = offer;
   const layers = file.header.layout?.layers.length;
@@ -51,7 +55,7 @@ export function needOf(offer: OfferedModel | OfferedUpstream, sequences: number)
 }
 
 /** The identity by which the grid recognizes the same model. */
-export function identityOf(offer: OfferedModel | OfferedUpstream): string {
+export function identityOf(offer: Offer): string {
   const { model, adapter } = partsOf(offer);
   return modelIdentityOf(model, adapter, sha256);
 }
@@ -61,6 +65,15 @@ export function filesOf({ file, adapter, projector }: OfferedModel): readonly Ch
   return [file, adapter?.file, projector].filter((one) => one !== undefined);
 }
 
-export function takesImages(offer: OfferedModel | OfferedUpstream): boolean {
+export function takesImages(offer: Offer): boolean {
   return 'engine' in offer ? offer.takesImages === true : offer.projector !== undefined;
+}
+
+export function hashesOf(offer: Offer): string[] {
+  return 'engine' in offer ? [] : filesOf(offer).map(({ sha256 }) => sha256);
+}
+
+/** False if one of its files was evicted. */
+export function isHere(offer: Offer): boolean {
+  return 'engine' in offer || filesOf(offer).every((file) => existsSync(file.path));
 }

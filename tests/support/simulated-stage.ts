@@ -1,4 +1,5 @@
-import type { GenerationHandle, InferenceHost } from '#agent/inference/inference-host.ts';
+import type { GenerationHandle } from '#agent/inference/engine-session.ts';
+import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationSink } from '#agent/inference/running-generations.ts';
 import type { StartStage } from '#agent/models/model-stages.ts';
 import { BadFrame, FrameReader, FrameWriter, routeOf } from '#contract/inference/stage-frame.ts';

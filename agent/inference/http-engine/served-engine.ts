@@ -46,15 +46,70 @@ export interface ServedBackend {
   close(how: 'kindly' | 'at once'): void;
 }
 
+/** The requests that a server works on. Each change is reported with the number of those that wait for the server. */
+class OpenRequests {
+  readonly #open = new Map<string, { readonly cancel: AbortController; readonly credit: Credit }>();
+  readonly #tell: EngineEvents['onMessage'];
+  readonly #onTick: (evaluating: number) => void;
+  /** The number of generations that are waiting for their consumer, and not for the server. */
+  #waiting = 0;
+
+  constructor(tell: EngineEvents['onMessage'], onTick: (evaluating: number) => void) {
+    this.#tell = tell;
+    this.#onTick = onTick;
+  }
+
+  begin(id: string, credit = new Credit(0)): AbortSignal {
+    const cancel = new AbortController();
+    this.#open.set(id, { cancel, credit });
+    this.#tell({ type: 'accepted', id });
+    this.tick();
+    return cancel.signal;
+  }
+
+  async take(credit: Credit, batcher: TokenBatcher): Promise<void> {
+    if (!credit.exhausted) return credit.take();
+    batcher.flush(); // the consumer may be waiting for them before it grants more
+    this.#waiting += 1;
+    this.tick();
+    await credit.take();
+    this.#waiting -= 1;
+    this.tick();
+  }
+
+  grant(id: string, tokens: number): void {
+    this.#open.get(id)?.credit.grant(tokens);
+  }
+
+  cancel(id: string): void {
+    const request = this.#open.get(id);
+    request?.cancel.abort();
+    request?.credit.close();
+  }
+
+  cancelAll(): void {
+    for (const id of this.#open.keys()) this.cancel(id);
+  }
+
+  end(id: string, end: GenerationEnd): void {
+    this.#open.delete(id);
+    this.#tell({ type: 'ended', id, end });
+    this.tick();
+  }
+
+  tick(computes = false): void {
+    const evaluating = this.#open.size - this.#waiting;
+    this.#tell({ type: 'tick', evaluating, computes });
+    this.#onTick(evaluating);
+  }
+}
+
 /** Adapts an HTTP server to `EngineProcess`, with the same cancellation and flow control as the built-in engine. */
 export function serveEngine(
   host: Host,
   events: EngineEvents,
   makeBackend: (onExit: EngineEvents['onExit']) => ServedBackend,
 ): EngineProcess {
-  const generations = new Map<string, { readonly cancel: AbortController; readonly credit: Credit }>();
-  /** The number of generations that are waiting for their consumer, and not for the server. */
-  let waiting = 0;
   const lifetime = new AbortController();
   let over = false;
   let loaded: LoadOptions | undefined;
@@ -67,22 +122,20 @@ export function serveEngine(
     if (backend.living === undefined) alive();
     else backend.living(lifetime.signal).then(alive, () => {});
   });
+  /** Messages after the engine's exit are dropped. */
+  const tell: EngineEvents['onMessage'] = (message) => {
+    if (!over) events.onMessage(message);
+  };
+  const requests = new OpenRequests(tell, (evaluating) => (evaluating > 0 && !over ? signs.computes() : signs.rests()));
+  const onProgress = (): void => requests.tick(true);
   const backend = makeBackend((reason, crashed) => {
     if (over) return;
     over = true;
     signs.rests();
     lifetime.abort();
-    for (const { cancel, credit } of generations.values()) {
-      cancel.abort();
-      credit.close();
-    }
+    requests.cancelAll();
     events.onExit(reason, crashed);
   });
-
-  /** Messages after the engine's exit are dropped. */
-  const tell: EngineEvents['onMessage'] = (message) => {
-    if (!over) events.onMessage(message);
-  };
 
   async function load(options: LoadOptions): Promise<void> {
     try {
@@ -95,11 +148,8 @@ export function serveEngine(
   }
 
   async function generate({ id, request, tenant, credit: initial }: Extract<ToHost, { type: 'generate' }>): Promise<void> {
-    const cancel = new AbortController();
     const credit = new Credit(initial);
-    generations.set(id, { cancel, credit });
-    tell({ type: 'accepted', id });
-    tick();
+    const signal = requests.begin(id, credit);
     let completionTokens = request.resume?.tokens.length ?? 0;
     let prompt: { promptTokens?: number } = {};
     const onPrompt = (promptTokens: number): void => void (prompt = { promptTokens });
@@ -111,45 +161,21 @@ export function serveEngine(
       },
       completionTokens,
     );
-    const take = async (): Promise<void> => {
-      if (!credit.exhausted) return credit.take();
-      batcher.flush(); // the consumer may be waiting for them before it grants more
-      waiting += 1;
-      tick();
-      await credit.take();
-      waiting -= 1;
-      tick();
-    };
+    const take = (): Promise<void> => requests.take(credit, batcher);
     let end: GenerationEnd;
     try {
       if (loaded === undefined) throw new ServedError('NOT_READY', 'the model is not loaded');
-      const result = await backend.complete({
-        request,
-        tenant,
-        options: loaded,
-        batcher,
-        take,
-        onProgress,
-        onPrompt,
-        signal: cancel.signal,
-      });
+      end = await backend.complete({ request, tenant, options: loaded, batcher, take, onProgress, onPrompt, signal });
       batcher.flush();
-      end = result;
     } catch (error) {
       batcher.flush();
-      end = { ...endOf(error, cancel.signal), completionTokens };
+      end = { ...endOf(error, signal), completionTokens };
     }
-    generations.delete(id);
-    tell({ type: 'ended', id, end });
-    tick();
+    requests.end(id, end);
   }
 
   async function compute({ id, task }: Extract<ToHost, { type: 'compute' }>): Promise<void> {
-    const cancel = new AbortController();
-    generations.set(id, { cancel, credit: new Credit(0) });
-    tell({ type: 'accepted', id });
-    tick();
-    const { signal } = cancel;
+    const signal = requests.begin(id);
     const values: ServedTask['values'] = (computed) => tell({ type: 'values', id, values: computed });
     const end = await (
       loaded === undefined
@@ -159,24 +185,7 @@ export function serveEngine(
       (promptTokens): GenerationEnd => ({ outcome: 'stop', promptTokens, completionTokens: 0 }),
       (error: unknown) => endOf(error, signal),
     );
-    generations.delete(id);
-    tell({ type: 'ended', id, end });
-    tick();
-  }
-
-  const onProgress = (): void => tick(true);
-
-  function tick(computes = false): void {
-    const evaluating = generations.size - waiting;
-    tell({ type: 'tick', evaluating, computes });
-    if (evaluating > 0 && !over) signs.computes();
-    else signs.rests();
-  }
-
-  function cancelOne(id: string): void {
-    const generation = generations.get(id);
-    generation?.cancel.abort();
-    generation?.credit.close();
+    requests.end(id, end);
   }
 
   return {
@@ -192,9 +201,9 @@ export function serveEngine(
         case 'compute':
           return void compute(message);
         case 'cancel':
-          return cancelOne(message.id);
+          return requests.cancel(message.id);
         case 'credit':
-          return generations.get(message.id)?.credit.grant(message.tokens);
+          return requests.grant(message.id, message.tokens);
         case 'threads':
           return; // a server keeps the thread count that it was started with
         case 'unload':

@@ -4,7 +4,8 @@ import { expect, onTestFinished } from 'vitest';
 
 import type { ModelState } from '#agent/inference/host-options.ts';
 import type { TaskValues } from '#agent/inference/host-protocol.ts';
-import type { GenerationHandle, InferenceHost } from '#agent/inference/inference-host.ts';
+import type { GenerationHandle } from '#agent/inference/engine-session.ts';
+import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { RouteFailure } from '#agent/inference/stages/stage-protocol.ts';
 import { createStage, type Stage, type StageOptions } from '#agent/inference/stages/stage.ts';

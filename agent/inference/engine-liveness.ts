@@ -1,0 +1,54 @@
+import type { Host } from '#runtime/actor/host.ts';
+
+import type { HostLimits } from './host-options.ts';
+import type { FromHost } from './host-protocol.ts';
+import { createWatchdog, type Watchdog } from './watchdog.ts';
+
+/** Detects an engine that makes no progress while it has work (`onHung`), and a process that sends nothing at all (`onFrozen`). */
+export class EngineLiveness {
+  readonly #progress: Watchdog;
+  readonly #pulse: Watchdog;
+  /** Generations that the host has not confirmed yet. */
+  readonly #unconfirmed = new Set<string>();
+  #computes = false;
+
+  constructor(host: Host, limits: HostLimits, { onHung, onFrozen }: { onHung: () => void; onFrozen: () => void }) {
+    this.#progress = createWatchdog(host, limits.silenceMs, onHung);
+    this.#pulse = createWatchdog(host, limits.frozenMs, onFrozen);
+  }
+
+  /** Call it before the request is sent, and `arm` afterwards. */
+  expect(generation: string): void {
+    this.#unconfirmed.add(generation);
+  }
+
+  heard(message: FromHost): void {
+    if (message.type === 'alive') return this.#pulse.feed();
+    if (isOfEngine(message)) {
+      this.#progress.feed();
+      this.#pulse.feed();
+    }
+    if (message.type === 'accepted' || message.type === 'ended') this.#unconfirmed.delete(message.id);
+    // The command is confirmed, so heartbeats are expected only while the engine computes.
+    if (message.type === 'accepted' && !this.#computes) this.#pulse.disarm();
+    if (message.type !== 'tick') return;
+    this.#computes = message.evaluating > 0;
+    if (this.#computes) this.arm();
+    else if (this.#unconfirmed.size === 0) this.rest();
+  }
+
+  arm(): void {
+    this.#progress.arm();
+    this.#pulse.arm();
+  }
+
+  rest(): void {
+    this.#progress.disarm();
+    this.#pulse.disarm();
+  }
+}
+
+/** Whether a message shows that the engine makes progress. A host with a hung engine still confirms and cancels generations. */
+function isOfEngine(message: FromHost): boolean {
+  return message.type === 'tick' ? message.computes : message.type !== 'accepted' && message.type !== 'ended';
+}

@@ -1,0 +1,237 @@
+import type { GenerationFailure } from '#contract/inference/generation.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { EngineEvents, EngineProcess } from './engine.ts';
+import { EngineLiveness } from './engine-liveness.ts';
+import type { HostLimits, InferenceHostOptions } from './host-options.ts';
+import { type FromHost, type LoadOptions, shortReason, type ToHost } from './host-protocol.ts';
+import { type GenerationSink, type RunningGenerations } from './running-generations.ts';
+
+export interface GenerationHandle {
+  /** Ends the generation within one batch. */
+  cancel(): void;
+  /**
+   * Allows `tokens` more tokens. Grants are forwarded once they total a quarter of the initial credit. Without credit, the generation
+   * pauses and keeps its sequence.
+   */
+  credit(tokens: number): void;
+}
+
+interface SessionParts {
+  readonly options: InferenceHostOptions;
+  readonly limits: HostLimits;
+  readonly running: RunningGenerations;
+  /** The process has exited. It is called before its generations fail. */
+  readonly onGone: () => void;
+}
+
+type Phase = 'loading' | 'ready' | 'draining';
+
+/** One engine process, from its start to its exit. inference-host.ts describes its phases. */
+export class EngineSession {
+  readonly #parts: SessionParts;
+  readonly #process: EngineProcess;
+  readonly #liveness: EngineLiveness;
+  readonly #loaded = Promise.withResolvers<void>();
+  readonly #ended = Promise.withResolvers<void>();
+  readonly #timers = new Set<Cancellable>();
+  #phase: Phase = 'loading';
+  /** Why the agent killed the process. If this is undefined, the exit itself gives the reason. */
+  #verdict: { code: GenerationFailure; reason: string; crashed?: boolean } | undefined;
+  /** The process was told to unload, or was killed while loading. */
+  #finishing = false;
+  /** What the engine writes from now on may quote a request, and is not logged. */
+  #hasHadRequests = false;
+  #hasExited = false;
+  #memoryBytes = 0;
+
+  constructor(parts: SessionParts, start: (events: EngineEvents) => EngineProcess) {
+    const { options, limits } = parts;
+    this.#parts = parts;
+    this.#liveness = new EngineLiveness(options.host, limits, {
+      // An upstream is silent for reasons of its own too, such as loading a model.
+      onHung: () => this.terminate('HOST_SILENT', `the engine was unresponsive for ${limits.silenceMs} ms`, this.pid !== undefined),
+      onFrozen: () => this.terminate('HOST_SILENT', `its process was frozen for ${limits.frozenMs} ms`),
+    });
+    this.#process = start({
+      onMessage: (message) => this.#onMessage(message),
+      onNonsense: (reason) => this.terminate('HOST_LOST', reason),
+      onLine: (line) => (this.#hasHadRequests ? undefined : options.log.info({ model: options.name }, line)),
+      onExit: (reason, crashed = false) => this.#onExit(reason, crashed),
+    });
+    this.#loaded.promise.catch(() => {}); // `load` returns it; this only prevents an unhandled rejection
+  }
+
+  get phase(): Phase {
+    return this.#phase;
+  }
+
+  get pid(): number | undefined {
+    return this.#process.pid;
+  }
+
+  get memoryBytes(): number {
+    return this.#memoryBytes;
+  }
+
+  /** Why the agent killed the process, if it did. */
+  get killedFor(): string | undefined {
+    return this.#verdict?.reason;
+  }
+
+  /** Resolves when the process has exited. */
+  get ended(): Promise<void> {
+    return this.#ended.promise;
+  }
+
+  /** Resolves when the engine has loaded the model. The phase stays `loading` until `open`. */
+  load(options: LoadOptions): Promise<void> {
+    const { loadMs } = this.#parts.limits;
+    this.#after(loadMs, () => {
+      if (this.#phase === 'loading') this.terminate('NOT_READY', `loading took longer than ${loadMs} ms`);
+    });
+    this.#process.send({ type: 'load', options });
+    return this.#loaded.promise;
+  }
+
+  open(): void {
+    this.#phase = 'ready';
+    this.#parts.options.onState('ready', this.#memoryBytes);
+  }
+
+  begin(generation: string, sink: GenerationSink, first: number, message: ToHost): GenerationHandle {
+    const { running, limits } = this.#parts;
+    running.add(generation, sink, first, message.type === 'generate' && message.request.grammar !== undefined);
+    this.#liveness.expect(generation);
+    this.#hasHadRequests = true;
+    this.#process.send(message);
+    this.#liveness.arm();
+    let granted = 0;
+    return {
+      cancel: () => {
+        running.cancel(generation);
+        this.#process.send({ type: 'cancel', id: generation });
+      },
+      credit: (tokens) => {
+        granted += tokens;
+        // Grants are batched, because each message wakes two threads of the host while it computes a token.
+        if (granted < limits.credit / 4) return;
+        this.#process.send({ type: 'credit', id: generation, tokens: granted });
+        granted = 0;
+      },
+    };
+  }
+
+  useThreads(threads: number): void {
+    this.#process.send({ type: 'threads', threads });
+  }
+
+  drain(): void {
+    const { running, limits } = this.#parts;
+    if (this.#phase === 'loading') {
+      this.#finishing = true;
+      this.#verdict ??= { code: 'UNLOADED', reason: 'it was unloaded meanwhile' };
+      this.#process.kill(); // a partly loaded model cannot be unloaded
+    } else if (running.size === 0) this.#finish();
+    else if (this.#phase === 'ready') this.#after(limits.drainMs, () => this.#finish());
+    this.#phase = 'draining';
+  }
+
+  /** Kills the engine and records why. @param crashed the engine failed while computing, so a request may be the cause */
+  terminate(code: GenerationFailure, reason: string, crashed = false): void {
+    if (this.#hasExited) return;
+    this.#verdict ??= { code, reason: shortReason(reason), crashed };
+    this.#process.kill();
+  }
+
+  #after(ms: number, run: () => void): void {
+    this.#timers.add(this.#parts.options.host.scheduler.after(ms, run));
+  }
+
+  /** Tells the engine to unload, once all generations have ended or the drain timeout has passed. */
+  #finish(): void {
+    if (this.#finishing) return;
+    this.#finishing = true;
+    this.#process.send({ type: 'unload' });
+    this.#after(this.#parts.limits.killMs, () => this.#process.kill());
+  }
+
+  #onMessage(message: FromHost): void {
+    // Ignore a killed engine, so that its generations fail with the reason for the kill and not with a connection error.
+    if (this.#verdict !== undefined) return;
+    const { options, running } = this.#parts;
+    this.#liveness.heard(message);
+    switch (message.type) {
+      case 'alive':
+        return running.alive();
+      case 'estimated':
+        return options.onState('loading', message.memoryBytes);
+      case 'loadProgress':
+        return this.#phase === 'loading' ? options.onLoadProgress?.(message.share) : undefined;
+      case 'loaded':
+        this.#memoryBytes = message.memoryBytes;
+        return this.#loaded.resolve();
+      case 'grown':
+        this.#memoryBytes = message.memoryBytes;
+        return this.#phase === 'ready' ? options.onState('ready', this.#memoryBytes) : undefined;
+      case 'loadFailed':
+        return this.terminate('NOT_READY', message.reason);
+      case 'tokens':
+        if (!running.tokens(message.id, message)) this.terminate('HOST_LOST', 'the inference host lost tokens');
+        return undefined;
+      case 'values':
+        if (!running.values(message.id, message.values)) this.terminate('HOST_LOST', 'the inference host lost values');
+        return undefined;
+      case 'ending':
+        return running.ending(message.id, message.ending);
+      case 'ended':
+        running.end(message.id, message.end, this.#phase === 'draining');
+        if (running.size > 0) return undefined;
+        this.#liveness.rest();
+        return this.#phase === 'draining' ? this.#finish() : undefined;
+      case 'log':
+        return this.#hasHadRequests ? undefined : options.log[message.level]({ model: options.name }, message.text);
+      case 'outgrown':
+        return this.terminate(
+          'OUT_OF_MEMORY',
+          `its process took ${mib(message.usedBytes)} MiB of memory; the limit is ${mib(message.allowedBytes)} MiB`,
+        );
+      case 'defect':
+        return this.terminate('HOST_LOST', `the inference host failed: ${message.reason}`, true);
+      case 'accepted':
+      case 'tick':
+      case 'unloaded':
+        return undefined;
+    }
+  }
+
+  #onExit(reason: string, crashed: boolean): void {
+    const { options, running, onGone } = this.#parts;
+    const { name, log } = options;
+    this.#liveness.rest();
+    for (const timer of this.#timers) timer.cancel();
+    this.#hasExited = true;
+    onGone();
+    const verdict = this.#verdict ?? { code: 'HOST_LOST' as const, reason, crashed };
+    if (this.#phase === 'draining') {
+      running.failAll('UNLOADED', 'the model was unloaded');
+      options.onState('unloaded', 0);
+    } else {
+      log.warn({ model: name }, this.#hasHadRequests ? `the engine ended with ${verdict.code}; the grid has the reason` : verdict.reason);
+      if (verdict.crashed === true) running.failCause(verdict.code, verdict.reason);
+      running.failAll(verdict.code, verdict.reason);
+      options.onState('failed', 0, verdict.reason);
+    }
+    this.#loaded.reject(
+      new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${verdict.reason}.`, {
+        fix: "See the agent's log for what the engine wrote.",
+      }),
+    );
+    this.#ended.resolve();
+  }
+}
+
+function mib(bytes: number): number {
+  return Math.round(bytes / 1024 ** 2);
+}
