@@ -7,7 +7,7 @@ import type { Log } from '#runtime/observe/log.ts';
 
 import type { ClusterStore, NewNode } from './cluster-store.ts';
 import type { EntityHost } from './entity-host.ts';
-import type { EntityDeadLetter } from './router.ts';
+import type { EntityDeadLetter } from './courier.ts';
 import type { SlicedHost } from './slices.ts';
 
 export interface ClusterTimes {

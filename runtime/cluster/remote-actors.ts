@@ -1,17 +1,14 @@
 import { defineActor, type ActorDefinition, type Reply } from '#runtime/actor/actor.ts';
 import { ActorClosed, MailboxFull } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { protocol, tell, type Protocol } from '#runtime/actor/protocol.ts';
+import type { Protocol } from '#runtime/actor/protocol.ts';
 import type { ActorRef, Ref } from '#runtime/actor/ref.ts';
-import type { System } from '#runtime/actor/system.ts';
 import { contextOf, currentContext, traceparentOf, within } from '#runtime/observe/trace-context.ts';
 
+import { type Ask, createActorExports, type ExportOptions } from './actor-exports.ts';
 import { createBodyCodec, type BodyCodec, type RemoteAddress } from './body-codec.ts';
-import { askByName, tellByName } from './call.ts';
 import type { NodeMessage } from './node-message.ts';
-import type { Peers } from './peers.ts';
 import type { PendingAsks } from './pending-asks.ts';
-import { refusalOf } from './refusals.ts';
 
 /**
  * Refs to actors on other nodes. Each is a local proxy actor that forwards its messages. It can be told, asked and watched like any actor,
@@ -31,26 +28,14 @@ export interface RemoteActors {
   forget(node: string, how: 'gone' | 'cut'): void;
 }
 
-export interface RemoteActorsOptions {
+export interface RemoteActorsOptions extends ExportOptions {
   readonly me: string;
   readonly host: Host;
-  readonly system: System;
-  readonly peers: Pick<Peers, 'send'>;
   readonly asks: PendingAsks;
   /** The protocols of the actors whose addresses may be sent inside messages. */
   readonly protocols: readonly Protocol[];
-  readonly onFault: (node: string, error: unknown) => void;
   /** A tell did not leave this node; the error says which and why. */
   readonly onDropped: (node: string, error: unknown) => void;
-}
-
-type Ask = NonNullable<Extract<NodeMessage, { type: 'actor' }>['ask']>;
-
-/** An actor of this node to which other nodes have a ref. */
-interface Export {
-  readonly ref: ActorRef;
-  readonly protocol: Protocol;
-  readonly watchers: Set<string>;
 }
 
 interface ProxyArgs {
@@ -63,51 +48,23 @@ interface Proxy {
   readonly address: RemoteAddress;
 }
 
-const WatcherProtocol = protocol('exports', { watch: tell<{ name: string; ref: ActorRef }>() });
-
 export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
-  const { me, system, peers, asks } = options;
+  const { me } = options;
   const protocols = new Map(options.protocols.map((one) => [one.name, one]));
-  const definitions = new Map<string, ActorDefinition<Protocol, ProxyArgs>>();
-  const exports = new Map<string, Export>();
-  const names = new WeakMap<ActorRef, string>();
-  const proxies = new Map<string, Proxy>();
-  const addresses = new WeakMap<ActorRef, RemoteAddress>();
   let count = 0;
-
-  const watcher = system.spawn({
-    id: 'exports',
-    restart: 'permanent',
-    actor: defineActor({
-      protocol: WatcherProtocol,
-      mailbox: { capacity: 1_000_000 },
-      start: (context) => ({
-        watch({ name, ref }) {
-          context.watch(ref, () => {
-            const watchers = exports.get(name)?.watchers ?? [];
-            exports.delete(name);
-            for (const node of watchers) peers.send(node, { type: 'ended', to: name });
-          });
-        },
-      }),
-    }),
-  });
-
-  function exported(name: string, ref: ActorRef, of: Protocol): void {
-    exports.set(name, { ref, protocol: of, watchers: new Set() });
-    names.set(ref, name);
-    watcher.watch({ name, ref });
-  }
+  const nextNumber = (): number => (count += 1);
+  const codec = createBodyCodec({ toAddress, toRef });
+  const exports = createActorExports(options, codec);
+  const proxies = createProxies(options, codec, nextNumber);
 
   function toAddress(ref: ActorRef): RemoteAddress {
-    const remote = addresses.get(ref);
+    const remote = proxies.addressOf(ref);
     if (remote !== undefined) return remote;
     const of = protocolOf(ref);
-    let name = names.get(ref);
+    let name = exports.nameOf(ref);
     if (name === undefined) {
-      count += 1;
-      name = `${count} ${ref.path}`.slice(0, 200);
-      exported(name, ref, of);
+      name = `${nextNumber()} ${ref.path}`.slice(0, 200);
+      exports.add(name, ref, of);
     }
     return { node: me, name, protocol: of.name };
   }
@@ -120,26 +77,58 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
   function toRef(address: RemoteAddress): ActorRef {
     const of = protocols.get(address.protocol);
     if (of === undefined) throw new RangeError(`the protocol '${address.protocol}' is unknown on this node`);
-    if (address.node !== me) return proxyOf(address, of).ref;
-    const known = exports.get(address.name);
+    if (address.node !== me) return proxies.refTo(address, of);
     // The actor has ended. A ref to an actor that never existed behaves the same.
-    return known?.ref ?? ended(of);
+    return exports.refOf(address.name) ?? proxies.ended(of);
   }
 
+  return {
+    codec,
+    publish(name, ref, of) {
+      protocols.set(of.name, of);
+      exports.add(name, ref, of);
+    },
+    on<P extends Protocol>(node: string, name: string, of: P): Ref<P> {
+      // The proxy was made from this protocol.
+      return proxies.refTo({ node, name, protocol: of.name }, of) as Ref<P>;
+    },
+    receive(from, message) {
+      if (message.type === 'actor') within(contextOf(message.traceparent), () => exports.deliver(from, message));
+      else if (message.type === 'ended') proxies.end({ node: from, name: message.to });
+      else exports.watch(from, message.to);
+    },
+    forget(node, how) {
+      proxies.forget(node, how);
+      if (how === 'gone') exports.forget(node);
+    },
+  };
+}
+
+interface Proxies extends Pick<RemoteActors, 'forget'> {
+  refTo(address: RemoteAddress, of: Protocol): ActorRef;
+  /** A ref to an actor that has ended. */
+  ended(of: Protocol): ActorRef;
+  addressOf(ref: ActorRef): RemoteAddress | undefined;
+  end(address: Pick<RemoteAddress, 'node' | 'name'>): void;
+}
+
+function createProxies({ system, peers, asks, onDropped }: RemoteActorsOptions, codec: BodyCodec, nextNumber: () => number): Proxies {
+  const definitions = new Map<string, ActorDefinition<Protocol, ProxyArgs>>();
+  const proxies = new Map<string, Proxy>();
+  const addresses = new WeakMap<ActorRef, RemoteAddress>();
+
   function ended(of: Protocol): ActorRef {
-    count += 1;
-    const ref = system.spawn({ id: `ended-${count}`, actor: definitionOf(of), restart: 'temporary', args: NOWHERE });
+    const ref = system.spawn({ id: `ended-${nextNumber()}`, actor: definitionOf(of), restart: 'temporary', args: NOWHERE });
     void system.stop(ref);
     return ref;
   }
 
-  function proxyOf(address: RemoteAddress, of: Protocol): Proxy {
+  function refTo(address: RemoteAddress, of: Protocol): ActorRef {
     const key = `${address.node} ${address.name}`;
     const known = proxies.get(key);
-    if (known !== undefined) return known;
-    count += 1;
+    if (known !== undefined) return known.ref;
     const ref = system.spawn({
-      id: `remote-${count}`,
+      id: `remote-${nextNumber()}`,
       actor: definitionOf(of),
       restart: 'temporary',
       args: {
@@ -147,7 +136,7 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
           try {
             post(address, name, payload);
           } catch (error) {
-            options.onDropped(address.node, error);
+            onDropped(address.node, error);
           }
         },
         ask(name, payload, reply) {
@@ -166,11 +155,10 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
         },
       },
     });
-    const proxy = { ref, address };
-    proxies.set(key, proxy);
+    proxies.set(key, { ref, address });
     addresses.set(ref, address);
     if (peers.send(address.node, { type: 'watch', to: address.name }) === 'closed') end(key);
-    return proxy;
+    return ref;
   }
 
   /** @throws if the message cannot be sent: there is no link, its window is full, or it cannot carry the value */
@@ -210,56 +198,16 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
     if (proxy !== undefined) void system.stop(proxy.ref);
   }
 
-  function actor(from: string, { to, name, body, ask }: Extract<NodeMessage, { type: 'actor' }>): void {
-    const known = exports.get(to);
-    if (known === undefined) {
-      peers.send(from, { type: 'ended', to });
-      if (ask !== undefined) peers.send(from, refusalOf(ask.question, null, `${to} has ended`));
-      return;
-    }
-    if (ask === undefined) {
-      try {
-        tellByName(known.ref, known.protocol, name, codec.decode(body));
-      } catch (error) {
-        options.onFault(from, error);
-      }
-      return;
-    }
-    answerOf(known, name, body, ask)
-      .then((value) => peers.send(from, { type: 'answer', question: ask.question, body: codec.encode(value) }))
-      // This also covers an ask that cannot be decoded, and a reply that the link cannot carry.
-      .catch((error: unknown) => peers.send(from, refusalOf(ask.question, error)));
-  }
-
-  async function answerOf({ ref, protocol: of }: Export, name: string, body: Uint8Array, { timeoutMs }: Ask): Promise<unknown> {
-    return askByName(ref, of, name, codec.decode(body), timeoutMs);
-  }
-
-  const codec = createBodyCodec({ toAddress, toRef });
-
   return {
-    codec,
-    publish(name, ref, of) {
-      protocols.set(of.name, of);
-      exported(name, ref, of);
-    },
-    on<P extends Protocol>(node: string, name: string, of: P): Ref<P> {
-      // The proxy was made from this protocol.
-      return proxyOf({ node, name, protocol: of.name }, of).ref as Ref<P>;
-    },
-    receive(from, message) {
-      if (message.type === 'actor') return within(contextOf(message.traceparent), () => actor(from, message));
-      if (message.type === 'ended') return end(`${from} ${message.to}`);
-      const known = exports.get(message.to);
-      if (known === undefined) peers.send(from, { type: 'ended', to: message.to });
-      else known.watchers.add(from);
-    },
+    refTo,
+    ended,
+    addressOf: (ref) => addresses.get(ref),
+    end: ({ node, name }) => end(`${node} ${name}`),
     forget(node, how) {
       for (const [key, { address }] of proxies) {
         if (address.node !== node) continue;
         if (how === 'gone' || peers.send(node, { type: 'watch', to: address.name }) === 'closed') end(key);
       }
-      if (how === 'gone') for (const { watchers } of exports.values()) watchers.delete(node);
     },
   };
 }

@@ -125,8 +125,8 @@ export const MUTATIONS: readonly KnownMutation[] = [
     name: 'messages overtake those that were sent to the previous owner',
     world: 'cluster',
     seed: 21,
-    file: 'runtime/cluster/router.ts',
-    find: "    if (route.held !== undefined) return 'wait';\n",
+    file: 'runtime/cluster/route.ts',
+    find: "    if (this.#held !== undefined) return 'wait';\n",
     replace: '',
   },
   {

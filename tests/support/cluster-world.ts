@@ -5,7 +5,7 @@ import { createCluster, type Cluster } from '#runtime/cluster/cluster.ts';
 import { hostEntities } from '#runtime/cluster/entities.ts';
 import type { EntityHost } from '#runtime/cluster/entity-host.ts';
 import { createMemoryCluster, type MemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
-import type { EntityDeadLetter } from '#runtime/cluster/router.ts';
+import type { EntityDeadLetter } from '#runtime/cluster/courier.ts';
 import { sliceHost } from '#runtime/cluster/slices.ts';
 import { runTimers, type TimerRunner } from '#runtime/cluster/timers.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';

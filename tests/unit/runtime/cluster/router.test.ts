@@ -2,7 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import type { NodeMessage } from '#runtime/cluster/node-message.ts';
 import { createPendingAsks } from '#runtime/cluster/pending-asks.ts';
-import { createRouter, type EntityDeadLetter } from '#runtime/cluster/router.ts';
+import type { EntityDeadLetter } from '#runtime/cluster/courier.ts';
+import { createRouter } from '#runtime/cluster/router.ts';
 import { GridError } from '#runtime/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
