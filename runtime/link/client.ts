@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
 
-import { backoffMs } from '#runtime/actor/backoff.ts';
-import type { Cancellable, Host } from '#runtime/actor/host.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 
 import { createAttempt, type Attempt } from './attempt.ts';
-import type { Channel, Down } from './channel.ts';
+import type { Down } from './channel.ts';
 import { createConversation, windowsOf } from './conversation.ts';
+import { Dialer, LiveSocket } from './dialer.ts';
 import type { Receiver } from './server-handshake.ts';
 import { freshId, type Entropy } from './handshake.ts';
 import type { WelcomeFields } from './hello.ts';
@@ -98,17 +98,12 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
   const limits = linkLimits(options.limits);
   const bootId = freshId(entropy);
   let state: LinkState = 'connecting';
-  let sessionId: string | null = null;
-  let sessionVersion: number | undefined;
-  let hadSession = false;
-  let attempt: Attempt | undefined;
-  let retry: Cancellable | undefined;
-  let failures = 0;
-  let refusals = 0;
-  let openedAt = 0;
+  /** The last session. Its id is null if it cannot be resumed. */
+  let session: { id: string | null; readonly version: number } | undefined;
   let closing: Promise<void> | undefined;
-  let liveSocket: SocketLike | undefined;
-  let onSocketClosed: (() => void) | undefined;
+  const dialer = new Dialer(host, limits, attempt);
+  const live = new LiveSocket();
+  const again = (): void => dialer.again(state !== 'closed');
 
   const conversation = createConversation<In, Out>({
     host,
@@ -128,9 +123,8 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     }
   }
 
-  function dial(): void {
-    retry = undefined;
-    attempt = createAttempt({
+  function attempt(): Attempt {
+    return createAttempt({
       host,
       limits,
       versions,
@@ -142,7 +136,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
       connect: options.connect,
       state(version) {
         // A session keeps its version. After an upgrade of the server there is nothing to resume anyway.
-        const known = version === sessionVersion ? sessionId : null;
+        const known = version === session?.version ? session.id : null;
         const position = known === null ? BEGINNING : conversation.position();
         return { sessionId: known, position, window: windowsOf(limits), payload: options.hello() };
       },
@@ -155,44 +149,25 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     });
   }
 
-  function again(): void {
-    attempt = undefined;
-    if (state === 'closed') return;
-    failures += 1;
-    const pauseMs = backoffMs(failures, { minMs: limits.backoffMinMs, maxMs: limits.backoffMaxMs, jitter: 0.5 }, () => host.random());
-    retry = host.scheduler.after(pauseMs, dial);
-  }
-
   function onWelcome(socket: SocketLike, version: number, welcomeFields: WelcomeFields): Receiver {
-    attempt = undefined;
-    refusals = 0;
-    openedAt = host.clock.now();
+    dialer.welcomed();
     const { resumed, position, window, generation } = welcomeFields;
-    if (resumed && (welcomeFields.sessionId !== sessionId || !conversation.canResume(version, position))) {
+    if (resumed && (welcomeFields.sessionId !== session?.id || !conversation.canResume(version, position))) {
       return reject(socket, new LinkViolation('The server resumed a session that does not match ours.'));
     }
-    const lost = !resumed && hadSession ? conversation.restart() : [];
-    const channel: Channel = conversation.attach(socket, { version, generation, position: resumed ? position : BEGINNING, window });
-    sessionId = welcomeFields.sessionId;
-    sessionVersion = version;
-    hadSession = true;
-    liveSocket = socket;
+    const lost = !resumed && session !== undefined ? conversation.restart() : [];
+    const channel = conversation.attach(socket, { version, generation, position: resumed ? position : BEGINNING, window });
+    session = { id: welcomeFields.sessionId, version };
+    const receiver = live.opened(socket, channel);
     state = 'open';
     handBack(lost);
     call(() => options.onOpen({ resumed }));
-    return {
-      receive: (data) => channel.receive(data),
-      socketClosed() {
-        channel.socketClosed();
-        if (liveSocket === socket) liveSocket = undefined;
-        onSocketClosed?.();
-      },
-    };
+    return receiver;
   }
 
   /** The next attempt asks for a new session. */
   function reject(socket: SocketLike, error: unknown): Receiver {
-    sessionId = null;
+    if (session !== undefined) session.id = null;
     socket.close();
     call(() => options.onFault?.(error));
     again();
@@ -200,9 +175,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
   }
 
   function onRefused(reason: string): void {
-    refusals = reason === 'unauthenticated' ? refusals + 1 : 0;
-    const final = refusals >= limits.refusalsUntilFinal;
-    if (final) giveUp(reason);
+    if (dialer.refused(reason)) giveUp(reason);
     else call(() => options.onRefused?.(reason, false));
     again();
   }
@@ -218,8 +191,8 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
   }
 
   function onDown(cause: Down): void {
-    if (host.clock.now() - openedAt >= limits.stableAfterMs) failures = 0;
-    if (cause.kind !== 'lost') sessionId = null;
+    dialer.disconnected();
+    if (cause.kind !== 'lost' && session !== undefined) session.id = null;
     if (cause.kind === 'failed') call(() => options.onFault?.(cause.error));
     // `close()` was called, and sending the last queued messages failed: do not reconnect.
     if (state === 'closed') return;
@@ -232,26 +205,14 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
   async function closeLink(): Promise<void> {
     const wasOpen = state === 'open';
     state = 'closed';
-    retry?.cancel();
-    attempt?.cancel();
+    dialer.cancel();
     conversation.close('closed');
-    const socket = liveSocket;
-    if (wasOpen && socket !== undefined) {
-      await new Promise<void>((resolve) => {
-        const deadline = host.scheduler.after(limits.closeTimeoutMs, () => {
-          socket.abort?.();
-          resolve();
-        });
-        onSocketClosed = () => {
-          deadline.cancel();
-          resolve();
-        };
-      });
-    }
+    const closed = wasOpen ? live.closed(host, limits.closeTimeoutMs) : undefined;
+    if (closed !== undefined) await closed;
     handBack(conversation.restart());
   }
 
-  dial();
+  dialer.dial();
   return {
     send: (message) => (state === 'closed' ? 'closed' : conversation.send(message)),
     rest: (on) => conversation.rest(on),
