@@ -1,6 +1,6 @@
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
-import type { Presence, PresenceEntry } from './presence.ts';
+import { checkedTtl, type Presence, type PresenceEntry } from './presence.ts';
 
 /**
  * Presence for a single coordinator: a hashed timing wheel (Varghese and Lauck, 1987, scheme 6) that moves entries lazily.
@@ -28,38 +28,121 @@ interface Entry extends PresenceEntry {
   bucket: Set<Entry> | null;
 }
 
+/** The entries by their deadlines. */
+class TimingWheel {
+  readonly #buckets: Set<Entry>[];
+  readonly #entries = new Map<string, Entry>();
+  readonly #tickMs: number;
+  readonly #onPlaced: (tick: number) => void;
+  #cursor = 0;
+
+  /** @param onPlaced an entry must be checked in this tick */
+  constructor(slots: number, tickMs: number, onPlaced: (tick: number) => void) {
+    this.#buckets = Array.from({ length: slots }, () => new Set<Entry>());
+    this.#tickMs = tickMs;
+    this.#onPlaced = onPlaced;
+  }
+
+  get size(): number {
+    return this.#entries.size;
+  }
+
+  /** The entry, if it has this token. */
+  held({ id, token }: PresenceEntry): Entry | undefined {
+    const entry = this.#entries.get(id);
+    return entry?.token === token ? entry : undefined;
+  }
+
+  set(id: string, token: string, deadline: number): void {
+    const known = this.#entries.get(id);
+    if (known === undefined) {
+      const entry = { id, token, deadline, bucket: null };
+      this.#entries.set(id, entry);
+      return this.#place(entry);
+    }
+    known.token = token;
+    this.setDeadline(known, deadline);
+  }
+
+  /** The cursor moves entries whose deadline is later. An entry whose deadline is now earlier must be moved at once. */
+  setDeadline(entry: Entry, deadline: number): void {
+    const sooner = deadline < entry.deadline;
+    entry.deadline = deadline;
+    if (sooner) this.#place(entry);
+  }
+
+  remove(entry: Entry): void {
+    entry.bucket?.delete(entry);
+    this.#entries.delete(entry.id);
+  }
+
+  clear(): void {
+    for (const entry of this.#entries.values()) this.remove(entry);
+  }
+
+  extendAll(ms: number): void {
+    for (const entry of this.#entries.values()) entry.deadline += ms;
+  }
+
+  /** The next tick with a non-empty bucket, but at most `maxTicks` after the cursor. */
+  nextTick(maxTicks: number): number {
+    let tick = this.#cursor + 1;
+    while (tick < this.#cursor + maxTicks && this.#bucketAt(tick).size === 0) tick++;
+    return tick;
+  }
+
+  /** Moves the cursor, and moves the entries whose deadline has passed to `due`. */
+  advance(now: number, due: PresenceEntry[]): void {
+    const target = Math.floor(now / this.#tickMs);
+    // After a long pause, one full turn checks every entry.
+    this.#cursor = Math.max(this.#cursor, target - this.#buckets.length);
+    while (this.#cursor < target) {
+      this.#cursor++;
+      const bucket = this.#bucketAt(this.#cursor);
+      if (bucket.size === 0) continue;
+      for (const entry of bucket) {
+        if (entry.deadline > now) {
+          this.#place(entry);
+          continue;
+        }
+        this.remove(entry);
+        due.push({ id: entry.id, token: entry.token });
+      }
+    }
+  }
+
+  #place(entry: Entry): void {
+    // Never the cursor's own bucket, which was already checked, nor a full turn ahead, which is the same bucket.
+    const tick = Math.min(Math.max(Math.ceil(entry.deadline / this.#tickMs), this.#cursor + 1), this.#cursor + this.#buckets.length - 1);
+    entry.bucket?.delete(entry);
+    entry.bucket = this.#bucketAt(tick);
+    entry.bucket.add(entry);
+    this.#onPlaced(tick);
+  }
+
+  /** The remainder is always a valid index. */
+  #bucketAt(tick: number): Set<Entry> {
+    return this.#buckets[tick % this.#buckets.length] as Set<Entry>;
+  }
+}
+
 export function createInProcessPresence(
   host: Host,
   { tickMs = 50, slots = 1024, stallMs = 1000 }: InProcessPresenceOptions = {},
 ): Presence {
   const { clock, scheduler } = host;
-  const buckets = Array.from({ length: slots }, () => new Set<Entry>());
-  const entries = new Map<string, Entry>();
+  const wheel = new TimingWheel(slots, tickMs, wakeBy);
   let due: PresenceEntry[] = [];
   let listener: ((due: readonly PresenceEntry[]) => void) | null = null;
-  let cursor = 0;
   let timer: Cancellable | null = null;
   /** The tick that the timer is set for. */
   let wakesAt = Infinity;
   let closed = false;
 
   const maxSleepTicks = Math.max(1, Math.floor(stallMs / tickMs));
-  const tickOf = (time: number): number => Math.floor(time / tickMs);
-
-  /** The remainder is always a valid index. */
-  const bucketAt = (tick: number): Set<Entry> => buckets[tick % slots] as Set<Entry>;
-
-  function place(entry: Entry): void {
-    // Never the cursor's own bucket, which was already checked, nor a full turn ahead, which is the same bucket.
-    const tick = Math.min(Math.max(Math.ceil(entry.deadline / tickMs), cursor + 1), cursor + slots - 1);
-    entry.bucket?.delete(entry);
-    entry.bucket = bucketAt(tick);
-    entry.bucket.add(entry);
-    wakeBy(tick);
-  }
 
   function wakeBy(tick: number): void {
-    const now = tickOf(clock.now());
+    const now = Math.floor(clock.now() / tickMs);
     const next = Math.min(Math.max(tick, now + 1), now + maxSleepTicks);
     if (closed || next >= wakesAt) return;
     timer?.cancel();
@@ -68,70 +151,22 @@ export function createInProcessPresence(
   }
 
   function schedule(): void {
-    if (listener !== null && due.length > 0) return wakeBy(cursor + 1);
-    if (entries.size === 0) return;
-    let tick = cursor + 1;
-    while (tick < cursor + maxSleepTicks && bucketAt(tick).size === 0) tick++;
-    wakeBy(tick);
+    if (listener !== null && due.length > 0) wakeBy(wheel.nextTick(1));
+    else if (wheel.size > 0) wakeBy(wheel.nextTick(maxSleepTicks));
   }
 
   function step(planned: number): void {
     timer = null;
     wakesAt = Infinity;
     const lost = clock.now() - planned;
-    if (lost >= stallMs) for (const entry of entries.values()) entry.deadline += lost;
-    advanceCursor();
+    if (lost >= stallMs) wheel.extendAll(lost);
+    wheel.advance(clock.now(), due);
     const batch = due;
     const deliver = listener;
     if (deliver !== null) due = [];
     // Schedule before calling the listener, so that the wheel continues even if it throws.
     schedule();
     if (deliver !== null && batch.length > 0) deliver(batch);
-  }
-
-  function advanceCursor(): void {
-    const now = clock.now();
-    const target = tickOf(now);
-    // After a long pause, one full turn checks every entry.
-    cursor = Math.max(cursor, target - slots);
-    while (cursor < target) {
-      cursor++;
-      const bucket = bucketAt(cursor);
-      if (bucket.size === 0) continue;
-      for (const entry of bucket) {
-        if (entry.deadline > now) {
-          place(entry);
-          continue;
-        }
-        bucket.delete(entry);
-        entries.delete(entry.id);
-        due.push({ id: entry.id, token: entry.token });
-      }
-    }
-  }
-
-  /** The entry, if it has this token. */
-  function held({ id, token }: PresenceEntry): Entry | undefined {
-    const entry = entries.get(id);
-    return entry?.token === token ? entry : undefined;
-  }
-
-  function begin(id: string, token: string, deadline: number): void {
-    const known = entries.get(id);
-    if (known === undefined) {
-      const entry = { id, token, deadline, bucket: null };
-      entries.set(id, entry);
-      return place(entry);
-    }
-    known.token = token;
-    setDeadline(known, deadline);
-  }
-
-  /** The cursor moves entries whose deadline is later. An entry whose deadline is now earlier must be moved at once. */
-  function setDeadline(entry: Entry, deadline: number): void {
-    const sooner = deadline < entry.deadline;
-    entry.deadline = deadline;
-    if (sooner) place(entry);
   }
 
   /** Cancels the timer, so that an empty presence does not keep the process alive. */
@@ -144,25 +179,24 @@ export function createInProcessPresence(
   return {
     async set(id, token, ttlMs) {
       if (closed) throw new Error('this presence is closed');
-      begin(id, token, clock.now() + checkedTtl(ttlMs));
+      wheel.set(id, token, clock.now() + checkedTtl(ttlMs));
     },
 
     async renew(renewals) {
       for (const { ttlMs } of renewals) checkedTtl(ttlMs);
       return renewals.map((renewal) => {
-        const entry = held(renewal);
+        const entry = wheel.held(renewal);
         if (entry === undefined) return false;
-        setDeadline(entry, clock.now() + renewal.ttlMs);
+        wheel.setDeadline(entry, clock.now() + renewal.ttlMs);
         return true;
       });
     },
 
     async remove(id, token) {
-      const entry = held({ id, token });
+      const entry = wheel.held({ id, token });
       if (entry === undefined) return false;
-      entry.bucket?.delete(entry);
-      entries.delete(id);
-      if (entries.size === 0 && due.length === 0) stopTimer();
+      wheel.remove(entry);
+      if (wheel.size === 0 && due.length === 0) stopTimer();
       return true;
     },
 
@@ -175,15 +209,8 @@ export function createInProcessPresence(
     close() {
       closed = true;
       stopTimer();
-      entries.clear();
-      for (const bucket of buckets) bucket.clear();
+      wheel.clear();
       due = [];
     },
   };
-}
-
-/** Returns its argument, so that it can be checked before any state changes. */
-function checkedTtl(ttlMs: number): number {
-  if (!Number.isFinite(ttlMs) || ttlMs <= 0) throw new RangeError(`a time to live is a positive number of milliseconds, not ${ttlMs}`);
-  return ttlMs;
 }

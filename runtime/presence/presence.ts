@@ -31,3 +31,9 @@ export interface PresenceEntry {
 export interface PresenceRenewal extends PresenceEntry {
   readonly ttlMs: number;
 }
+
+/** Returns its argument, so that it can be checked before any state changes. */
+export function checkedTtl(ttlMs: number): number {
+  if (!Number.isFinite(ttlMs) || ttlMs <= 0) throw new RangeError(`a time to live is a positive number of milliseconds, not ${ttlMs}`);
+  return ttlMs;
+}
