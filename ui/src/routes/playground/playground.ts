@@ -56,7 +56,8 @@ const SAVE_DELAY_MS = 400;
 /** The coordinator stores a receipt shortly after the stream ends. */
 const RECEIPT_DELAYS_MS = [300, 1_000];
 
-export function createPlayground({ http, timing, store, verifier, gridKey, newId }: PlaygroundOptions): Playground {
+export function createPlayground(options: PlaygroundOptions): Playground {
+  const { store, newId } = options;
   const blank = (): Conversation => ({
     id: newId(),
     updatedAt: 0,
@@ -75,9 +76,62 @@ export function createPlayground({ http, timing, store, verifier, gridKey, newId
     isUnsaved: false,
     verifying: [],
   });
+  const editor = createEditor(view, options);
+  const { update, change, save } = editor;
+  const verify = (completion: string): Promise<void> => verifyReply(completion, editor, options);
+  const { send, stop } = createReplies(editor, options, verify);
+
+  function flush(): void {
+    stop();
+    save();
+  }
+
+  function open(id: string): void {
+    flush();
+    const saved = store.list();
+    const { model, mode, sampling } = view.get().conversation;
+    update({
+      conversation: saved.find((one) => one.id === id) ?? { ...blank(), model, mode, sampling },
+      saved,
+      problem: null,
+      isUnsaved: false,
+    });
+  }
+
+  return {
+    view,
+    open,
+    edit: change,
+    send,
+    stop,
+    verify,
+    flush,
+    clearProblem: () => update({ problem: null }),
+    undo() {
+      const { exchanges, draft } = view.get().conversation;
+      const last = exchanges.at(-1);
+      if (view.get().pending === null && last !== undefined)
+        change({ exchanges: exchanges.slice(0, -1), draft: joined(last.prompt, draft) });
+    },
+    remove(id) {
+      if ((id ?? view.get().conversation.id) === view.get().conversation.id) open('');
+      if (id === undefined) store.clear();
+      else store.remove(id);
+      update({ saved: store.list() });
+    },
+  };
+}
+
+/** The open conversation. A change of it is stored after a short delay, or by `save`. */
+interface Editor {
+  readonly view: Source<PlaygroundView>;
+  readonly update: (change: Partial<PlaygroundView>) => void;
+  readonly change: (fields: Partial<Conversation>) => void;
+  readonly save: () => void;
+}
+
+function createEditor(view: ReturnType<typeof createSource<PlaygroundView>>, { timing, store }: PlaygroundOptions): Editor {
   const update = (change: Partial<PlaygroundView>): void => view.set({ ...view.get(), ...change });
-  /** `latest` is ahead of the view by at most one frame. */
-  let running: { readonly abort: AbortController; latest: Exchange } | null = null;
   let cancelSave: (() => void) | null = null;
 
   function change(fields: Partial<Conversation>): void {
@@ -90,12 +144,24 @@ export function createPlayground({ http, timing, store, verifier, gridKey, newId
     if (cancelSave === null) return;
     cancelSave();
     cancelSave = null;
-    const { conversation } = view.get();
-    const draft = conversation.draft || (running?.latest.prompt ?? '');
+    const { conversation, pending } = view.get();
+    const draft = conversation.draft || (pending?.prompt ?? '');
     const isEmpty = conversation.exchanges.length === 0 && draft === '' && conversation.system === '';
     if (isEmpty) store.remove(conversation.id);
     update({ isUnsaved: !isEmpty && !store.save({ ...conversation, draft }), saved: store.list() });
   }
+
+  return { view, update, change, save };
+}
+
+/** Streams one reply at a time into the conversation. */
+function createReplies(
+  { view, update, change, save }: Editor,
+  { http, timing }: PlaygroundOptions,
+  verify: Playground['verify'],
+): Pick<Playground, 'send' | 'stop'> {
+  /** `latest` is ahead of the view by at most one frame. */
+  let running: { readonly abort: AbortController; latest: Exchange } | null = null;
 
   function finish(exchange: Exchange, problem: ProblemJson | null = null): void {
     running = null;
@@ -111,11 +177,6 @@ export function createPlayground({ http, timing, store, verifier, gridKey, newId
     if (running === null) return;
     running.abort.abort();
     finish(running.latest);
-  }
-
-  function flush(): void {
-    stop();
-    save();
   }
 
   async function send(): Promise<void> {
@@ -150,77 +211,46 @@ export function createPlayground({ http, timing, store, verifier, gridKey, newId
     if (reply.completion !== null) await verify(reply.completion);
   }
 
-  async function fetchReceipt(completion: string, delays = RECEIPT_DELAYS_MS): Promise<unknown> {
-    try {
-      return await http.completionReceipt(completion);
-    } catch (error) {
-      if (!(error instanceof GridProblem) || error.problem.code !== 'NOT_FOUND') throw error;
-      const [delay, ...later] = delays;
-      if (delay === undefined) return null;
-      await new Promise<void>((resolve) => timing.after(delay, resolve));
-      return fetchReceipt(completion, later);
-    }
-  }
+  return { send, stop };
+}
 
-  async function verify(completion: string): Promise<void> {
-    const find = (): Exchange | undefined => view.get().conversation.exchanges.find(({ reply }) => reply.completion === completion);
-    const { content, reasoning } = find()?.reply ?? emptyReply('');
-    update({ verifying: [...view.get().verifying, completion] });
-    try {
-      const receipt = await fetchReceipt(completion);
-      const none = {
-        state: 'none',
-        cause: 'the model’s engine reports no tokens, or the receipt is no longer retained',
-        device: null,
-      } as const;
-      const { device, ...verdict } =
-        receipt === null ? none : await verifier.verifyCompletion(receipt, { completion, content, reasoning, gridKey });
-      // Another conversation may be open by now.
-      const found = find();
-      if (found === undefined) return;
-      const verified = { ...found, reply: { ...found.reply, receipt: verdict, device: device ?? found.reply.device } };
-      change({ exchanges: view.get().conversation.exchanges.map((one) => (one === found ? verified : one)) });
-      save();
-    } catch (error) {
-      update({ problem: asProblem(error, { code: 'INTERNAL', message: 'The receipt could not be verified.', fix: 'Reload this page.' }) });
-    } finally {
-      update({ verifying: view.get().verifying.filter((one) => one !== completion) });
-    }
+async function verifyReply(completion: string, { view, update, change, save }: Editor, options: PlaygroundOptions): Promise<void> {
+  const { verifier, gridKey } = options;
+  const find = (): Exchange | undefined => view.get().conversation.exchanges.find(({ reply }) => reply.completion === completion);
+  const { content, reasoning } = find()?.reply ?? emptyReply('');
+  update({ verifying: [...view.get().verifying, completion] });
+  try {
+    const receipt = await fetchReceipt(completion, options);
+    const none = {
+      state: 'none',
+      cause: 'the model’s engine reports no tokens, or the receipt is no longer retained',
+      device: null,
+    } as const;
+    const { device, ...verdict } =
+      receipt === null ? none : await verifier.verifyCompletion(receipt, { completion, content, reasoning, gridKey });
+    // Another conversation may be open by now.
+    const found = find();
+    if (found === undefined) return;
+    const verified = { ...found, reply: { ...found.reply, receipt: verdict, device: device ?? found.reply.device } };
+    change({ exchanges: view.get().conversation.exchanges.map((one) => (one === found ? verified : one)) });
+    save();
+  } catch (error) {
+    update({ problem: asProblem(error, { code: 'INTERNAL', message: 'The receipt could not be verified.', fix: 'Reload this page.' }) });
+  } finally {
+    update({ verifying: view.get().verifying.filter((one) => one !== completion) });
   }
+}
 
-  function open(id: string): void {
-    flush();
-    const saved = store.list();
-    const { model, mode, sampling } = view.get().conversation;
-    update({
-      conversation: saved.find((one) => one.id === id) ?? { ...blank(), model, mode, sampling },
-      saved,
-      problem: null,
-      isUnsaved: false,
-    });
+async function fetchReceipt(completion: string, options: PlaygroundOptions, delays = RECEIPT_DELAYS_MS): Promise<unknown> {
+  try {
+    return await options.http.completionReceipt(completion);
+  } catch (error) {
+    if (!(error instanceof GridProblem) || error.problem.code !== 'NOT_FOUND') throw error;
+    const [delay, ...later] = delays;
+    if (delay === undefined) return null;
+    await new Promise<void>((resolve) => options.timing.after(delay, resolve));
+    return fetchReceipt(completion, options, later);
   }
-
-  return {
-    view,
-    open,
-    edit: change,
-    send,
-    stop,
-    verify,
-    flush,
-    clearProblem: () => update({ problem: null }),
-    undo() {
-      const { exchanges, draft } = view.get().conversation;
-      const last = exchanges.at(-1);
-      if (running === null && last !== undefined) change({ exchanges: exchanges.slice(0, -1), draft: joined(last.prompt, draft) });
-    },
-    remove(id) {
-      if ((id ?? view.get().conversation.id) === view.get().conversation.id) open('');
-      if (id === undefined) store.clear();
-      else store.remove(id);
-      update({ saved: store.list() });
-    },
-  };
 }
 
 function joined(prompt: string, draft: string): string {
