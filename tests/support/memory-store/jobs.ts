@@ -23,17 +23,15 @@ import { eraseAfterJob } from './erasures.ts';
 import type { Connection, Transaction } from './transaction.ts';
 import { countStop, historyOfDevice } from './usage-totals.ts';
 
-type Jobs = Pick<
+type JobChanges = Pick<
   Store,
-  | 'createJob'
+  'createJob' | 'activateJob' | 'moveJob' | 'resolveSpec' | 'unblockMerge' | 'seal' | 'noteWarning' | 'noteDecided'
+>;
+type JobReads = Pick<
+  Store,
   | 'findJob'
   | 'listJobs'
   | 'tallyJobs'
-  | 'activateJob'
-  | 'moveJob'
-  | 'unblockMerge'
-  | 'seal'
-  | 'noteWarning'
   | 'findManifest'
   | 'manifestLog'
   | 'logPosition'
@@ -42,30 +40,16 @@ type Jobs = Pick<
   | 'jobNames'
   | 'shardsOf'
   | 'shardStates'
-  | 'resolveSpec'
-  | 'noteDecided'
 >;
 
 export const FINAL: ReadonlySet<JobState> = new Set(['done', 'failed', 'cancelled']);
 
-export function jobMethods(connection: Connection, tables: Tables): Jobs {
+export function jobMethods(connection: Connection, tables: Tables): JobReads & JobChanges {
+  return { ...jobReads(connection, tables), ...jobChanges(connection, tables) };
+}
+
+function jobReads(connection: Connection, tables: Tables): JobReads {
   return {
-    createJob: (job, epoch) =>
-      connection.transaction('createJob', async (tx) => {
-        await holdEpochs(tx, tables, [[partitionOf(job.id), epoch]]);
-        await tx.statement();
-        await tx.lock('new job', [job.id], 'update');
-        const existing = tables.jobs.get(job.id);
-        if (existing) return { created: false, job: jobRow(existing) };
-        const needs = requiredJobsOf(job.spec);
-        if (needs.length > 0) {
-          await tx.statement();
-          await tx.lock('job', needs.toSorted(), 'key share');
-          requireJobs(needs, tables.jobs);
-        }
-        if (tables.deletedJobs.has(job.id) || tables.manifestLog.some((entry) => entry.job === job.id)) throw idOfDeleted(job.id);
-        return { created: true, job: jobRow(newJob(tx, tables, job)) };
-      }),
     findJob: (id) =>
       connection.read('findJob', () => {
         const job = tables.jobs.get(id);
@@ -96,6 +80,55 @@ export function jobMethods(connection: Connection, tables: Tables): Jobs {
             }),
           ),
       ),
+    manifestLog: (from, to) =>
+      connection.read('manifestLog', () => tables.manifestLog.slice(from, to).map(({ leaf }) => new Uint8Array(leaf))),
+    logPosition: (id) =>
+      connection.read('logPosition', () => {
+        const position = tables.manifestLog.findIndex(({ job }) => job === id);
+        return position < 0 ? null : position;
+      }),
+    findManifest: (job) => connection.read('findManifest', () => tables.manifests.get(job) ?? null),
+
+    votesOf: (id, range) =>
+      connection.read('votesOf', () =>
+        (tables.jobs.get(id)?.votes ?? []).filter((vote) => inRange(vote.index, range)).sort(byShardAndTime),
+      ),
+    jobNames: (ids, tenant) =>
+      connection.read('jobNames', () => {
+        const rows = ids.flatMap((id) => tables.jobs.get(id)?.row ?? []).filter((row) => row.tenant === (tenant ?? row.tenant));
+        return new Map(rows.map(({ id, spec }) => [id, spec.name]));
+      }),
+    attemptsOf: (id, range) =>
+      connection.read('attemptsOf', () =>
+        (tables.jobs.get(id)?.shards ?? [])
+          .filter((shard) => inRange(shard.index, range))
+          .flatMap((shard) => attemptsOfShard(tables, shard))
+          .map((attempt) => ({ ...attempt })),
+      ),
+    shardsOf: (id, range = null) =>
+      connection.read('shardsOf', () => (tables.jobs.get(id)?.shards ?? []).filter((s) => inRange(s.index, range)).map(shardRow)),
+    shardStates: (id) => connection.read('shardStates', () => statesOf(tables.jobs.get(id)?.shards ?? [])),
+  };
+}
+
+function jobChanges(connection: Connection, tables: Tables): JobChanges {
+  return {
+    createJob: (job, epoch) =>
+      connection.transaction('createJob', async (tx) => {
+        await holdEpochs(tx, tables, [[partitionOf(job.id), epoch]]);
+        await tx.statement();
+        await tx.lock('new job', [job.id], 'update');
+        const existing = tables.jobs.get(job.id);
+        if (existing) return { created: false, job: jobRow(existing) };
+        const needs = requiredJobsOf(job.spec);
+        if (needs.length > 0) {
+          await tx.statement();
+          await tx.lock('job', needs.toSorted(), 'key share');
+          requireJobs(needs, tables.jobs);
+        }
+        if (tables.deletedJobs.has(job.id) || tables.manifestLog.some((entry) => entry.job === job.id)) throw idOfDeleted(job.id);
+        return { created: true, job: jobRow(newJob(tx, tables, job)) };
+      }),
     activateJob: (id, epoch) => connection.transaction('activateJob', (tx) => activate(tx, tables, id, epoch)),
     moveJob: (id, epoch, from, to, reason, at) =>
       connection.transaction('moveJob', async (tx) => {
@@ -187,34 +220,6 @@ export function jobMethods(connection: Connection, tables: Tables): Jobs {
           if (shard.state === 'provisional') tx.set<ShardUnderChange>(shard, { decided: how === null ? undefined : { ...how } });
         }
       }),
-    manifestLog: (from, to) =>
-      connection.read('manifestLog', () => tables.manifestLog.slice(from, to).map(({ leaf }) => new Uint8Array(leaf))),
-    logPosition: (id) =>
-      connection.read('logPosition', () => {
-        const position = tables.manifestLog.findIndex(({ job }) => job === id);
-        return position < 0 ? null : position;
-      }),
-    findManifest: (job) => connection.read('findManifest', () => tables.manifests.get(job) ?? null),
-
-    votesOf: (id, range) =>
-      connection.read('votesOf', () =>
-        (tables.jobs.get(id)?.votes ?? []).filter((vote) => inRange(vote.index, range)).sort(byShardAndTime),
-      ),
-    jobNames: (ids, tenant) =>
-      connection.read('jobNames', () => {
-        const rows = ids.flatMap((id) => tables.jobs.get(id)?.row ?? []).filter((row) => row.tenant === (tenant ?? row.tenant));
-        return new Map(rows.map(({ id, spec }) => [id, spec.name]));
-      }),
-    attemptsOf: (id, range) =>
-      connection.read('attemptsOf', () =>
-        (tables.jobs.get(id)?.shards ?? [])
-          .filter((shard) => inRange(shard.index, range))
-          .flatMap((shard) => attemptsOfShard(tables, shard))
-          .map((attempt) => ({ ...attempt })),
-      ),
-    shardsOf: (id, range = null) =>
-      connection.read('shardsOf', () => (tables.jobs.get(id)?.shards ?? []).filter((s) => inRange(s.index, range)).map(shardRow)),
-    shardStates: (id) => connection.read('shardStates', () => statesOf(tables.jobs.get(id)?.shards ?? [])),
   };
 }
 
