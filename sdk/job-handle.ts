@@ -6,6 +6,7 @@ import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -109,7 +110,8 @@ function resultOf(client: GridClient, job: string, report: ShardReport): ShardRe
     }
     return buffer(outputBytes(report, outputOpener(client, job)));
   }
-  return { shard, input, ok: error === null, exitCode, error, bytes, text: async () => (await bytes()).toString() };
+  const failure = error !== null && report.reason !== null && { failure: shardFailureOf(report) };
+  return { shard, input, ok: error === null, exitCode, error, ...failure, bytes, text: async () => (await bytes()).toString() };
 }
 
 /** A valid receipt counts only for the job, the shard and the output that it names. */

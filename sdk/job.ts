@@ -3,6 +3,7 @@ import type { JobDescription } from '#contract/api/job-description.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 
 /** Aborting stops the call, which then throws the signal's reason. The job keeps running. */
@@ -29,6 +30,8 @@ export interface ShardResult {
   readonly exitCode: number | null;
   /** Why it has no output; null if `ok`. */
   readonly error: string | null;
+  /** The same as fields: the cause, and the signal, limit or item. Absent if no attempt has failed, or if `ok`. */
+  readonly failure?: ShardFailure;
   /**
    * Its standard output, checked against the accepted SHA-256.
    *

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import * as api from '#contract/api/open-jobs.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
@@ -140,6 +141,7 @@ function finishedShard(client: GridClient, id: string, result: api.FinishedShard
     ok: result.state === 'done',
     exitCode,
     error: result.state === 'failed' ? result.reason : null,
+    ...(result.state === 'failed' && { failure: shardFailureOf(result) }),
     stderr: Buffer.from(result.stderrBase64, 'base64').toString(),
     bytes,
     text: async () => (await bytes()).toString(),

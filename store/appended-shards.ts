@@ -1,3 +1,4 @@
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
@@ -22,6 +23,7 @@ export interface ShardOutcome {
   /** The output itself, if it was inline in the vote. */
   readonly bytes: Uint8Array | null;
   readonly reason: string | null;
+  readonly failure?: ShardFailure | undefined;
   readonly device: string;
   readonly deviceName: string | null;
   readonly exitCode: number | null;

@@ -1,3 +1,4 @@
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 
@@ -82,6 +83,7 @@ export type Change =
       readonly fence: Fence;
       readonly state: 'suspect' | 'expired' | 'failed' | 'released';
       readonly reason: string;
+      readonly failure?: ShardFailure | undefined;
       readonly at: number;
       /** The backoff before a failed shard is leased again. It starts at `firstMs` and doubles with each failure, up to `maxMs`. */
       readonly pause?: { readonly firstMs: number; readonly maxMs: number };

@@ -1,5 +1,6 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { KeySummary } from '#contract/api/access.ts';
+import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
@@ -17,6 +18,8 @@ export interface JobRow {
   readonly spec: JobSpec;
   readonly state: JobState;
   readonly reason: string | null;
+  /** For a failed job, unless a released coordinator stored it. */
+  readonly failure?: JobFailure;
   readonly submittedAt: number;
   readonly finishedAt: number | null;
   /** A message for the submitter, independent of the job's state. */
@@ -55,6 +58,8 @@ export interface AttemptRow {
   readonly leasedAt: number;
   readonly endedAt: number | null;
   readonly reason: string | null;
+  /** For a failed attempt, unless its agent or its coordinator was a released one. */
+  readonly failure?: ShardFailure | undefined;
   /** The device's class at the time of the lease. Set only if the job binds shards to a class. */
   readonly machineClass?: string;
 }

@@ -1,5 +1,6 @@
 import type { KeyLimits } from '#contract/api/usage.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { DeviceState, JobState } from '#contract/jobs/job-states.ts';
 
@@ -151,7 +152,15 @@ export interface Store
   /** Claims the job for this epoch and reads all that its actors need, in one transaction. */
   activateJob(id: string, epoch: number): Promise<ActiveJob | null>;
   /** Changes the job's state if it is one of `from`. Cancelling or failing also releases its open attempts and stops claims. */
-  moveJob(id: string, epoch: number, from: readonly JobState[], to: JobState, reason: string | null, at: number): Promise<boolean>;
+  moveJob(
+    id: string,
+    epoch: number,
+    from: readonly JobState[],
+    to: JobState,
+    reason: string | null,
+    at: number,
+    failure?: JobFailure,
+  ): Promise<boolean>;
   /**
    * Replaces the spec of a queued job with one whose dependencies are resolved. If the stored spec has `each`, the job's shards are replaced
    * too. Returns false if the job is not queued.
@@ -160,10 +169,10 @@ export interface Store
   /** Lets the merge shard be claimed (blocked → pending). */
   unblockMerge(id: string, epoch: number): Promise<boolean>;
   /**
-   * In one transaction, seals all provisional shards, ends live attempts, stores the manifest and marks the job done. With `failure`,
+   * In one transaction, seals all provisional shards, ends live attempts, stores the manifest and marks the job done. With `reason`,
    * shards may also be failed or blocked; the job then fails with that reason, and its accepted shards stay provisional.
    */
-  seal(manifest: ManifestRow, epoch: number, failure?: string): Promise<boolean>;
+  seal(manifest: ManifestRow, epoch: number, reason?: string, failure?: JobFailure): Promise<boolean>;
   /** Replaces the job's warning. */
   noteWarning(job: string, warning: string): Promise<void>;
   /** Records how these provisional shards were decided (null: by a plain quorum), before their job is sealed. */

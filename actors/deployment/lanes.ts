@@ -1,4 +1,4 @@
-import { parseWorkerReason } from '#contract/jobs/worker.ts';
+import { quoteNote } from '#contract/jobs/failure-words.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import { currentVersion, type VersionRow } from '#store/deployments.ts';
@@ -153,7 +153,10 @@ export class Lanes {
 
   #started(lane: Lane, result: Exclude<ShardResult, { type: 'ended' }>): void {
     const { changes } = this.#parts;
-    if (result.type === 'failed') return this.#notStarted(lane, parseWorkerReason(result.reason)?.cause ?? result.reason, true);
+    if (result.type === 'failed') {
+      const { reason, failure } = result;
+      return this.#notStarted(lane, failure === undefined ? reason : failure.message + quoteNote(failure), true);
+    }
     const { kinds } = result.report;
     if (kinds === undefined) return this.#notStarted(lane, 'its worker has reported no kinds of entities', true);
     if (this.#isLoading(lane)) changes.setVersions(withOutcome(changes.row.versions ?? [], { kinds }));
@@ -183,7 +186,7 @@ export class Lanes {
     }
     const reason = result.type === 'failed' ? result.reason : `the report of its worker is invalid: ${defect}`;
     lane.device = result.device;
-    lane.lost(parseWorkerReason(reason)?.at === 'start' ? null : reason);
+    lane.lost(result.type === 'failed' && result.failure?.worker === 'start' ? null : reason);
     this.#await(lane, lane.start());
   }
 

@@ -3,8 +3,8 @@ import { buffer } from 'node:stream/consumers';
 import type { Submitter } from '#actors/job/jobs.protocol.ts';
 import { type FinishedShard, MAX_INLINE_INPUT_BYTES, type NewShard } from '#contract/api/open-jobs.ts';
 import type { Batch, Report } from '#contract/deployments/turns.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { parseWorkerReason } from '#contract/jobs/worker.ts';
 import { INLINE_LIMIT, MIB } from '#contract/primitives.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -24,7 +24,13 @@ const REPORT_MIB = 16;
 export type ShardResult =
   | { readonly type: 'report'; readonly report: Report; readonly device: string | null; readonly seconds: number }
   /** The worker has ended, or its report is invalid. The job takes further shards. */
-  | { readonly type: 'failed'; readonly reason: string; readonly device: string | null; readonly seconds: number }
+  | {
+      readonly type: 'failed';
+      readonly reason: string;
+      readonly failure?: ShardFailure;
+      readonly device: string | null;
+      readonly seconds: number;
+    }
   /** The job gets no more shards. `isFinal`: another job of this version would fail too. */
   | { readonly type: 'ended'; readonly reason: string; readonly isFinal: boolean };
 
@@ -125,9 +131,9 @@ export class WorkerJob {
   async #read(result: FinishedShard): Promise<ShardResult> {
     const ran = { device: result.device, seconds: result.seconds ?? 0 };
     if (result.state === 'failed') {
-      const { reason } = result;
+      const { reason, failure } = result;
       // A failure outside the worker, such as that of a download, is not the fault of an entity or of the module.
-      return parseWorkerReason(reason) === null ? { type: 'ended', reason, isFinal: false } : { type: 'failed', reason, ...ran };
+      return failure?.worker === undefined ? { type: 'ended', reason, isFinal: false } : { type: 'failed', reason, failure, ...ran };
     }
     const { output, outputBase64 } = result;
     if (output.size > REPORT_MIB * MIB) return { type: 'failed', reason: `the report of its worker exceeds ${REPORT_MIB} MiB`, ...ran };

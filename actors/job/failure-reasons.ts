@@ -1,35 +1,55 @@
 import { inputLabel } from '#contract/api/shard-reports.ts';
-import type { JobRow } from '#store/rows.ts';
+import { headlineOf } from '#contract/jobs/failure-words.ts';
+import type { JobFailure } from '#contract/jobs/failure.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
+import type { AttemptRow, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import type { ShardFailure } from './job.protocol.ts';
+import type { FailedShard } from './job.protocol.ts';
 import type { ShardTable } from './job.state.ts';
 import type { ShardCommands } from './attempts/shard-commands.ts';
 
 type Inputs = Pick<ShardCommands, 'inputOf' | 'removeDamagedInput'>;
 
-async function inputNote(inputs: Inputs, index: number): Promise<string> {
-  const label = inputLabel(await inputs.inputOf(index));
-  return label === '' ? '' : ` (input: ${label})`;
+/** The reason of a failed job, for people and as fields. */
+export interface Explained {
+  readonly reason: string;
+  readonly failure: JobFailure;
 }
 
-/** The reason of a job that ends because of one shard. Removes a damaged input first, because the submitter may try again at once. */
-export async function shardFailure(inputs: Inputs, { index, reason, damagedObject }: ShardFailure): Promise<string> {
+async function explained(
+  inputs: Inputs,
+  shard: number,
+  lead: string,
+  attempt: Pick<AttemptRow, 'reason' | 'failure'>,
+  advice = '',
+): Promise<Explained> {
+  const label = inputLabel(await inputs.inputOf(shard));
+  const reason = `${lead}${attempt.reason}${advice}${label === '' ? '' : ` (input: ${label})`}`;
+  const failure = shardFailureOf(attempt);
+  return { reason, failure: { shard, message: failure.quote === undefined ? reason : lead + headlineOf(failure) } };
+}
+
+/** For a job that ends because of one shard. Removes a damaged input first, because the submitter may try again at once. */
+export async function shardFailure(inputs: Inputs, failed: FailedShard): Promise<Explained> {
+  const { index, attempts, reason, damagedObject } = failed;
   const wasDamaged = await inputs.removeDamagedInput(index, damagedObject);
   const advice = wasDamaged ? '; its copy in the store was damaged and has been removed: submit the job again to upload it' : '';
-  return `shard ${index}: ${reason}${advice}${await inputNote(inputs, index)}`;
+  if (attempts === undefined) return explained(inputs, index, `shard ${index}: `, { reason, failure: { cause: 'other', message: reason } });
+  const count = attempts === 1 ? 'its attempt failed' : `${attempts} attempts failed, the last one`;
+  return explained(inputs, index, `shard ${index}: ${count}: `, failed, advice);
 }
 
-/** The reason of a job that ran to its end past failed shards; undefined if none has failed. */
+/** For a job that ran to its end past failed shards; undefined if none has failed. */
 export async function failureSummary(
   store: Pick<Store, 'attemptsOf'>,
   job: JobRow,
   table: ShardTable,
   inputs: Inputs,
-): Promise<string | undefined> {
+): Promise<Explained | undefined> {
   const index = table.first('failed');
   if (index < 0) return undefined;
   const attempt = (await store.attemptsOf(job.id, index)).findLast(({ state }) => state === 'failed');
   const count = `${table.count('failed')} of ${table.states.length} shards failed`;
-  return `${count}; shard ${index}: ${attempt?.reason ?? 'the reason is unknown'}${await inputNote(inputs, index)}`;
+  return explained(inputs, index, `${count}; shard ${index}: `, attempt ?? { reason: 'the reason is unknown' });
 }

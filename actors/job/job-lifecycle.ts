@@ -6,7 +6,7 @@ import { shardFailure } from './failure-reasons.ts';
 import type { JobParts } from './job-parts.ts';
 import { createJobSealing } from './job-sealing.ts';
 import { createJobStart, needsPreparation } from './job-start.ts';
-import type { ShardFailure } from './job.protocol.ts';
+import type { FailedShard } from './job.protocol.ts';
 import { CONTROLS, type Control, isFinal } from './job.state.ts';
 
 const BUILDER_CHECK_MS = 5_000;
@@ -100,11 +100,11 @@ export class JobLifecycle {
     return answer;
   }
 
-  async abort(failure: ShardFailure): Promise<void> {
+  async abort(failure: FailedShard): Promise<void> {
     const { job, results, commands, args } = this.#parts;
     results.failed(failure.index);
     const [why] = await Promise.all([shardFailure(commands, failure), args.reports.flush()]);
-    if (await job.move(['running', 'paused'], 'failed', why)) this.#finish();
+    if (await job.move(['running', 'paused'], 'failed', why.reason, why.failure)) this.#finish();
   }
 
   #watchDeadline(): void {

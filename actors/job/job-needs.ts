@@ -1,6 +1,8 @@
 import { isRevoked } from '#actors/services/environments/build-result.ts';
+import type { JobFailure } from '#contract/jobs/failure.ts';
 import { awaitedSources } from '#contract/jobs/job-sources.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { jobFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
@@ -15,7 +17,9 @@ type NeedsStore = Pick<Store, 'findJob' | 'historyOf' | 'shardsOf' | 'votesOf' |
  * The state of a job's dependencies. The job starts when all are done, and fails with the reason if one has failed, was cancelled or is
  * deleted.
  */
-export type Needs = { readonly type: 'met' } | { readonly type: 'waiting' | 'broken'; readonly reason: string };
+export type Needs =
+  | { readonly type: 'met' }
+  | { readonly type: 'waiting' | 'broken'; readonly reason: string; readonly failure?: JobFailure };
 
 export async function checkNeeds(store: NeedsStore, { spec, tenant }: Pick<JobRow, 'spec' | 'tenant'>): Promise<Needs> {
   const waiting: JobRow[] = [];
@@ -23,8 +27,10 @@ export async function checkNeeds(store: NeedsStore, { spec, tenant }: Pick<JobRo
     const job = await store.findJob(id);
     if (job === null || job.tenant !== tenant) return { type: 'broken', reason: `it needs job ${id}, which is gone` };
     if (job.state === 'failed' || job.state === 'cancelled') {
-      const why = job.reason === null ? '' : `: ${job.reason}`;
-      return { type: 'broken', reason: `it needs job ${nameOf(job)}, which is ${job.state}${why}` };
+      const lead = `it needs job ${nameOf(job)}, which is ${job.state}`;
+      if (job.reason === null) return { type: 'broken', reason: lead };
+      const { message } = jobFailureOf(job.reason, job.failure);
+      return { type: 'broken', reason: `${lead}: ${job.reason}`, failure: { message: `${lead}: ${message}` } };
     }
     if (job.state !== 'done') waiting.push(job);
   }

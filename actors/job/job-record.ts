@@ -1,5 +1,6 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
+import type { JobFailure } from '#contract/jobs/failure.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { type JobState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { keepingClosed, takesShards } from '#contract/jobs/open-job.ts';
@@ -55,15 +56,16 @@ export class JobRecord {
   }
 
   /** Moves the job to `to` if it is in one of the states `from`. Returns whether it has moved. */
-  async move(from: readonly JobState[], to: JobState, reason: string | null = null): Promise<boolean> {
+  async move(from: readonly JobState[], to: JobState, reason: string | null = null, given?: JobFailure): Promise<boolean> {
     const { store, epoch, context } = this.#options;
     const at = context.clock.wall();
-    if (!(await store.moveJob(this.row.id, epoch, from, to, reason, at))) {
+    const failure = to === 'failed' ? (given ?? { message: reason ?? '' }) : undefined;
+    if (!(await store.moveJob(this.row.id, epoch, from, to, reason, at, failure))) {
       // An earlier try may have committed and lost its response: no other writer changes a job in this epoch.
       const stored = this.state === to ? null : await store.findJob(this.row.id);
       if (stored?.state !== to) return false;
     }
-    this.update({ state: to, reason, finishedAt: isFinal(to) ? at : null });
+    this.update({ state: to, reason, ...(failure && { failure }), finishedAt: isFinal(to) ? at : null });
     return true;
   }
 

@@ -71,7 +71,8 @@ export function createJobSealing(options: JobSealingOptions): () => void {
     reviews += 1;
     if (result.type === 'stands') return result;
     if (result.type === 'lost') {
-      await job.move(['running', 'paused', 'sealing'], 'failed', `shard ${result.index}: ${result.reason}`);
+      const message = `shard ${result.index}: ${result.reason}`;
+      await job.move(['running', 'paused', 'sealing'], 'failed', message, { shard: result.index, message });
       return null;
     }
     if (job.state === 'sealing' && (await job.move(['sealing'], 'running'))) options.onResumed();
@@ -99,14 +100,16 @@ export function createJobSealing(options: JobSealingOptions): () => void {
       return void (await job.move(['sealing'], 'failed', 'a map result was corrected after the merge had run: submit the job again'));
     // A client that sees the job end must find its logs.
     await options.reports.flush();
-    const failure = await failureSummary(store, job.row, job.shards, options.commands);
-    if (failure !== undefined && job.shards.settled === 0) return void (await job.move(['sealing'], 'failed', failure));
+    const failed = await failureSummary(store, job.row, job.shards, options.commands);
+    if (failed !== undefined && job.shards.settled === 0)
+      return void (await job.move(['sealing'], 'failed', failed.reason, failed.failure));
     const at = context.clock.wall();
     const manifest = makeManifest(job.row, evidence.sealed, epoch, { key: services.key, at });
-    if (!(await store.seal(manifest, epoch, failure))) throw new Error(`job ${id} could not be sealed: a shard is not provisional`);
+    if (!(await store.seal(manifest, epoch, failed?.reason, failed?.failure)))
+      throw new Error(`job ${id} could not be sealed: a shard is not provisional`);
     if (!evidence.sealed.plain) job.byTrusted = (await services.retrying(() => store.tallyJobs([id]))).get(id)?.byTrusted;
-    if (failure === undefined) job.shards.setAll('provisional', 'sealed');
-    job.update({ ...(failure === undefined ? { state: 'done' } : { state: 'failed', reason: failure }), finishedAt: at });
+    if (failed === undefined) job.shards.setAll('provisional', 'sealed');
+    job.update({ ...(failed === undefined ? { state: 'done' } : { state: 'failed', ...failed }), finishedAt: at });
     log.info({ job: id, shards: job.shards.states.length, votes: job.votes }, 'job sealed');
   }
 

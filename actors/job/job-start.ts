@@ -49,7 +49,7 @@ export function createJobStart({ context, services, job, epoch, onBuildCreated, 
 
   async function startIfReady(): Promise<void> {
     const needs = await checkNeeds(services.store, job.row);
-    if (needs.type === 'broken') return void (await job.move(['queued'], 'failed', needs.reason));
+    if (needs.type === 'broken') return void (await job.move(['queued'], 'failed', needs.reason, needs.failure));
     const resolver = { services, at: context.clock.wall(), random: () => context.random(), created: onBuildCreated };
     const environment = await resolveEnvironment(resolver, job.row);
     if (environment.type === 'broken') return void (await job.move(['queued'], 'failed', environment.reason));

@@ -2,6 +2,7 @@ import type { AttemptEvent, AttemptReport, CheckpointEvent, FailedFilesEvent, Pl
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { Appended, ResultsPage } from '#contract/api/open-jobs.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
@@ -9,9 +10,12 @@ import type { AppendedShard } from '#store/appended-shards.ts';
 
 import type { Delivered } from './open/cursor.ts';
 
-export interface ShardFailure {
+export interface FailedShard {
   readonly index: number;
+  /** Present if that many attempts have failed. The other fields then describe the last one. */
+  readonly attempts?: number;
   readonly reason: string;
+  readonly failure?: ShardFailure | undefined;
   /** An object that the last attempt found damaged. */
   readonly damagedObject?: string | undefined;
 }
@@ -54,9 +58,9 @@ export const JobProtocol = protocol('job', {
     readonly provisional: readonly { readonly index: number; readonly output: ObjectRef }[];
   }>(),
   /** From the ShardActor: too many attempts failed. In a job that continues on failure, the store already has the shard as failed. */
-  shardFailed: tell<ShardFailure>(),
+  shardFailed: tell<FailedShard>(),
   /** The job cannot succeed because of this shard, whether or not it continues on failure. */
-  abort: tell<ShardFailure>(),
+  abort: tell<FailedShard>(),
   warn: tell<string>(),
   /** The share of a running shard's work that its program reports as done. */
   progress: tell<{ index: number; fraction: number }>(),

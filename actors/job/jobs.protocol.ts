@@ -8,6 +8,7 @@ import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/envir
 import type { Append, Appended, ResultsPage, ResultsQuery } from '#contract/api/open-jobs.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
@@ -79,6 +80,8 @@ export interface AttemptEvent {
   readonly fence: Fence;
   readonly event: 'suspect' | 'expired' | 'failed' | 'released';
   readonly reason: string;
+  /** What a current agent has reported besides the reason. */
+  readonly failure?: ShardFailure | undefined;
   /** The object whose download did not have its hash, if the attempt failed for that. */
   readonly damagedObject?: string | undefined;
   /** How long the attempt ran, if its agent has reported that. */

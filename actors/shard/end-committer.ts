@@ -29,9 +29,21 @@ export function createEndCommitter(
   const pause = retry === undefined ? {} : { pause: { firstMs: retry.pauseSeconds * 1_000, maxMs: retry.maxPauseSeconds * 1_000 } };
   const limit = continuesOnFailure(job.spec) ? { failShardAt: job.spec.maxFailures } : {};
 
-  return ({ index, fence, state, reason, damagedObject, seconds }) => {
+  return ({ index, fence, state, reason, damagedObject, seconds, failure }) => {
     const at = context.clock.wall();
-    const change = { type: 'end', partition: job.partition, epoch, fence, state, reason, at, seconds, ...pause, ...limit } as const;
+    const change = {
+      type: 'end',
+      partition: job.partition,
+      epoch,
+      fence,
+      state,
+      reason,
+      at,
+      seconds,
+      failure,
+      ...pause,
+      ...limit,
+    } as const;
     // Failures may wait for a group commit. Lost or released work is committed at once, so that it is leased again soon.
     const lost = state !== 'failed';
     context.pipe(services.ledger.submitOwed([change], { soon: lost }), (result) => {
@@ -47,11 +59,7 @@ export function createEndCommitter(
       if (!isClosed && (!applied || shardState === null || !OPEN_SHARD_STATES.includes(shardState))) return;
       if (hasFailed) {
         if (isClosed) closeShard(index);
-        owner.shardFailed({
-          index,
-          reason: failures === 1 ? `its attempt failed: ${reason}` : `${failures} attempts failed, the last one: ${reason}`,
-          damagedObject,
-        });
+        owner.shardFailed({ index, attempts: failures, reason, failure, damagedObject });
       } else {
         owner.reopened({ index, lost });
       }

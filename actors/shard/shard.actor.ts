@@ -51,14 +51,14 @@ export const shardActor = defineActor({
       { index, fence }: { readonly index: number; readonly fence: Fence },
       state: EndState,
       reason: string,
-      { damagedObject, seconds }: Pick<AttemptEvent, 'damagedObject' | 'seconds'> = {},
+      { damagedObject, seconds, failure }: Pick<AttemptEvent, 'damagedObject' | 'seconds' | 'failure'> = {},
     ): void {
       const attempt = attempts.get(fence);
       if (attempt !== undefined && !moves(attempt, state)) return;
       if (state === 'expired') attempts.forget(fence);
       else if (state !== 'suspect') forget(fence);
       else if (attempt !== undefined) attempt.state = 'suspect';
-      commitEnd({ index, fence, state, reason, damagedObject, seconds });
+      commitEnd({ index, fence, state, reason, damagedObject, seconds, failure });
     }
 
     function registryOf(fence: Fence): CheckpointRegistry | undefined {
@@ -145,7 +145,7 @@ export const shardActor = defineActor({
           if (registry.refusals < MAX_REFUSALS) return;
           event.from.stopAttempt({ partition: job.partition, epoch, fence, reason: 'superseded', failed: true });
           const reason = `its agent sent ${registry.refusals} checkpoints that were refused, the last one because ${result.value}`;
-          end({ index, fence }, 'failed', reason);
+          end({ index, fence }, 'failed', reason, { failure: { cause: 'other', message: reason } });
         });
       },
       failedFiles(event) {

@@ -2,6 +2,7 @@ import { NoRoomError } from '#agent/bundle/disk-room.ts';
 import { AddressError, OutageError, TransferError } from '#agent/bundle/transfer.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
 import type { FailureCause, Fault } from '#contract/agent/attempt-report.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { EnvironmentError } from '#runtime/environments/manifest.ts';
 
 const MAX_REASON = 2_000;
@@ -13,15 +14,18 @@ export interface AttemptFailure {
   /** Undefined if the cause could be either. */
   readonly fault?: Fault | undefined;
   readonly cause?: FailureCause | undefined;
+  readonly facts?: Partial<ShardFailure> | undefined;
 }
 
 /** The driver ran and reported a failure. */
 export class DriverFailure extends Error {
   readonly fault: Fault;
+  readonly facts: Partial<ShardFailure> | undefined;
 
-  constructor({ reason, machineFailed }: Extract<DriverResult, { ok: false }>) {
+  constructor({ reason, machineFailed, facts }: Extract<DriverResult, { ok: false }>) {
     super(reason);
     this.fault = machineFailed === true ? 'machine' : 'program';
+    this.facts = facts;
   }
 }
 
@@ -42,5 +46,6 @@ export function failureOf(error: unknown): AttemptFailure {
   if (!(error instanceof Error)) return { reason: String(error).slice(0, MAX_REASON) };
   const fault = faultOf(error);
   const cause = error instanceof TransferError ? error.failure : error instanceof OutageError ? ({ code: 'transfer' } as const) : undefined;
-  return { reason: error.message.slice(0, MAX_REASON), ...(fault && { fault }), ...(cause && { cause }) };
+  const facts = error instanceof DriverFailure ? error.facts : undefined;
+  return { reason: error.message.slice(0, MAX_REASON), ...(fault && { fault }), ...(cause && { cause }), ...(facts && { facts }) };
 }

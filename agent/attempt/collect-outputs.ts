@@ -16,6 +16,8 @@ export interface Collection extends Search {
   readonly outputPath: string;
   /** Tells the user of matches that are left out. */
   readonly note?: ((text: string) => void) | undefined;
+  /** Called if the outputs exceed `maxBytes`. */
+  readonly tooLarge?: (() => void) | undefined;
   /** The program has failed, so outputs may be missing, and those beyond the limit are left out. */
   readonly isPartial?: boolean;
 }
@@ -67,6 +69,7 @@ async function describeOutputs(
   let [bytes, listingBytes] = [0, LISTING_BYTES];
   const checkSize = (size: number): void => {
     if (size <= maxBytes) return;
+    collection.tooLarge?.();
     throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
   };
   for (const { name, location, original, isOptional } of files) {

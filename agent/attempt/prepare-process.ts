@@ -81,7 +81,7 @@ export function preparedProcessOf(
 ): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
   const collect: PreparedProcess['collect'] =
-    patterns && ((workdir, note) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath, note }));
+    patterns && ((workdir, note, tooLarge) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath, note, tooLarge }));
   const collectFailed: PreparedProcess['collectFailed'] =
     patterns === undefined || failedPath === undefined
       ? undefined

@@ -111,6 +111,7 @@ export class BuildWorkspace {
     const decoder = new TextDecoder();
     const readable = (text: string): string => network?.withRealHosts(text) ?? text;
     let refused: string | undefined;
+    let hasEndedItself = false;
     const result = await run({
       modulePath: '',
       args: [],
@@ -118,6 +119,7 @@ export class BuildWorkspace {
       outputPath,
       limits: { ...request.limits, outputMiB: MAX_STDOUT_MIB },
       signal: request.signal,
+      explain: ({ cause }) => (hasEndedItself = cause === 'exit' || cause === 'signal'),
       ...(request.started && { started: request.started }),
       process: {
         argv,
@@ -146,7 +148,7 @@ export class BuildWorkspace {
       return { stdout, stderr: printed.stderr };
     }
     // A limit or the machine ended it.
-    if (result.programFailed !== true) throw new BuildFailure(`${tool} could not ${goal}: ${result.reason}`, result.machineFailed);
+    if (!hasEndedItself) throw new BuildFailure(`${tool} could not ${goal}: ${result.reason}`, result.machineFailed);
     const errors = errorsIn?.(Buffer.concat(printed.stdout).toString()) ?? '';
     if (errors !== '') request.log?.('stderr', Buffer.from(readable(`${errors}\n`)));
     throw new BuildFailure(explainFailure({ tool, goal, output: readable(`${printed.stderr}\n${errors}`), refused }));

@@ -1,5 +1,9 @@
 import { z } from 'zod';
 
+import type { ShardFailure } from '#contract/jobs/failure.ts';
+import type { Limits } from '#contract/jobs/job-spec.ts';
+
+import { exceeded } from './limit-reasons.ts';
 import { MAX_REASON, oneLine } from './one-line.ts';
 import type { Ended } from './run-confined.ts';
 
@@ -13,6 +17,8 @@ const Verdict = z.union([
     reason: z.string(),
     checkpointRefused: z.boolean().optional(),
     machineFailed: z.boolean().optional(),
+    /** A WASM module ended itself, with an exit code or by a trap. */
+    ending: z.enum(['exit', 'trap']).optional(),
     ...MEASURED,
   }),
 ]);
@@ -30,6 +36,12 @@ export function parseLine<T>(schema: z.ZodType<T>, line: string): T | null {
   } catch {
     return null;
   }
+}
+
+/** The facts that belong to `verdictOfExit`. */
+export function factsOfExit({ because, limit, signal }: Ended, limits: Limits): Partial<ShardFailure> {
+  if (limit !== undefined) return exceeded(limit, limits[limit]);
+  return because === undefined && signal !== null ? { cause: 'signal', signal } : {};
 }
 
 /** The verdict for a process that ended without sending one, whatever its exit code is. */

@@ -3,7 +3,7 @@ import { lstat, rm, writeFile } from 'node:fs/promises';
 import { MIB } from '#contract/primitives.ts';
 
 import type { PreparedAttempt, DriverResult } from './driver.ts';
-import { outputReason } from './limit-reasons.ts';
+import { exceeded, outputReason } from './limit-reasons.ts';
 import { oneLine } from './one-line.ts';
 
 /** A driver's result before the size of the output is checked. */
@@ -14,7 +14,7 @@ export type Outcome = Extract<DriverResult, { ok: false }> | Omit<Extract<Driver
  * fault of the machine, such as a full disk or a process that cannot be started.
  */
 export async function completeOutput(
-  { input, outputPath, limits, signal }: Pick<PreparedAttempt, 'input' | 'outputPath' | 'limits' | 'signal'>,
+  { input, outputPath, limits, signal, explain }: Pick<PreparedAttempt, 'input' | 'outputPath' | 'limits' | 'signal' | 'explain'>,
   run: () => Promise<Outcome>,
 ): Promise<DriverResult> {
   try {
@@ -29,6 +29,7 @@ export async function completeOutput(
     const size = result.bytes?.length ?? (await lstat(outputPath)).size;
     if (size <= limits.outputMiB * MIB) return { ...result, size };
     await rm(outputPath, { force: true });
+    explain?.(exceeded('outputMiB', limits.outputMiB));
     return { ...result, ok: false, reason: outputReason(limits) };
   } catch (error) {
     await rm(outputPath, { force: true }).catch(() => undefined);

@@ -6,6 +6,7 @@ import type { AccessOrder } from '#contract/agent/access-order.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
 import type { CheckpointSignal } from '#contract/jobs/process-fields.ts';
@@ -91,6 +92,8 @@ export interface PreparedAttempt {
   process?: PreparedProcess | undefined;
   /** Receives what the attempt writes to stdout and stderr, within 250 ms and before `run` resolves, also if the attempt fails. */
   log?: ((stream: LogStream, bytes: Uint8Array) => void) | undefined;
+  /** Receives what is known about a failure besides its reason, before `run` resolves. A later call adds to an earlier one. */
+  explain?: ((facts: Partial<ShardFailure>) => void) | undefined;
   /** Ends the attempt at once. */
   signal: AbortSignal;
   checkpoints?: DriverCheckpoints;
@@ -127,9 +130,9 @@ export interface PreparedProcess {
    * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
    * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
    * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the reason why the attempt failed.
-   * `note` adds a line to the attempt's stderr.
+   * `note` adds a line to the attempt's stderr, and `tooLarge` says that the reason is the output limit.
    */
-  readonly collect?: ((workdir: string, note: (text: string) => void) => Promise<string | null>) | undefined;
+  readonly collect?: ((workdir: string, note: (text: string) => void, tooLarge?: () => void) => Promise<string | null>) | undefined;
   /** Like `collect`, after a failure of the program or of `collect`. Its outcome does not change that of the attempt. */
   readonly collectFailed?: ((workdir: string, note: (text: string) => void) => Promise<void>) | undefined;
 }
@@ -214,6 +217,6 @@ type DriverOutcome =
       checkpointRefused?: boolean | undefined;
       /** A fault of the machine, not of the job or its checkpoint: the process could not start, the disk is full, or it was killed from outside. */
       machineFailed?: boolean | undefined;
-      /** A command ended by itself without success, so its own output explains why. */
-      programFailed?: boolean | undefined;
+      /** What the driver has passed to `explain`. A `JobRunner` adds it. */
+      facts?: Partial<ShardFailure> | undefined;
     };

@@ -1,3 +1,4 @@
+import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 import { Limits } from '#contract/jobs/job-spec.ts';
 
 /** The reasons for exceeded limits. Each names the limit, its value, and both ways to raise it. */
@@ -16,6 +17,10 @@ export function raiseAdvice(limit: keyof Limits, value: number): string {
   return Limits.shape[limit].safeParse(value + 1).success
     ? `raise it with ${flag} or limits.${limit}`
     : `${instead} (this limit is the maximum)`;
+}
+
+export function exceeded(name: LimitName, value: number): Pick<ShardFailure, 'cause' | 'limit'> {
+  return { cause: 'limit', limit: { name, value } };
 }
 
 export function memoryReason({ memoryMiB }: Limits): string {

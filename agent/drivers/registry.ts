@@ -1,4 +1,5 @@
 import { withBuilds } from '#agent/builds/build-driver.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
@@ -57,8 +58,10 @@ export async function selectDrivers(drivers: readonly Driver[], { allowed, log }
     features,
     async run({ kind, ...request }) {
       const driver = selected.get(kind);
-      if (driver !== undefined) return driver.run(request);
-      return { ok: false, reason: `this machine takes no jobs of the kind ${kind}`, machineFailed: true };
+      if (driver === undefined) return { ok: false, reason: `this machine takes no jobs of the kind ${kind}`, machineFailed: true };
+      let facts: Partial<ShardFailure> | undefined;
+      const result = await driver.run({ ...request, explain: (more) => (facts = { ...facts, ...more }) });
+      return result.ok || facts === undefined ? result : { ...result, facts };
     },
     async cool() {
       await Promise.all(Array.from(selected.values(), async (driver) => driver.cool?.()));

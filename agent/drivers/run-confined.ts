@@ -18,6 +18,8 @@ export const RUNTIME_ALLOWANCE_MIB = 1024;
 export interface Ended {
   /** Why the agent or the sandbox ended it; undefined if it ended by itself. */
   readonly because: string | undefined;
+  /** The limit that `because` names. */
+  readonly limit?: 'timeoutSeconds' | 'memoryMiB' | undefined;
   /** Null if a signal ended it. */
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
@@ -44,15 +46,15 @@ export function runConfined(
   began: (child: ChildProcess) => void = () => undefined,
 ): Promise<Ended> {
   const child = sandbox.spawn({ memoryMiB: limits.memoryMiB + RUNTIME_ALLOWANCE_MIB, ...program });
-  let because: string | undefined;
-  const end = (why: string): void => {
-    because ??= why;
+  let why: Pick<Ended, 'because' | 'limit'> | undefined;
+  const end = (because: string, limit?: Ended['limit']): void => {
+    why ??= { because, limit };
     // The whole group: if only the outer bubblewrap dies during its start, the inner one waits for it for ever.
     signalGroup(child, 'SIGKILL');
   };
   const stop = (): void => end('stopped');
   const yielding = child.pid === undefined ? undefined : lowerSessionPriority(host.scheduler, child.pid);
-  const running = pausing(host, child, limits.timeoutSeconds * 1000, () => end(timeReason(limits)));
+  const running = pausing(host, child, limits.timeoutSeconds * 1000, () => end(timeReason(limits), 'timeoutSeconds'));
   signal.addEventListener('abort', stop);
   if (signal.aborted) stop();
   const stderr = keepLast(child.stderr, STDERR_BYTES);
@@ -66,9 +68,16 @@ export function runConfined(
       yielding?.cancel();
       signal.removeEventListener('abort', stop);
       child.stdin?.destroy();
-      if (sandbox.exceededMemory(child)) because ??= memoryReason(limits);
+      if (sandbox.exceededMemory(child)) why ??= { because: memoryReason(limits), limit: 'memoryMiB' };
       const words = stderr();
-      resolve({ because, ...by, machineFailed: fromOutside || sandbox.refused(words), stderr: words, seconds: running.seconds() });
+      resolve({
+        because: undefined,
+        ...why,
+        ...by,
+        machineFailed: fromOutside || sandbox.refused(words),
+        stderr: words,
+        seconds: running.seconds(),
+      });
     };
     // A process that could not be started has no exit, only this error.
     child.on('error', (error) => {

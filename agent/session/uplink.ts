@@ -44,8 +44,9 @@ export class Uplink {
   /** Nothing repeats a lost part of a completion or of an attempt's log. Their senders bound these reports. */
   readonly report = (message: FromAgent, taken?: () => void): void => this.#backlog.sendUnbounded(message, taken);
 
-  failed({ fence, job, shard }: AttemptName, { reason, fault, cause = { code: 'other' } }: AttemptFailure): void {
+  failed({ fence, job, shard }: AttemptName, { reason, fault, facts, cause: given = { code: 'other' } }: AttemptFailure): void {
     const { reports, codes } = this.accepts;
+    const cause = { ...given, failure: { cause: given.code === 'stale-epoch' ? 'other' : given.code, message: reason, ...facts } } as const;
     this.send({ type: 'attemptFailed', fence, job, shard, reason, ...(reports && fault && { fault }), ...(codes && { cause }) });
   }
 

@@ -1,7 +1,10 @@
 import type { LogStream } from '#contract/agent/attempt-report.ts';
-import { causeOf, quoteOf, shardNamedIn } from '#contract/api/failure-text.ts';
+import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { headlineOf } from '#contract/jobs/failure-words.ts';
+import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { readLogs } from '#sdk/client/read-logs.ts';
 import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
@@ -14,30 +17,28 @@ import { onOneLine } from './print.ts';
 const MAX_NAMED_FAILURES = 20;
 const TAIL = { lines: 5, bytes: 4_096, lineLength: 300 };
 
-/** The reason of an exceeded limit names its value and its flag. The other groups are the unit and the maximum of that flag. */
-const EXCEEDED = /limit of (\d+) (?:MiB|s|processes)[^;]*? raise it with (--[a-z-]+)/;
-const RAISABLE: Readonly<Record<string, readonly [unit: string, max: number]>> = {
-  '--memory': ['M', 1024 * 1024],
-  '--time': ['s', 14 * 86_400],
-  '--processes': ['', 32_768],
-  '--scratch': ['M', 16 * 1024 * 1024],
-  '--max-output': ['M', 4096],
+/** The flag that raises each limit, with its unit and its maximum. */
+const RAISABLE: Readonly<Record<LimitName, readonly [flag: string, unit: string, max: number]>> = {
+  memoryMiB: ['--memory', 'M', 1024 * 1024],
+  timeoutSeconds: ['--time', 's', 14 * 86_400],
+  processes: ['--processes', '', 32_768],
+  scratchMiB: ['--scratch', 'M', 16 * 1024 * 1024],
+  outputMiB: ['--max-output', 'M', 4096],
 };
 
 /** The flags of `retry` that double each limit that these failures have exceeded. Without them the retry would fail in the same way. */
-export function raisedLimits(reasons: readonly string[]): string {
+function raisedLimits(failures: readonly ShardFailure[]): string {
   const raised = new Map<string, string>();
-  for (const reason of reasons) {
-    // What follows a semicolon is the program's own text.
-    const [, value, flag = ''] = EXCEEDED.exec(reason.split(';', 1)[0] ?? '') ?? [];
-    const [unit, max] = RAISABLE[flag] ?? [];
-    if (max !== undefined && Number(value) < max) raised.set(flag, ` ${flag} ${Math.min(2 * Number(value), max)}${unit}`);
+  for (const { name, value } of failures.flatMap(({ limit }) => limit ?? [])) {
+    // A later coordinator may know other limits.
+    const [flag = '', unit, max = 0] = RAISABLE[name] ?? [];
+    if (value < max) raised.set(flag, ` ${flag} ${Math.min(2 * value, max)}${unit}`);
   }
   return [...raised.values()].join('');
 }
 
-/** The last lines of each stream of the shard's last attempt, unless its reason quotes them already. */
-async function lastWords(client: GridClient, job: string, { shard, reason }: ShardReport): Promise<string[]> {
+/** The last lines of each stream of the shard's last attempt, except the one that was `quoted` already. */
+async function lastWords(client: GridClient, job: string, shard: number, quoted: LogStream | undefined): Promise<string[]> {
   let last = -1;
   const tails = new Map<LogStream, Buffer>();
   await readLogs(client, job, { shard }, ({ attempt, stream, base64 }) => {
@@ -50,7 +51,7 @@ async function lastWords(client: GridClient, job: string, { shard, reason }: Sha
       .toString()
       .split(/[\r\n]+/)
       .filter((line) => line.trim() !== '');
-    if (lines.length === 0 || bytes.includes(0) || reason?.includes(`its ${stream} ends: `) === true) return [];
+    if (lines.length === 0 || bytes.includes(0) || stream === quoted) return [];
     return [
       `  the ${stream} of shard ${shard} ends:`,
       ...lines.slice(-TAIL.lines).map((line) => `    ${onOneLine(line.slice(-TAIL.lineLength))}`),
@@ -62,8 +63,8 @@ async function firstFailures(client: GridClient, job: JobSummary): Promise<Shard
   const count = job.counts.failed;
   if (count === 0) {
     // A job that stops at its first failure leaves that shard open, and names it in its reason.
-    const shard = shardNamedIn(job.reasons[0]?.reason);
-    const page = shard === null ? [] : await client.shardReports(job.id, shard, 1);
+    const shard = failureOfJob(job)?.shard;
+    const page = shard === undefined ? [] : await client.shardReports(job.id, shard, 1);
     return page.filter(({ reason }) => reason !== null);
   }
   const failed: ShardReport[] = [];
@@ -98,14 +99,15 @@ export async function failureSummary(
   const [first] = failed;
   if (first === undefined) return { lines: [], hasFiles: false };
   const count = Math.max(job.counts.failed, 1);
+  const failure = shardFailureOf(first);
   const named = failed.slice(0, MAX_NAMED_FAILURES).map(({ shard, input, deviceName, reason }) => {
     const label = inputLabel(input);
     return onOneLine(
-      `  shard ${shard}${label === '' ? '' : ` (${label})`} on ${deviceName}: ${quotesLog && shard === first.shard ? causeOf(reason ?? '') : reason}`,
+      `  shard ${shard}${label === '' ? '' : ` (${label})`} on ${deviceName}: ${quotesLog && shard === first.shard ? headlineOf(failure) : reason}`,
     );
   });
-  const words = await lastWords(client, job.id, quotesLog ? { ...first, reason: null } : first);
-  const quote = quotesLog && words.length === 0 ? quoteOf(first.reason ?? '') : '';
+  const words = await lastWords(client, job.id, first.shard, quotesLog ? undefined : failure.quote?.stream);
+  const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
   const lines = [
     // The reason of the job already names a single one.
@@ -114,7 +116,7 @@ export async function failureSummary(
     quote === '' ? words : `  the output of shard ${first.shard} ends: ${onOneLine(quote)}`,
     `  logs:  ${CLI} logs ${job.id} --stdout --stderr --shard ${first.shard}`,
     local === undefined ? [] : `  here:  ${local}`,
-    isStep ? [] : `  retry: ${CLI} retry ${job.id} --failed${raisedLimits(failed.map(({ reason }) => reason ?? ''))}`,
+    isStep ? [] : `  retry: ${CLI} retry ${job.id} --failed${raisedLimits(failed.map(shardFailureOf))}`,
   ];
   return { lines: lines.flat(), hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined) };
 }

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { ShardFailure } from '../jobs/failure.ts';
 import { Bytes, Fence, INLINE_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 
 /** What an agent reports about an attempt besides its result: logs, progress and resource usage. None of it is signed. */
@@ -79,5 +80,7 @@ export const FAILURE_CODES = 'failure-codes';
 export const FailureCause = z.object({
   code: z.enum(['transfer', 'stale-epoch', 'damaged-object', 'other']).catch('other'),
   object: Sha256.optional(),
+  /** For the job's clients. Released agents send none, and released coordinators ignore it. */
+  failure: ShardFailure.optional(),
 });
 export type FailureCause = z.infer<typeof FailureCause>;

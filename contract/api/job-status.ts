@@ -1,4 +1,6 @@
+import type { JobFailure } from '../jobs/failure.ts';
 import type { JobState } from '../jobs/job-states.ts';
+import { jobFailureOf } from '../jobs/legacy/failure-texts.ts';
 import type { JobSummary } from './live.ts';
 
 /** The word for a job in lists. It is the job's `state`, except for a `running` job of which no shard runs. */
@@ -24,6 +26,11 @@ export function isGrowing({ open, finishedAt }: Pick<JobSummary, 'open' | 'finis
 /** Follows the number of a job's shards in a text. */
 export function soFar(job: Pick<JobSummary, 'open' | 'finishedAt'>): string {
   return isGrowing(job) ? ' so far' : '';
+}
+
+/** Undefined unless the job has failed. */
+export function failureOfJob({ state, reasons, failure }: JobSummary): JobFailure | undefined {
+  return state === 'failed' ? jobFailureOf(reasons[0]?.reason ?? '', failure) : undefined;
 }
 
 /** Why the job does not run, or why it failed; null if there is nothing to say. */

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { UpdateProgress } from '../agent/agent-update.ts';
 import { LimitSets } from '../agent/machine-limits.ts';
 import { Pause } from '../agent/vitals.ts';
+import { JobFailure, ShardFailure } from '../jobs/failure.ts';
 import { DeviceState, JobState, ShardState } from '../jobs/job-states.ts';
 import { MachineClass } from '../jobs/machine-class.ts';
 import { JobKind, SandboxGrade } from '../jobs/requirements.ts';
@@ -69,6 +70,8 @@ export const JobSummary = z.strictObject({
   warning: z.string().optional(),
   /** Why the job failed or waits as a whole. The `why` query explains single shards. */
   reasons: z.array(z.strictObject({ reason: z.string(), shards: z.number().int() })),
+  /** Present if the job has failed. */
+  failure: JobFailure.optional(),
 });
 export type JobSummary = z.infer<typeof JobSummary>;
 
@@ -119,6 +122,8 @@ export const AttemptDetail = z.strictObject({
   leasedAt: z.number(),
   endedAt: z.number().nullable(),
   reason: z.string().nullable(),
+  /** Present if the attempt has failed. */
+  failure: ShardFailure.optional(),
 });
 export type AttemptDetail = z.infer<typeof AttemptDetail>;
 

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { ShardFailure } from '../jobs/failure.ts';
 import { JobState } from '../jobs/job-states.ts';
 import { Bundle, MAX_BUNDLES } from '../jobs/process-fields.ts';
 import { JobWait } from '../jobs/why-pending.ts';
@@ -68,7 +69,7 @@ const Reported = {
 
 export const FinishedShard = z.discriminatedUnion('state', [
   z.strictObject({ state: z.literal('done'), output: ObjectRef, outputBase64: z.string().optional(), ...Reported }),
-  z.strictObject({ state: z.literal('failed'), reason: z.string(), ...Reported }),
+  z.strictObject({ state: z.literal('failed'), reason: z.string(), failure: ShardFailure.optional(), ...Reported }),
 ]);
 export type FinishedShard = z.infer<typeof FinishedShard>;
 

@@ -1,4 +1,5 @@
 import type { LogStream } from '../agent/attempt-report.ts';
+import type { ShardFailure } from '../jobs/failure.ts';
 import type { ShardState } from '../jobs/job-states.ts';
 import type { ObjectRef } from '../primitives.ts';
 
@@ -29,6 +30,8 @@ export interface ShardReport {
   readonly progress: number | null;
   /** Why the latest attempt failed, if the shard has no result. */
   readonly reason: string | null;
+  /** The same as fields. */
+  readonly failure?: ShardFailure | undefined;
   readonly output: ObjectRef | null;
   /** The output itself in base64, if it is small. */
   readonly outputBase64?: string;

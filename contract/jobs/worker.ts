@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-/** Persistent workers: the spec field, the messages of a worker process, and the reasons of its failures (docs/workers.md). */
+/** Persistent workers: the spec field, and the messages of a worker process (docs/workers.md). */
 
 /** The feature of an agent that runs persistent workers. */
 export const WORKERS = 'workers';
@@ -26,20 +26,6 @@ export const FromWorker = z.discriminatedUnion('type', [
   z.object({ type: z.literal('error'), message: z.string() }),
 ]);
 export type FromWorker = z.infer<typeof FromWorker>;
-
-/** Where a worker failed: during its start-up, at a marked item, or in a shard without a mark. */
-export type FailurePlace = 'start' | number | null;
-
-export function workerReason(at: FailurePlace, cause: string): string {
-  return `worker failed${at === 'start' ? ' to start' : at === null ? '' : ` at item ${at}`}: ${cause}`;
-}
-
-/** The reverse of `workerReason`. Null if the shard failed outside its worker. */
-export function parseWorkerReason(reason: string): { readonly at: FailurePlace; readonly cause: string } | null {
-  const [, start, item, cause] = /^worker failed(?:( to start)| at item (\d+))?: (.*)$/s.exec(reason) ?? [];
-  if (cause === undefined) return null;
-  return { at: start === undefined ? (item === undefined ? null : Number(item)) : 'start', cause };
-}
 
 /** The fields of a job, from a file or a spec, that `worker` restricts. */
 export interface WorkerFields extends Readonly<Partial<Record<keyof typeof EXCLUDED | 'run' | 'worker', unknown>>> {

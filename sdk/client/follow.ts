@@ -16,6 +16,7 @@ export interface FollowListener<T> {
 
 export interface FollowOptions {
   readonly longestPollMs?: number;
+  readonly maxOutageMs?: number;
   /** Ends the polling, which then throws the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -23,13 +24,13 @@ export interface FollowOptions {
 /**
  * Polls long-running work until it is over, and returns its last state. A restart of the coordinator does not end the polling.
  *
- * @throws what `poll` throws; a server error only after a minute without a successful poll
+ * @throws what `poll` throws; a server error only after `maxOutageMs`, by default a minute, without a successful poll
  */
 export async function follow<T>(
   poll: () => Promise<T>,
   isOver: (state: T) => boolean,
   listener: FollowListener<T> = {},
-  { longestPollMs = LONGEST_POLL_MS, signal }: FollowOptions = {},
+  { longestPollMs = LONGEST_POLL_MS, maxOutageMs = MAX_OUTAGE_MS, signal }: FollowOptions = {},
 ): Promise<T> {
   let lostAt: number | null = null;
   for (let pause = FIRST_POLL_MS; ; pause = Math.min(pause * 1.5, longestPollMs)) {
@@ -43,7 +44,7 @@ export async function follow<T>(
       signal?.throwIfAborted();
       if (!(error instanceof GridError) || error.status < 500) throw error;
       lostAt ??= Date.now();
-      if (Date.now() - lostAt > MAX_OUTAGE_MS) throw error;
+      if (Date.now() - lostAt > maxOutageMs) throw error;
       listener.onUnreachable?.();
     }
     await sleep(pause);

@@ -1,5 +1,7 @@
 import { MAX_INLINE_INPUT_BYTES } from '#contract/api/open-jobs.ts';
-import { parseWorkerReason } from '#contract/jobs/worker.ts';
+import { quoteNote } from '#contract/jobs/failure-words.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { MAX_SHARDS } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -15,7 +17,7 @@ import { type Output, WorkerOutput } from './worker-output.ts';
  *
  *   a call    queued ──▶ sent ──▶ settled
  *             sent ──its worker ends at another call──▶ queued
- *             sent ──its worker ends at this call──▶ suspect, and queued to run alone ──the same again──▶ rejected
+ *             sent ──its worker ends at this call, or at an unknown one──▶ queued to run alone ──no repeat is left──▶ rejected
  *   the pool  open ──close──▶ closing ──no call is left──▶ ended        any state ──force, or a failure of the job──▶ ended
  */
 
@@ -30,6 +32,14 @@ const BYTES_PER_CALL = 32;
  * sent again.
  */
 const FAILED_STARTS = { rounds: 3, shards: 4 };
+/**
+ * How often a call is sent again. `innocent`, as in the Python client: somebody has ended its worker, or no call is known to be the cause.
+ * `marked`: its worker failed at this call, but may have used its time or memory on other calls.
+ */
+const REPEATS = { innocent: 3, marked: 1 };
+/** A crash has another signal. */
+const KILLED: ReadonlySet<string | undefined> = new Set(['SIGKILL', 'SIGTERM', 'SIGHUP']);
+const MALFORMED = 'its machine sent a malformed result';
 
 export interface Call {
   readonly name: string;
@@ -38,7 +48,8 @@ export interface Call {
   reject(error: unknown): void;
   /** Nobody waits for it any more, so it is not sent. */
   isAbandoned?: boolean;
-  isSuspect?: boolean;
+  /** How often it was sent again after a failure that may have been its own. It then runs alone. */
+  repeats?: number;
 }
 
 export interface PoolOptions {
@@ -168,7 +179,7 @@ export class CallPool {
     let [end, bytes, limit] = [start, BYTES_PER_CALL, most];
     for (let call = queue[end]; call !== undefined; call = queue[end]) {
       bytes += call.argument.length + 2 * call.name.length + BYTES_PER_CALL;
-      limit = Math.min(limit, call.isSuspect === true ? 1 : this.#sizeOf(call.name).calls);
+      limit = Math.min(limit, call.repeats !== undefined ? 1 : this.#sizeOf(call.name).calls);
       if (end > start && (end - start >= limit || bytes > MAX_INLINE_INPUT_BYTES)) break;
       end += 1;
     }
@@ -187,7 +198,8 @@ export class CallPool {
     if (reply?.hasPrinted !== false) await this.#job.log.show();
     if (!this.#sent.delete(calls)) return;
     this.#planFlush();
-    if (reply === null) return this.#repeat(calls, 'reason' in outcome ? outcome.reason : 'its machine sent a malformed result');
+    if ('reason' in outcome) return this.#repeat(calls, outcome.reason, shardFailureOf(outcome));
+    if (reply === null) return this.#repeat(calls, MALFORMED, { cause: 'other', message: MALFORMED });
     this.#failedStart = null;
     for (const [n, [hasReturned, bytes, ms]] of reply.outcomes.entries()) {
       const call = calls[n] as Call;
@@ -201,16 +213,17 @@ export class CallPool {
     }
   }
 
-  /** The marked call gets a second try, because its worker may have been killed, or have used its time or memory on other calls. */
-  #repeat(calls: readonly Call[], reason: string): void {
-    const { at = null, cause = reason } = parseWorkerReason(reason) ?? {};
-    const blamed = at === 'start' ? [] : typeof at === 'number' && at < calls.length ? calls.slice(at, at + 1) : calls;
+  #repeat(calls: readonly Call[], reason: string, failure: ShardFailure): void {
+    const { worker, item, signal, message } = failure;
+    const marked = item === undefined ? undefined : calls[item];
+    const most = marked === undefined || KILLED.has(signal) ? REPEATS.innocent : REPEATS.marked;
     for (const call of calls) {
-      if (!blamed.includes(call)) this.#again.push(call);
-      else if (call.isSuspect === true) call.reject(this.#workerError(`the call failed twice: ${cause}`));
-      else this.#again.push(Object.assign(call, { isSuspect: true }));
+      const isBlamed = worker !== 'start' && (marked ?? call) === call;
+      const runs = (call.repeats ?? 0) + 1;
+      if (!isBlamed || runs <= most) this.#again.push(isBlamed ? Object.assign(call, { repeats: runs }) : call);
+      else call.reject(this.#workerError(`the call failed ${runs === 2 ? 'twice' : `${runs} times`}: ${message}${quoteNote(failure)}`));
     }
-    if (at === 'start') this.#failedStart ??= { reason, rounds: 0 };
+    if (worker === 'start') this.#failedStart ??= { reason, rounds: 0 };
   }
 
   #workerError(message: string, cause?: unknown): GridError {

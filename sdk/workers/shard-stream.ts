@@ -1,10 +1,11 @@
 import { buffer } from 'node:stream/consumers';
 
 import { type FinishedShard, MAX_INLINE_INPUT_BYTES, type NewShard, type ResultsPage } from '#contract/api/open-jobs.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
-import { retrying } from '../client/follow.ts';
+import { follow, retrying } from '../client/follow.ts';
 import { bytesOf, type GridClient } from '../client/grid-client.ts';
 import { outputBytes } from '../client/results/shard-output.ts';
 import { waitingText } from '../client/waiting-text.ts';
@@ -12,8 +13,10 @@ import { waitingText } from '../client/waiting-text.ts';
 /** Well within the limits of one request, with inline inputs of any size. */
 const SHARDS_PER_APPEND = 64;
 const KEEP_ALIVE_MS = 60_000;
+/** As in the Python client. */
+const MAX_OUTAGE_MS = 600_000;
 
-export type ShardOutcome = { readonly output: Uint8Array } | { readonly reason: string };
+export type ShardOutcome = { readonly output: Uint8Array } | { readonly reason: string; readonly failure?: ShardFailure | undefined };
 
 export interface StreamListener {
   waiting(text: string): void;
@@ -93,7 +96,7 @@ export class ShardStream {
       request().catch((error: unknown) => {
         throw error instanceof GridError && error.code === 'BUSY' ? new GridError('UNREACHABLE', error.message, { cause: error }) : error;
       });
-    return retrying(patiently, this.#ended.signal);
+    return follow(patiently, () => true, {}, { signal: this.#ended.signal, maxOutageMs: MAX_OUTAGE_MS });
   }
 
   async #append(): Promise<void> {

@@ -1,5 +1,6 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
+import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { AttemptState, JobState, ShardState } from '#contract/jobs/job-states.ts';
 import { ClassBy } from '#contract/jobs/machine-class.ts';
@@ -73,6 +74,7 @@ export const Job = defineEntity({
     priority: p.smallint(),
     state: p.enum(JobState.options),
     reason: p.text().nullable(),
+    failure: p.json<JobFailure>().nullable(),
     /** The hash of the program for which devices earn reputation; null if the job uses a fixed quorum. */
     app: p.text().nullable(),
     /** What defines a machine class, if the job binds its shards to one. */
@@ -170,6 +172,8 @@ export const ShardAttempt = defineEntity({
     leasedAt: p.bigint('number'),
     endedAt: p.bigint('number').nullable(),
     reason: p.text().nullable(),
+    /** Null unless it has failed, and if a released agent reported that. */
+    failure: p.json<ShardFailure>().nullable(),
     /** The device's class at the time of the lease. Set only if the job binds shards to a class. */
     machineClass: p.text().nullable(),
     /** The row of the vote's signature, and below it the vote's position among those that the signature covers. */

@@ -1,18 +1,20 @@
 import { sql, type RawBuilder } from 'kysely';
 
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
 
 import { poolsField } from '../pools.ts';
 import type { AttemptRow, Decided, DeviceRow, JobRow, ShardRow } from '../rows.ts';
+import { storableFailure } from '../rules/storable-text.ts';
 
 /**
  * Maps selected columns to the store's row types. `bigint` columns arrive as numbers, because runtime/database parses them (and rejects
  * values that a number cannot hold).
  */
 
-export const JOB_COLUMNS = sql`j.id, j.partition, j.tenant, j.submitted_by, j.submitted_key, j.spec, j.state, j.reason, j.submitted_at, j.finished_at, j.warning`;
+export const JOB_COLUMNS = sql`j.id, j.partition, j.tenant, j.submitted_by, j.submitted_key, j.spec, j.state, j.reason, j.failure, j.submitted_at, j.finished_at, j.warning`;
 
 export interface JobRecord {
   id: string;
@@ -23,10 +25,13 @@ export interface JobRecord {
   spec: JobSpec;
   state: JobState;
   reason: string | null;
+  failure: JobFailure | null;
   submitted_at: number;
   finished_at: number | null;
   warning: string | null;
 }
+
+export const failureJson = (failure: JobFailure | undefined) => sql`${failure ? JSON.stringify(storableFailure(failure)) : null}::jsonb`;
 
 export function jobRow(r: JobRecord): JobRow {
   return {
@@ -38,6 +43,7 @@ export function jobRow(r: JobRecord): JobRow {
     spec: r.spec,
     state: r.state,
     reason: r.reason,
+    ...(r.failure && { failure: r.failure }),
     submittedAt: r.submitted_at,
     finishedAt: r.finished_at,
     ...(r.warning === null ? {} : { warning: r.warning }),
@@ -83,7 +89,7 @@ export function shardRow(r: ShardRecord): ShardRow {
   };
 }
 
-export const ATTEMPT_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.device, a.state, a.leased_at, a.ended_at, a.reason, a.machine_class`;
+export const ATTEMPT_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.device, a.state, a.leased_at, a.ended_at, a.reason, a.failure, a.machine_class`;
 
 export interface AttemptRecord {
   epoch: number;
@@ -96,6 +102,7 @@ export interface AttemptRecord {
   leased_at: number;
   ended_at: number | null;
   reason: string | null;
+  failure: ShardFailure | null;
   machine_class: string | null;
 }
 
@@ -110,6 +117,7 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
     leasedAt: r.leased_at,
     endedAt: r.ended_at,
     reason: r.reason,
+    ...(r.failure && { failure: r.failure }),
     ...(r.machine_class === null ? {} : { machineClass: r.machine_class }),
   };
 }

@@ -1,3 +1,5 @@
+import { mapTexts } from '#contract/jobs/failure-words.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { AttemptState, ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
@@ -47,6 +49,8 @@ export interface AttemptUnderChange extends CountedAttempt {
   state: AttemptState;
   endedAt: number | null;
   reason: string | null;
+  /** Set by these changes. A stored one is not read, and stays. */
+  failure?: ShardFailure | undefined;
   /** What these changes did to it that counts as usage. A result takes precedence. */
   result?: Result;
   stop?: Stop;
@@ -220,6 +224,7 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
   const isInterruption = change.state !== 'failed' && change.reason !== NOT_NEEDED;
   if (attempt.state === 'leased' && change.reason !== RECLAIMED) attempt.stop = { at, seconds, isInterruption };
   if (attempt.state === 'suspect' && change.state === 'failed' && seconds !== undefined) attempt.result = { at, seconds, shards: 0 };
+  if (change.state === 'failed' && change.failure !== undefined) attempt.failure = mapTexts(change.failure, storableText);
   close(attempt, change.state, storableText(change.reason), change.state === 'suspect' ? null : change.at);
   workingSet.touch(shard, attempt);
   return outcome(true, shard);

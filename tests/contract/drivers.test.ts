@@ -136,6 +136,14 @@ for (const driver of drivers) {
       expect((await failureOf(request)).reason).toContain('limits.timeoutSeconds');
     });
 
+    it('explains an exceeded time limit in fields', async () => {
+      const facts: object[] = [];
+      await failureOf(
+        await requestFor(programs.endless, { limits: { ...limits, timeoutSeconds: 1 }, explain: (more) => facts.push(more) }),
+      );
+      expect(facts).toMatchObject([{ cause: 'limit', limit: { name: 'timeoutSeconds', value: 1 } }]);
+    });
+
     it('ends a running attempt that is aborted', async () => {
       const abort = new AbortController();
       const request = await requestFor(programs.endless, { signal: abort.signal, started: () => abort.abort() });

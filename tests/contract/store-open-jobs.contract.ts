@@ -117,6 +117,19 @@ export function storeOpenJobsContract(open: OpenStore): void {
       ]);
     });
 
+    it('keeps the fields of the failures of attempts and jobs, with any text', async () => {
+      const scene = await sceneOf(open, 1);
+      const { store } = scene;
+      const fields = (text: string) => ({ cause: 'exit', message: text, item: 2, quote: { stream: 'stderr', text } }) as const;
+      await scene.one({ ...scene.end(await scene.lease('a'), 'failed'), failure: fields('"\\\0\ud800'), failShardAt: 1 });
+      const failure = fields('"\\\uFFFD\uFFFD');
+      expect(await store.attemptsOf(JOB, 0)).toMatchObject([{ failure }]);
+      expect(await store.shardOutcomes(JOB, [0])).toMatchObject([{ failure }]);
+      await store.moveJob(JOB, scene.epoch(), ['queued', 'running'], 'failed', 'why', 1, { shard: 0, message: '\0' });
+      const listed = await store.listJobs({ tenant: null, limit: 1 }, 1);
+      for (const job of [await store.findJob(JOB), listed[0]]) expect(job?.failure).toEqual({ shard: 0, message: '\uFFFD' });
+    });
+
     it('ends a page of outcomes when their logs have reached the limit', async () => {
       const fitting = OUTCOME_PAGE_BYTES / MAX_INLINE_STDERR_BYTES;
       const scene = await sceneOf(open, fitting + 1);

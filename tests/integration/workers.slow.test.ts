@@ -48,6 +48,14 @@ it('a crash fails its shard once, with the mark, and the other shards run', asyn
   ]);
 });
 
+it('a failure has its fields, whatever words the worker has chosen', async () => {
+  const message = 'the program ended with SIGKILL; its stderr ends: no';
+  const job = await run([`mark(4); message('${JSON.stringify({ type: 'error', message })}', ''); next SHARD`]);
+  expect((await job.results()).map(({ failure }) => failure)).toEqual([{ cause: 'error', message, worker: 'shard', item: 4 }]);
+  const { failure } = await grid.client.job(job.id);
+  expect(failure).toEqual({ shard: 0, message: expect.stringContaining(`worker failed at item 4: ${message}`) as string });
+});
+
 it('a worker gets the file and the values of each shard', async () => {
   const { folder } = await userFolder(grid, { 'in/a.txt': 'one', 'in/b.txt': 'two', 'rows.csv': 'rate\n007\n' });
   const replying = (value: string): string[] => scriptedWorker().map((word) => word.replace('eval $body', value));

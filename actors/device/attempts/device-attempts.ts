@@ -256,8 +256,10 @@ export class DeviceAttempts {
   /** The agent ended an attempt without a result. `mayRelease` is described at `attemptEndOf`. */
   ended(message: EndMessage, mayRelease: boolean): void {
     const { outcome, ...end } = attemptEndOf(message, mayRelease);
+    const failure = message.type === 'attemptFailed' ? message.cause?.failure : undefined;
+    const event = { ...end, reason: message.reason, ...(failure && { failure }) };
     for (const { job, index, fence, seconds } of this.#release([message.fence], outcome))
-      this.#options.jobs().attempt({ job, index, fence, ...end, reason: message.reason, ...(seconds !== undefined && { seconds }) });
+      this.#options.jobs().attempt({ job, index, fence, ...event, ...(seconds !== undefined && { seconds }) });
   }
 
   /** A job has restarted: reports its attempts, and repeats the messages that it has not answered. */

@@ -1,5 +1,6 @@
 import type { ShardDetail } from '#contract/api/live.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { JobRow } from '#store/rows.ts';
 
@@ -39,7 +40,7 @@ export async function readShard({ store, objects }: EvidenceSource, job: JobRow,
       agrees: v.refusal === null && resultOf(v, groups) === shard.output?.sha256,
       at: v.at,
     })),
-    attempts: attempts.map(({ fence, device, state, leasedAt, endedAt, reason }) => ({
+    attempts: attempts.map(({ fence, device, state, leasedAt, endedAt, reason, failure }) => ({
       fence,
       device,
       deviceName: names.get(device) ?? device,
@@ -47,6 +48,7 @@ export async function readShard({ store, objects }: EvidenceSource, job: JobRow,
       leasedAt,
       endedAt,
       reason,
+      ...(state === 'failed' && { failure: shardFailureOf({ reason, failure }) }),
     })),
   };
 }

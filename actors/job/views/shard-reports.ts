@@ -1,6 +1,7 @@
 import type { Services } from '#actors/services.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -93,6 +94,7 @@ function reportOf({ id, spec }: JobRow, { index, state, output }: ShardRow, row:
     peakMemoryBytes,
     progress: output === null ? progress : 1,
     reason: output === null ? (failed?.reason ?? null) : null,
+    ...(output === null && failed && { failure: shardFailureOf(failed) }),
     output,
     ...(vote?.bytes && { outputBase64: Buffer.from(vote.bytes).toString('base64') }),
     ...(outputPatterns && { outputPatterns }),

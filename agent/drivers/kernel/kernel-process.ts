@@ -4,13 +4,11 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 
 import { z } from 'zod';
 
-import { parseLine, parseVerdict, type Verdict, verdictOfExit } from '#agent/drivers/child-verdict.ts';
+import { factsOfExit, parseLine, parseVerdict, type Verdict, verdictOfExit } from '#agent/drivers/child-verdict.ts';
 import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
-import { memoryReason, timeReason } from '#agent/drivers/limit-reasons.ts';
 import { type Ended, runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
 import { engineFolder } from '#agent/engines/engines.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
-import type { Limits } from '#contract/jobs/job-spec.ts';
 import type { KernelBackend } from '#contract/jobs/kernel-sources.ts';
 import { MIB } from '#contract/primitives.ts';
 import { koffiFolders } from '#runtime/os/koffi.ts';
@@ -46,7 +44,7 @@ const SOURCES = [
 export const WEBGPU = path.join(engineFolder('webgpu'), 'node_modules', 'webgpu');
 export const WEBGPU_URL = pathToFileURL(path.join(WEBGPU, 'index.js')).href;
 
-export interface KernelProcess extends Pick<PreparedAttempt, 'limits' | 'signal' | 'started'> {
+export interface KernelProcess extends Pick<PreparedAttempt, 'limits' | 'signal' | 'started' | 'explain'> {
   readonly backend: KernelBackend;
   readonly gpus: GpuAccess;
   /** Left out: the process lists the back end's devices. */
@@ -91,7 +89,9 @@ export async function runKernelProcess(place: Place, options: KernelProcess): Pr
     child.stdin?.write(`${JSON.stringify(request)}\n`);
     onSpawn?.(() => void child.stdin?.write('checkpoint\n'));
   });
-  return { ...(ended.because === undefined && verdict !== null ? verdict : verdictOfEnd(ended, limits)), seconds: ended.seconds };
+  if (ended.because === undefined && verdict !== null) return { ...verdict, seconds: ended.seconds };
+  options.explain?.(factsOfExit(ended, limits));
+  return { ...verdictOfEnd(ended), seconds: ended.seconds };
 }
 
 /** The driver has no folder in which to cache compiled kernels. Windows finds NVRTC's libraries through PATH. */
@@ -101,10 +101,9 @@ function withCudaSettings(gpus: GpuAccess): GpuAccess {
   return { ...gpus, environment: { ...gpus.environment, ...search, CUDA_CACHE_DISABLE: '1' } };
 }
 
-function verdictOfEnd(ended: Ended, limits: Limits): Verdict {
-  const { because } = ended;
-  if (because === timeReason(limits)) return failure('KERNEL_TIMEOUT', because);
-  if (because === memoryReason(limits)) return failure('KERNEL_MEMORY', because);
+function verdictOfEnd(ended: Ended): Verdict {
+  const { because, limit } = ended;
+  if (because !== undefined && limit !== undefined) return failure(limit === 'memoryMiB' ? 'KERNEL_MEMORY' : 'KERNEL_TIMEOUT', because);
   const verdict = verdictOfExit(ended);
   return verdict.ok || because !== undefined ? verdict : { ...verdict, ...failure('KERNEL_CRASH', verdict.reason) };
 }

@@ -59,6 +59,7 @@ async function run(place: KernelPlace, language: KernelLanguage, request: Kernel
       limits,
       signal,
       ...(started && { started }),
+      explain: request.explain,
       onEvent,
       onSpawn: request.checkpoints?.started,
     });

@@ -1,9 +1,13 @@
 import type { CommandExit } from '#agent/sandbox/process-tree.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
+import { headlineOf, mapTexts, quoteNote } from '#contract/jobs/failure-words.ts';
+import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 
-import { memoryReason, outputReason, raiseAdvice, timeReason } from '../limit-reasons.ts';
+import type { PreparedAttempt } from '../driver.ts';
+import { exceeded, memoryReason, outputReason, raiseAdvice, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { causeOf, commandProblem, type Surroundings } from './failure-hints.ts';
+import { maskText } from './mask-secrets.ts';
 import type { ProgramLimits } from './program-limits.ts';
 
 /** Why the driver ended a program, or rejects its result. Only `disk` and `diskLimit` are faults of the machine. */
@@ -24,8 +28,28 @@ const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
     'its files exceed the disk limit that the user or the pool of this machine has set: reserve the space with resources.diskMiB in a job file',
 };
 
-export function reasonFor(cause: Cause, limits: ProgramLimits): string {
-  return REASONS[cause](limits);
+/** The limit of the job that raises each of these, and the field of `ProgramLimits` with its value if that is another one. */
+const LIMITS: Partial<Record<Cause, readonly [LimitName, 'logMiB'?]>> = {
+  time: ['timeoutSeconds'],
+  memory: ['memoryMiB'],
+  output: ['outputMiB'],
+  log: ['outputMiB', 'logMiB'],
+  tasks: ['processes'],
+  scratch: ['scratchMiB'],
+  files: ['scratchMiB'],
+};
+
+export function failureFor(cause: Cause, limits: ProgramLimits): ShardFailure {
+  const [name, field] = LIMITS[cause] ?? [];
+  return { cause: 'other', message: REASONS[cause](limits), ...(name && exceeded(name, limits[field ?? name])) };
+}
+
+/** Passes a failure to `explain`, and returns its reason. Both are masked. */
+export function reportFailure({ process, explain }: PreparedAttempt, failure: ShardFailure | string): string {
+  const clean = (text: string): string => oneLine(maskText(text, process?.secrets ?? []));
+  if (typeof failure === 'string') return clean(failure);
+  explain?.(mapTexts(failure, clean));
+  return clean(headlineOf(failure) + quoteNote(failure));
 }
 
 const MAX_STDERR_LENGTH = 1000;
@@ -67,25 +91,27 @@ function lastLines(text: string): string {
   return oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
 }
 
-/** Continues `exitReason` for a program that wrote text to stdout and nothing to stderr. */
-export function stdoutNote(stdout: string, stderr: string): string {
-  const last = stdout.includes('\0') || lastLines(stderr) !== '' ? '' : lastLines(stdout);
-  return last === '' ? '' : `; its stdout ends: ${last}`;
-}
-
-/** For a program that ended by itself without success. */
-export function exitReason({ code, signal }: CommandExit, stderr: string, limits: ProgramLimits, surroundings: Surroundings = {}): string {
+/** For a program that ended by itself without success. Its stdout is quoted only if it is text, and stderr is empty. */
+export function exitFailure(
+  { code, signal }: CommandExit,
+  { stderr, stdout = '' }: { readonly stderr: string; readonly stdout?: string },
+  { processes }: ProgramLimits,
+  surroundings: Surroundings = {},
+): ShardFailure {
   const layout = surroundings.environment?.layout;
-  const cause = causeOf(code, stderr, surroundings);
   const last = lastLines(stderr);
-  const hint = cause === null ? hintFor(code, last, limits, layout === undefined ? INSTALL : IN_ENVIRONMENT[layout]) : ` (${cause})`;
-  const ending = `the program ended with ${signal ?? `exit code ${code}`}${hint}`;
-  return last === '' ? ending : `${ending}; its stderr ends: ${last}`;
-}
-
-/** The program's stderr can explain a failure, but never decides whether the machine is at fault. */
-function hintFor(code: number | null, stderr: string, { processes }: ProgramLimits, install: string): string {
-  if (code === NOT_FOUND && /not found|no such file/i.test(stderr)) return ` (a command was not found: ${install})`;
-  if (!/can(no|')t (fork|start new thread)|fork.*temporarily unavailable|BlockingIOError: \[Errno 11\]/i.test(stderr)) return '';
-  return ` (it may have reached its limit of ${processes} processes and threads: ${raiseAdvice('processes', processes)})`;
+  const text = last !== '' || stdout.includes('\0') ? last : lastLines(stdout);
+  const failure = (hint: string | null): ShardFailure => ({
+    ...(signal === null ? { cause: 'exit' } : { cause: 'signal', signal }),
+    message: `the program ended with ${signal ?? `exit code ${code}`}${hint === null ? '' : ` (${hint})`}`,
+    ...(text !== '' && { quote: { stream: last === '' ? 'stdout' : 'stderr', text } }),
+  });
+  // The program's stderr can explain a failure, but never decides whether the machine is at fault.
+  const known = causeOf(code, stderr, surroundings);
+  if (known !== null) return failure(known);
+  if (code === NOT_FOUND && /not found|no such file/i.test(last))
+    return failure(`a command was not found: ${layout === undefined ? INSTALL : IN_ENVIRONMENT[layout]}`);
+  if (!/can(no|')t (fork|start new thread)|fork.*temporarily unavailable|BlockingIOError: \[Errno 11\]/i.test(last)) return failure(null);
+  const hint = `it may have reached its limit of ${processes} processes and threads: ${raiseAdvice('processes', processes)}`;
+  return { ...failure(hint), limit: { name: 'processes', value: processes } };
 }

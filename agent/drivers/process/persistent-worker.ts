@@ -2,17 +2,17 @@ import { devNull } from 'node:os';
 
 import { createProxy, type Handler, type SandboxProxy } from '#agent/network/proxy.ts';
 import type { CommandEnd, WorkerChannel } from '#agent/sandbox/process-tree.ts';
-import { type FailurePlace, type FromWorker, workerReason } from '#contract/jobs/worker.ts';
+import { type FailurePlace, placeFields } from '#contract/jobs/failure-words.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
+import type { FromWorker } from '#contract/jobs/worker.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 
 import type { Outcome } from '../complete-output.ts';
 import type { DriverHost, KeptWorker, PreparedAttempt } from '../driver.ts';
-import { oneLine } from '../one-line.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
-import { exitReason, reasonFor, startReason } from './failure-reasons.ts';
-import { maskText } from './mask-secrets.ts';
+import { exitFailure, failureFor, reportFailure, startReason } from './failure-reasons.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import type { Lease, SandboxNeeds, SandboxPool } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
@@ -132,10 +132,16 @@ class PersistentWorker implements KeptWorker {
     const reply = await shard.reply.promise;
     const measured = { seconds: shard.seconds, peakMemoryBytes: this.#watch?.peakBytes() || undefined };
     if (reply?.type === 'result' && this.#ending?.cause !== 'disk') return { ok: true, ...measured, bytes: shard.result.bytes };
-    const { at, cause, ...failure } =
-      reply?.type === 'error' ? { at: shard.at, cause: reply.message } : this.#failure(shard, await this.#ended.promise);
-    const reason = request.signal.aborted ? 'stopped' : oneLine(maskText(workerReason(at, cause), request.process?.secrets ?? []));
-    return { ok: false, reason, ...measured, ...failure };
+    const { at, failure, ...rest }: Failed =
+      reply?.type === 'error'
+        ? { at: shard.at, failure: { cause: 'error', message: reply.message } }
+        : this.#failure(shard, await this.#ended.promise);
+    return {
+      ok: false,
+      reason: request.signal.aborted ? 'stopped' : reportFailure(request, { ...failure, ...placeFields(at) }),
+      ...measured,
+      ...rest,
+    };
   }
 
   /** Resolves when the shard has its reply and its log, and the worker is idle or has ended. */
@@ -244,20 +250,28 @@ class PersistentWorker implements KeptWorker {
     return undefined;
   }
 
-  #failure(shard: WorkerShard, end: CommandEnd): { at: FailurePlace; cause: string; machineFailed?: boolean; exitCode?: number } {
+  #failure(shard: WorkerShard, end: CommandEnd): Failed {
     const { limits } = this.#needs;
     const { process } = shard.request;
     const limit = end.exceeded ?? (end.kind === 'exit' && end.signal === 'SIGXFSZ' ? 'scratch' : null);
     const { cause, at } = this.#ending ?? { cause: limit, at: shard.at };
-    if (cause === 'start') {
-      return { at, cause: `it was not ready within ${process?.worker?.startSeconds} s: send \`ready\`, or raise worker.startSeconds` };
-    }
+    const other = (message: string): Failed => ({ at, failure: { cause: 'other', message } });
+    if (cause === 'start')
+      return other(`it was not ready within ${process?.worker?.startSeconds} s: send \`ready\`, or raise worker.startSeconds`);
     if (typeof cause === 'string')
-      return { at, cause: reasonFor(cause, limits), machineFailed: ['disk', 'diskLimit', 'stopped'].includes(cause) };
-    if (cause !== null) return { at, cause: `it broke the worker protocol: ${cause.protocol}` };
-    if (end.kind === 'lost') return { at, cause: `the sandbox ended unexpectedly: ${end.reason}`, machineFailed: true };
-    if (end.startError !== null) return { at, cause: startReason(end.startError, commandOf(shard.request).argv[0], process) };
-    if (isOomVictim(end, this.#lease.oomKills)) return { at, cause: OOM_REASON, machineFailed: true };
-    return { at, cause: exitReason(end, shard.output.tail('stderr'), limits, process), ...(end.code !== null && { exitCode: end.code }) };
+      return { at, failure: failureFor(cause, limits), machineFailed: ['disk', 'diskLimit', 'stopped'].includes(cause) };
+    if (cause !== null) return other(`it broke the worker protocol: ${cause.protocol}`);
+    if (end.kind === 'lost') return { ...other(`the sandbox ended unexpectedly: ${end.reason}`), machineFailed: true };
+    if (end.startError !== null) return other(startReason(end.startError, commandOf(shard.request).argv[0], process));
+    if (isOomVictim(end, this.#lease.oomKills)) return { ...other(OOM_REASON), machineFailed: true };
+    const failure = exitFailure(end, { stderr: shard.output.tail('stderr') }, limits, process);
+    return { at, failure, ...(end.code !== null && { exitCode: end.code }) };
   }
+}
+
+interface Failed {
+  readonly at: FailurePlace;
+  readonly failure: ShardFailure;
+  readonly machineFailed?: boolean;
+  readonly exitCode?: number;
 }

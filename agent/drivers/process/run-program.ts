@@ -3,16 +3,18 @@ import { devNull } from 'node:os';
 
 import { createProxy } from '#agent/network/proxy.ts';
 import type { CommandEnd } from '#agent/sandbox/process-tree.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Outcome } from '../complete-output.ts';
 import type { DriverHost, PreparedAttempt } from '../driver.ts';
+import { exceeded } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { createTimeLimit } from '../time-limit.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
-import { type Cause, exitReason, reasonFor, startReason, stdoutNote } from './failure-reasons.ts';
+import { type Cause, exitFailure, failureFor, reportFailure, startReason } from './failure-reasons.ts';
 import { maskText } from './mask-secrets.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import { createProgramOutput } from './program-output.ts';
@@ -55,27 +57,25 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
 }
 
 async function outcomeOf(ran: Ran, lease: Lease, { request, limits }: SandboxNeeds): Promise<Outcome> {
-  const { end, cause, seconds, sampledBytes, stderr, stdout, bytes } = ran;
+  const { end, cause, seconds, sampledBytes, bytes } = ran;
   const exit = end.kind === 'exit' ? end : undefined;
   // A cgroup kills at the limit, which is then the best figure.
   const killedAt = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
   const peakMemoryBytes = Math.max(sampledBytes, exit?.maxResidentBytes ?? 0, killedAt) || undefined;
   const measured = { seconds, exitCode: exit?.code ?? undefined, peakMemoryBytes };
-  const failed = (reason: string, machineFailed = false): Extract<Outcome, { ok: false }> => ({
+  const failed = (failure: ShardFailure | string, machineFailed = false): Outcome => ({
     ok: false,
-    reason: oneLine(maskText(reason, request.process?.secrets ?? [])),
+    reason: reportFailure(request, failure),
     machineFailed,
     ...measured,
   });
 
-  if (cause !== null) return failed(reasonFor(cause, limits), cause === 'disk' || cause === 'diskLimit');
+  if (cause !== null) return failed(failureFor(cause, limits), cause === 'disk' || cause === 'diskLimit');
   if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
   if (end.startError !== null)
     return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], request.process));
   if (!isSuccess(end, request)) {
-    return isOomVictim(end, lease.oomKills)
-      ? failed(OOM_REASON, true)
-      : { ...failed(exitReason(end, stderr, limits, request.process) + stdoutNote(stdout, stderr)), programFailed: true };
+    return isOomVictim(end, lease.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, request.process));
   }
   const problem = await collect(lease, request);
   return problem === null ? { ok: true, ...measured, ...(bytes && { bytes }) } : failed(problem);
@@ -175,11 +175,12 @@ async function collectFailed({ tree, shared }: Lease, request: PreparedAttempt):
 
 /** Returns why the result could not be made from the program's files, or null. */
 async function collect({ tree, shared }: Lease, request: PreparedAttempt): Promise<string | null> {
-  const { process, outputPath } = request;
+  const { process, outputPath, limits, explain } = request;
   if (process?.collect === undefined) return null;
   await rm(outputPath);
   try {
-    return await process.collect(await tree.results(mountedOnlyForSize(shared, process.layers)), noteOf(request));
+    const workdir = await tree.results(mountedOnlyForSize(shared, process.layers));
+    return await process.collect(workdir, noteOf(request), () => explain?.(exceeded('outputMiB', limits.outputMiB)));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

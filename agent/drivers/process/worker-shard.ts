@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { ProcessTree, WorkerChannel } from '#agent/sandbox/process-tree.ts';
-import type { FailurePlace } from '#contract/jobs/worker.ts';
+import type { FailurePlace } from '#contract/jobs/failure-words.ts';
 
 import type { DriverHost, PreparedAttempt } from '../driver.ts';
 import { OutputWriter } from '../output-writer.ts';

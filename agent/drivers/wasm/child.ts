@@ -63,7 +63,13 @@ function runAttempt(attempt: ReceivedAttempt): Verdict {
   try {
     const code = runModule(attempt, (exported) => (memory = exported));
     if (code === 0) return { ok: true, exitCode: 0, ...measured() };
-    return { ok: false, reason: `the module ended with exit code ${code}`, ...(code <= 255 && { exitCode: code }), ...measured() };
+    return {
+      ok: false,
+      reason: `the module ended with exit code ${code}`,
+      ending: 'exit',
+      ...(code <= 255 && { exitCode: code }),
+      ...measured(),
+    };
   } catch (error) {
     return { ...failure(error), ...measured() };
   }
@@ -72,6 +78,7 @@ function runAttempt(attempt: ReceivedAttempt): Verdict {
 function failure(error: unknown): Verdict {
   const reason = oneLine(explain(error));
   if (error instanceof CheckpointRefused) return { ok: false, reason, checkpointRefused: true };
+  if (error instanceof WebAssembly.RuntimeError) return { ok: false, reason, ending: 'trap' };
   return isSystemError(error) ? { ok: false, reason, machineFailed: true } : { ok: false, reason };
 }
 

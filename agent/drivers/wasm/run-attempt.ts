@@ -2,15 +2,18 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { parseLine, parseVerdict, type Verdict, verdictOfExit } from '../child-verdict.ts';
+import { quoteNote } from '#contract/jobs/failure-words.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
+
+import { factsOfExit, parseLine, parseVerdict, type Verdict, verdictOfExit } from '../child-verdict.ts';
 import type { Outcome } from '../complete-output.ts';
 import type { DriverHost, PreparedAttempt } from '../driver.ts';
-import { outputReason, timeReason } from '../limit-reasons.ts';
+import { exceeded, outputReason, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
 import { OutputWriter } from '../output-writer.ts';
 import { pausing } from '../pausing.ts';
 import { encodeFrame, FRAME } from './attempt-protocol.ts';
-import { failureReason, STDERR_TAIL_BYTES } from './failure-reason.ts';
+import { moduleFailure, STDERR_TAIL_BYTES } from './failure-reason.ts';
 import type { Runner } from './runner.ts';
 
 const CheckpointMade = z.strictObject({ checkpoint: z.number().int().min(1).max(1_000_000), steps: z.number().int().min(1) });
@@ -34,13 +37,17 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Prep
   let checkpointCount = 0;
   let stderrTail = Buffer.alloc(0);
 
-  function decide(next: Verdict | null): void {
-    if (verdict?.ok !== false) verdict = next ?? INVALID;
+  function decide(next: Verdict | null, facts?: Partial<ShardFailure>): void {
+    if (verdict?.ok !== false) {
+      verdict = next ?? INVALID;
+      if (facts !== undefined) request.explain?.(facts);
+    }
     decided.resolve();
   }
-  const fail = (reason: string): void => decide({ ok: false, reason });
+  const fail = (reason: string, limit?: 'timeoutSeconds' | 'outputMiB'): void =>
+    decide({ ok: false, reason }, limit && exceeded(limit, limits[limit]));
   const stop = (): void => fail('stopped');
-  const running = pausing(host, child, limits.timeoutSeconds * 1000, () => fail(timeReason(limits)));
+  const running = pausing(host, child, limits.timeoutSeconds * 1000, () => fail(timeReason(limits), 'timeoutSeconds'));
   const output = new OutputWriter(request, (error) =>
     decide({ ok: false, reason: oneLine(`the output cannot be written: ${error.message}`), machineFailed: true }),
   );
@@ -48,7 +55,7 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Prep
   function receiveStdout(bytes: Buffer): void {
     log?.('stdout', bytes);
     outputBytes += bytes.length;
-    if (outputBytes > limits.outputMiB * 1024 * 1024) fail(outputReason(limits));
+    if (outputBytes > limits.outputMiB * 1024 * 1024) fail(outputReason(limits), 'outputMiB');
     const drained = verdict === null ? output.write(bytes) : undefined;
     if (drained === undefined) return;
     child.stdout?.pause();
@@ -70,7 +77,10 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Prep
 
   function receiveVerdict(payload: Buffer): void {
     const sent = parseVerdict(payload.toString());
-    decide(sent?.ok === false ? { ...sent, reason: failureReason(sent, stderrTail, limits.memoryMiB) } : sent);
+    if (sent?.ok !== false) return decide(sent);
+    const { ending: _ending, ...rest } = sent;
+    const failure = moduleFailure(sent, stderrTail, limits.memoryMiB);
+    decide({ ...rest, reason: oneLine(failure.message + quoteNote(failure)) }, failure);
   }
 
   runner.listener = {
@@ -83,7 +93,7 @@ export async function runAttempt(host: DriverHost, runner: Runner, request: Prep
       else decide(INVALID);
     },
     invalid: () => decide(INVALID),
-    exited: (ended) => decide(verdict ?? verdictOfExit(ended)),
+    exited: (ended) => (verdict === null ? decide(verdictOfExit(ended), factsOfExit(ended, limits)) : undefined),
   };
   signal.addEventListener('abort', stop);
   if (signal.aborted) stop();

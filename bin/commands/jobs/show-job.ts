@@ -1,10 +1,10 @@
 import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { jobLines } from '#bin/terminal/job-summary.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
-import { causeOf } from '#contract/api/failure-text.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { commandText } from '#contract/jobs/command-text.ts';
+import { jobFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { GridError } from '#runtime/errors.ts';
 import { whyWaiting } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -45,7 +45,8 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
   const hasFlags = description?.kind !== 'build' && job.open === undefined;
   const hints = { quotesLog: true, isStep: !hasFlags };
   const { lines: failures } = description === null ? { lines: [] } : await failureSummary(client, job, hints);
-  const reasons = failures.length === 0 ? job.reasons : job.reasons.map((each) => ({ ...each, reason: causeOf(each.reason) }));
+  const reasons =
+    failures.length === 0 ? job.reasons : job.reasons.map((each) => ({ ...each, reason: jobFailureOf(each.reason, job.failure).message }));
   const [title = '', ...state] = jobLines({ ...job, reasons }, await whyWaiting(client, job), hasFlags);
   for (const line of [title, ...(description === null ? [] : descriptionLines(description, job)), ...state, ...failures]) print(line);
 }

@@ -143,6 +143,24 @@ def test_failed_starts_after_a_result_are_repeated_a_bounded_number_of_times(gri
         assert isinstance(future.exception(), corpgrid.StartError) == (results[-1] is not ONE)
 
 
+@pytest.mark.parametrize("is_released", [False, True])
+@pytest.mark.parametrize(("signal", "item", "runs"), [("SIGSEGV", 0, 1), ("SIGKILL", 0, 4), ("SIGSEGV", None, 4)])
+def test_a_call_is_repeated_unless_it_has_crashed_its_worker(
+    grid: Grid, executor: corpgrid.Executor, is_released: bool, signal: str, item: int | None, runs: int
+) -> None:
+    message = f"the program ended with {signal}"
+    marked = {} if item is None else {"item": item}
+    failure = {"cause": "signal", "message": message, "worker": "shard", "signal": signal, **marked}
+    released = {"reason": f"worker failed{' at item 0' if marked else ''}: {message}"}
+    future = executor.submit(abs, 1)
+    for _ in range(runs):
+        grid.end_next({"state": "failed", **(released if is_released else {"reason": "other words", "failure": failure})})
+    error = future.exception()
+    assert isinstance(error, corpgrid.WorkerError)
+    assert error.failure == failure
+    assert grid.appended.empty()
+
+
 def test_a_blocked_callback_does_not_stop_the_heartbeat(grid: Grid, executor: corpgrid.Executor) -> None:
     beats: queue.Queue[bool] = queue.Queue()
 

@@ -28,7 +28,7 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   const older = before === undefined ? sql`` : sql`and (j.submitted_at, j.id) < (${before.submittedAt}::bigint, ${before.id}::uuid)`;
   const onDevice = device === undefined ? sql`` : sql`and j.id in (${jobsOfDevice(device)})`;
   const { rows } = await sql<ListedRecord>`
-    select j.id, j.tenant, j.submitted_by, j.state, j.reason, j.submitted_at, j.finished_at, j.warning, j.outline, j.tally
+    select j.id, j.tenant, j.submitted_by, j.state, j.reason, j.failure, j.submitted_at, j.finished_at, j.warning, j.outline, j.tally
     from jobs j where j.deployment is null and ${ofKind} ${ofTenant} ${older} ${onDevice}
     order by j.submitted_at desc, j.id desc limit ${limit}
   `.execute(db);
@@ -66,6 +66,7 @@ function listedJob(record: ListedRecord, outline: JobOutline, tally: JobTally): 
     submittedBy: record.submitted_by,
     state: record.state,
     reason: record.reason,
+    ...(record.failure && { failure: record.failure }),
     submittedAt: record.submitted_at,
     finishedAt: record.finished_at,
     ...(record.warning === null ? {} : { warning: record.warning }),

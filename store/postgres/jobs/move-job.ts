@@ -1,5 +1,6 @@
 import { sql } from 'kysely';
 
+import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 
 import { partitionOf } from '../../rules/partition.ts';
@@ -9,7 +10,7 @@ import { unfoldWhere } from '../shards/chunks.ts';
 import { countRunning } from '../shards/count-attempts.ts';
 import { eraseAfterJob } from '../devices/erasures.ts';
 import { holdEpochs } from '../hold-epochs.ts';
-import { isJobId, stateList } from '../rows.ts';
+import { failureJson, isJobId, stateList } from '../rows.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
 export interface JobMove {
@@ -19,6 +20,7 @@ export interface JobMove {
   readonly to: JobState;
   readonly reason: string | null;
   readonly at: number;
+  readonly failure?: JobFailure | undefined;
 }
 
 /**
@@ -34,7 +36,7 @@ export async function moveJob(db: Database, move: JobMove): Promise<boolean> {
     await holdEpochs(tx, [[partitionOf(move.id), move.epoch]]);
     if (stops) await lockShards(tx, move.id);
     const { rows } = await sql<{ max_failures: number }>`
-      update jobs set state = ${move.to}, reason = ${reason}, finished_at = ${finishedAt}::bigint
+      update jobs set state = ${move.to}, reason = ${reason}, failure = ${failureJson(move.failure)}, finished_at = ${finishedAt}::bigint
       where id = ${move.id} and state = any(${[...move.from]}::text[])
       returning (spec ->> 'maxFailures')::int as max_failures
     `.execute(tx);

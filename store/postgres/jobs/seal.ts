@@ -1,5 +1,6 @@
 import { sql } from 'kysely';
 
+import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -13,7 +14,7 @@ import { unfoldWhere } from '../shards/chunks.ts';
 import { countRunning } from '../shards/count-attempts.ts';
 import { eraseAfterJob } from '../devices/erasures.ts';
 import { holdEpochs } from '../hold-epochs.ts';
-import { isJobId, stateList } from '../rows.ts';
+import { failureJson, isJobId, stateList } from '../rows.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
 /**
@@ -22,16 +23,16 @@ import { type Database, inTransaction, type Tx } from '../transaction.ts';
  *
  * Returns true again for the same manifest, so a commit of unknown outcome can be repeated.
  */
-export async function seal(db: Database, manifest: ManifestRow, epoch: number, failure?: string): Promise<boolean> {
+export async function seal(db: Database, manifest: ManifestRow, epoch: number, reason?: string, failure?: JobFailure): Promise<boolean> {
   const { job } = manifest;
   if (!isJobId(job)) return false;
   return inTransaction(db, async (tx) => {
     await holdEpochs(tx, [[partitionOf(job), epoch]]);
-    if (!(await lockAllFinished(tx, job, failure === undefined ? ['provisional'] : FINISHED_SHARD_STATES)))
+    if (!(await lockAllFinished(tx, job, reason === undefined ? ['provisional'] : FINISHED_SHARD_STATES)))
       return sameManifest(tx, manifest);
     const { rows } = await sql`
       update jobs set finished_at = ${manifest.sealedAt},
-        ${failure === undefined ? sql`state = 'done'` : sql`state = 'failed', reason = ${storableText(failure)}`}
+        ${reason === undefined ? sql`state = 'done'` : sql`state = 'failed', reason = ${storableText(reason)}, failure = ${failureJson(failure)}`}
       where id = ${job} and state not in ('done', 'failed', 'cancelled')
       returning id
     `.execute(tx);

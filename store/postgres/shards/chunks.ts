@@ -35,7 +35,8 @@ export function chunkedShards(where: RawBuilder<unknown>) {
 export function chunkedAttempts(where: RawBuilder<unknown>) {
   return sql`
     select c.epoch, c.seq + i * c.attempts + d.nth as seq, c.job_id, c.first_id + i as shard_id, c.first_index + i as shard_index, d.device,
-      d.state, c.leased_at, d.ended_at, null::text as reason, null::text as machine_class, d.signature_seq, d.places[i + 1] as place,
+      d.state, c.leased_at, d.ended_at, null::text as reason, null::jsonb as failure, null::text as machine_class,
+      d.signature_seq, d.places[i + 1] as place,
       encode(substring(d.sha256s from i * 32 + 1 for 32), 'hex') as sha256, d.sizes[i + 1] as size, d.bytes[i + 1] as bytes,
       c.queued
     from shard_chunks c join chunk_attempts d on d.chunk = c.first_id cross join lateral generate_series(0, c.shards - 1) i

@@ -11,20 +11,20 @@ type OutcomeRecord = Omit<ShardOutcome, 'output'> & { sha256: string | null; siz
 /** One statement, because a client waits for it. Every row is found by its key, however far apart the shards are. */
 export async function shardOutcomes(db: Database, job: string, indexes: readonly number[]): Promise<readonly ShardOutcome[]> {
   const { rows } = await sql<OutcomeRecord>`
-    select index, sha256, size, bytes, reason, device, "deviceName", "exitCode", seconds, stderr, "stderrSize" from (
+    select index, sha256, size, bytes, reason, failure, device, "deviceName", "exitCode", seconds, stderr, "stderrSize" from (
       select w.index, a.*, (select name from devices where id = a.device) as "deviceName", r.exit_code as "exitCode", r.seconds,
         coalesce(l.stderr, '') as stderr, coalesce(l.size, 0) as "stderrSize",
         coalesce(sum(octet_length(l.stderr)) over (order by w.index rows between unbounded preceding and 1 preceding), 0) as before
       from unnest(${numbers(indexes)}::int[]) w (index)
       cross join lateral (
         (
-          select a.seq, a.device, a.reason, s.output_sha256 as sha256, s.output_size as size, a.bytes
+          select a.seq, a.device, a.reason, a.failure, s.output_sha256 as sha256, s.output_size as size, a.bytes
           from job_shards s join shard_attempts a on a.shard_id = s.id
           where s.job_id = ${job} and s.shard_index = w.index
             and (s.state = 'failed' and a.state = 'failed' or a.state = 'voted' and s.state = 'provisional' and a.sha256 = s.output_sha256)
           order by a.seq desc limit 1
         ) union all (
-          select c.seq + c.i * c.attempts + d.nth, d.device, null, encode(substring(d.sha256s from c.i * 32 + 1 for 32), 'hex'),
+          select c.seq + c.i * c.attempts + d.nth, d.device, null, null, encode(substring(d.sha256s from c.i * 32 + 1 for 32), 'hex'),
             d.sizes[c.i + 1], d.bytes[c.i + 1]
           from (
             select *, w.index - first_index as i from shard_chunks where job_id = ${job} and first_index <= w.index
@@ -45,5 +45,9 @@ export async function shardOutcomes(db: Database, job: string, indexes: readonly
       ) l
     ) sized where before < ${sql.lit(OUTCOME_PAGE_BYTES)} order by index
   `.execute(db);
-  return rows.map(({ sha256, size, ...row }) => ({ ...row, output: sha256 === null ? null : { sha256, size } }));
+  return rows.map(({ sha256, size, failure, ...row }) => ({
+    ...row,
+    ...(failure && { failure }),
+    output: sha256 === null ? null : { sha256, size },
+  }));
 }

@@ -67,23 +67,24 @@ function writeShards(tx: Tx, shards: readonly ShardUnderChange[]): void {
 function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: ReadonlyMap<number, SignedVote>): void {
   if (attempts.length === 0) return;
   const rows = attempts.map((attempt) => ({ attempt, signed: signed.get(attempt.fence.seq) }));
-  const reasons = attempts.some(({ reason }) => reason !== null) ? attempts.map(({ reason }) => reason) : numbers(attempts.map(() => null));
+  const texts = (all: (string | null)[]) => (all.some((text) => text !== null) ? all : numbers(all.map(() => null)));
   tx.send(sql`
     update shard_attempts a
     set state = c.state, ended_at = c.ended_at, reason = c.reason, signature_seq = c.signature, place = c.place, sha256 = c.sha256,
-      size = c.size, bytes = c.bytes
+      size = c.size, bytes = c.bytes, failure = coalesce(c.failure::jsonb, a.failure)
     from unnest(
       ${numbers(attempts.map(({ fence }) => fence.epoch))}::bigint[],
       ${numbers(attempts.map(({ fence }) => fence.seq))}::bigint[],
       ${words(attempts.map(({ state }) => state))}::text[],
       ${numbers(attempts.map(({ endedAt }) => endedAt))}::bigint[],
-      ${reasons}::text[],
+      ${texts(attempts.map(({ reason }) => reason))}::text[],
+      ${texts(attempts.map(({ failure }) => (failure ? JSON.stringify(failure) : null)))}::text[],
       ${numbers(rows.map((row) => row.signed?.seq ?? null))}::bigint[],
       ${numbers(rows.map((row) => row.signed?.place?.index ?? null))}::smallint[],
       ${words(rows.map((row) => row.signed?.vote.output.sha256 ?? null))}::text[],
       ${numbers(rows.map((row) => row.signed?.vote.output.size ?? null))}::bigint[],
       ${byteas(rows.map((row) => row.signed?.vote.bytes ?? null))}::bytea[]
-    ) c (epoch, seq, state, ended_at, reason, signature, place, sha256, size, bytes)
+    ) c (epoch, seq, state, ended_at, reason, failure, signature, place, sha256, size, bytes)
     where a.epoch = c.epoch and a.seq = c.seq
   `);
 }

@@ -66,7 +66,7 @@ function outcomeOf(tables: Tables, job: MemoryJob, index: number): ShardOutcome 
     shard.state === 'failed' ? state === 'failed' : state === 'voted' && voteOf(device)?.output.sha256 === output?.sha256,
   );
   if (attempt === undefined) return undefined;
-  const { device, reason, fence } = attempt;
+  const { device, reason, failure, fence } = attempt;
   const { exitCode = null, seconds = null } = job.reports.get(fence.seq) ?? {};
   const chunks = job.logs.filter((log) => log.attempt === fence.seq && log.stream === 'stderr').sort((a, b) => a.offset - b.offset);
   const stderrSize = Math.max(0, ...chunks.map(({ offset, bytes }) => offset + bytes.length));
@@ -79,6 +79,7 @@ function outcomeOf(tables: Tables, job: MemoryJob, index: number): ShardOutcome 
     output,
     bytes,
     reason,
+    ...(failure && { failure }),
     device,
     deviceName: tables.devices.get(device)?.row.name ?? null,
     exitCode,

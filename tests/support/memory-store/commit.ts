@@ -115,10 +115,10 @@ async function writeWorkingSet(tx: Transaction, tables: Tables, workingSet: Memo
   if (touchedAttempts.size > 0) {
     await tx.statement();
     for (const attempt of touchedAttempts) {
-      const { fence, state, endedAt, reason } = attempt;
+      const { fence, state, endedAt, reason, failure } = attempt;
       await tx.lock('attempt', [fenceText(fence)], 'no key update');
       const row = tables.attempts.get(fenceText(fence));
-      if (row !== undefined) tx.set(row, { state, endedAt, reason });
+      if (row !== undefined) tx.set(row, { state, endedAt, reason, ...(failure && { failure }) });
       countEnded(tx, tables, attempt);
     }
   }

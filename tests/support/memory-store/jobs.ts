@@ -13,7 +13,7 @@ import { requireJobs, requiredJobsOf } from '#store/rules/needed-jobs.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import { idOfDeleted } from '#store/retention.ts';
 import { FINISHED_SHARD_STATES, OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES, type ShardUnderChange } from '#store/rules/shard-rules.ts';
-import { storableText } from '#store/rules/storable-text.ts';
+import { storableFailure, storableText } from '#store/rules/storable-text.ts';
 import type { ActiveJob, JobRow, NewJob, ShardRange, ShardRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 import { byShardAndTime, byTime } from '#store/rules/vote-order.ts';
@@ -130,7 +130,7 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         return { created: true, job: jobRow(newJob(tx, tables, job)) };
       }),
     activateJob: (id, epoch) => connection.transaction('activateJob', (tx) => activate(tx, tables, id, epoch)),
-    moveJob: (id, epoch, from, to, reason, at) =>
+    moveJob: (id, epoch, from, to, reason, at, failure) =>
       connection.transaction('moveJob', async (tx) => {
         await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
         const stops = to === 'cancelled' || to === 'failed';
@@ -141,7 +141,13 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         await tx.lock('job', [id], 'no key update');
         if (!from.includes(job.row.state)) return false;
         const why = reason === null ? null : storableText(reason);
-        const row = { ...job.row, state: to, reason: why, finishedAt: FINAL.has(to) ? at : null };
+        const row = {
+          ...job.row,
+          state: to,
+          reason: why,
+          ...(failure && { failure: storableFailure(failure) }),
+          finishedAt: FINAL.has(to) ? at : null,
+        };
         tx.set<MemoryJob>(job, { row });
         if (stops) await stopShards(tx, tables, { ...job, row }, { reason: why ?? `job ${to}`, at });
         if (FINAL.has(to)) eraseAfterJob(tx, tables, job, at);
@@ -173,12 +179,12 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         tx.set(merge, { state: 'pending' });
         return true;
       }),
-    seal: (manifest, epoch, failure) =>
+    seal: (manifest, epoch, reason, failure) =>
       connection.transaction('seal', async (tx) => {
         await holdEpochs(tx, tables, [[partitionOf(manifest.job), epoch]]);
         await lockShards(tx, tables, manifest.job);
         const job = tables.jobs.get(manifest.job);
-        const finished = failure === undefined ? ['provisional'] : FINISHED_SHARD_STATES;
+        const finished = reason === undefined ? ['provisional'] : FINISHED_SHARD_STATES;
         const ready = job !== undefined && job.row.state !== 'failed' && job.shards.every(({ state }) => finished.includes(state));
         if (!ready) {
           await tx.statement();
@@ -188,9 +194,12 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         await tx.statement();
         await tx.lock('job', [manifest.job], 'no key update');
         if (FINAL.has(job.row.state)) return false;
-        const end = failure === undefined ? ({ state: 'done' } as const) : ({ state: 'failed', reason: storableText(failure) } as const);
+        const end =
+          reason === undefined
+            ? ({ state: 'done' } as const)
+            : ({ state: 'failed', reason: storableText(reason), ...(failure && { failure: storableFailure(failure) }) } as const);
         tx.set<MemoryJob>(job, { row: { ...job.row, ...end, finishedAt: manifest.sealedAt } });
-        if (failure === undefined) for (const shard of job.shards) tx.set(shard, { state: 'sealed' });
+        if (reason === undefined) for (const shard of job.shards) tx.set(shard, { state: 'sealed' });
         endLiveAttempts(tx, tables, job, manifest.sealedAt);
         eraseAfterJob(tx, tables, job, manifest.sealedAt);
         tx.put(tables.manifests, manifest.job, { ...manifest });

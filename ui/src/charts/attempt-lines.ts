@@ -1,4 +1,6 @@
 import type { AttemptDetail, ShardDetail, VoteDetail } from '#contract/api/live.ts';
+import { headlineOf } from '#contract/jobs/failure-words.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 
 /** The outcome of an attempt: voted, running, lost through no fault of its own, or failed. */
 export type AttemptKind = 'good' | 'working' | 'lost' | 'bad';
@@ -10,7 +12,7 @@ export interface AttemptLine {
   readonly deviceName: string;
   readonly kind: AttemptKind;
   readonly label: string;
-  /** The full reason for its end. */
+  /** The reason for its end, without the program's own text. */
   readonly reason: string | null;
   readonly from: number;
   readonly to: number;
@@ -43,7 +45,7 @@ function outcomeOf(
   vote: VoteDetail | undefined,
   isAccepted: boolean,
 ): Pick<AttemptLine, 'kind' | 'label' | 'reason'> {
-  const { reason } = attempt;
+  const reason = attempt.state === 'failed' && attempt.reason !== null ? headlineOf(shardFailureOf(attempt)) : attempt.reason;
   const label = ATTEMPT_LABELS[attempt.state] ?? attempt.state;
   if (attempt.state === 'voted')
     return isAccepted && vote && !vote.agrees ? { kind: 'bad', label: 'hash disagrees', reason: null } : { kind: 'good', label, reason };

@@ -1184,6 +1184,7 @@ function runAttempt(attempt) {
 		return {
 			ok: false,
 			reason: `the module ended with exit code ${code}`,
+			ending: "exit",
 			...code <= 255 && { exitCode: code },
 			...measured()
 		};
@@ -1200,6 +1201,11 @@ function failure(error) {
 		ok: false,
 		reason,
 		checkpointRefused: true
+	};
+	if (error instanceof WebAssembly.RuntimeError) return {
+		ok: false,
+		reason,
+		ending: "trap"
 	};
 	return isSystemError(error) ? {
 		ok: false,

@@ -1,50 +1,64 @@
 """Sends the calls of an executor to an open job, and delivers their results.
 
-    waiting ──▶ in a batch of the job ──▶ finished
-       ▲  │            │
-       │  └▶ cancelled │  the worker did not start or stopped early, another call of the batch crashed, or the job was replaced
-       └───────────────┘
+    the dispatcher   OPEN ──close──▶ CLOSING ──no call is left──▶ STOPPED
+    its job          none ──a call waits──▶ SUBMITTING ──▶ OPEN ──an append meets a conflict──▶ REFUSING
+                     any ──it is aborted, lost, full or outdated──▶ none, so the executor stays usable
+    a call           waiting ──▶ in a batch of the job ──▶ held ──▶ finished
+                     waiting ──▶ cancelled;  held ──its worker failed, or the job was replaced──▶ waiting
+    the held calls   LIVE ──abort──▶ ABORTED ──other calls are held──▶ LIVE
 
 A call is in `_waiting`, in `OpenJob.batches`, or with the one thread that has removed it from there under the lock. That thread finishes
-it or puts it back, so no call is finished twice. One thread appends shards, and one receives results and runs the callbacks of futures.
-Both can block for long, so a third keeps the job alive.
-A job is opened for the first call, and again after any failure, so the executor stays usable.
+it or puts it back, so no call is finished twice. One thread appends shards. One receives results, holds their calls, and runs the
+callbacks of futures. Both can block for long, so a third keeps the job alive.
 """
 
 from __future__ import annotations
 
-import base64
 import contextlib
-import re
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Mapping
 from concurrent.futures import CancelledError, InvalidStateError
+from enum import Enum, auto
 from typing import Any
 
 from ._batches import Batcher, Call, shard_of
 from ._connection import Connection
 from ._console import Console, printable
 from ._decode import malformed
-from ._errors import ConflictError, GridError, ResultError, StartError, WorkerError
+from ._errors import ConflictError, GridError, ResultError, StartError
+from ._failures import MAX_REPEATS, Failure
 from ._futures import STEP_SECONDS
-from ._open_job import MAX_SHARDS, OpenJob
+from ._open_job import MAX_SHARDS, JobState, OpenJob
 from ._options import Options
 from ._outcomes import Record, ending_of, read_records
 from ._session import Session
 from ._worker.messages import Outcome
 
-_MAX_REPEATS = 3
 _MAX_BATCHES = 5000
 _BATCHES_PER_APPEND = 64
 _POLL_SECONDS = 1
 _HEARTBEAT_SECONDS = 60
 _COUNT_SECONDS = 10
-_FAILED_ITEM = re.compile(r"worker failed at item (\d{1,10}): ")
-_KILLED = re.compile(r"[^:]*: the program ended with SIG(KILL|TERM|HUP)")
-"""Somebody ended the worker. A crash has another signal, and an exceeded limit another reason."""
-_FAILED_START = "worker failed to start: "
+
+_Ending = list[Record] | Failure | ResultError
+"""How a shard has ended: with the results of its first calls, with a failure, or with a malformed output."""
+
+
+class _State(Enum):
+    OPEN = auto()
+    CLOSING = auto()
+    """It takes no more calls, and finishes those that it has."""
+    STOPPED = auto()
+
+
+class _Held(Enum):
+    """The state of the calls that the receiving thread has removed from their job, where `abort` cannot reach them."""
+
+    LIVE = auto()
+    ABORTED = auto()
+    """They are cancelled instead of put back."""
 
 
 def _finish(call: Call, value: Any, error: BaseException | None) -> None:
@@ -66,16 +80,16 @@ class Dispatcher:
         self._lock = threading.RLock()
         self._can_send = threading.Condition(self._lock)
         self._can_receive = threading.Condition(self._lock)
+        self._can_stop = threading.Condition(self._lock)
         self._threads: list[threading.Thread] = []
         self._waiting: deque[Call] = deque()
         self._job: OpenJob | None = None
         self._submitted = 0
         self._finished = 0
-        self._aborts = 0
-        """Counts `abort`, so that a thread that holds calls meanwhile does not put them back."""
+        self._state = _State.OPEN
+        self._held = _Held.LIVE
         self._is_outdated = False
-        self._is_closing = False
-        self._stopped = threading.Event()
+        """The program's modules have changed, so later calls need a new job."""
         self._log_read_at = self._counted_at = time.monotonic()
 
     @property
@@ -108,7 +122,8 @@ class Dispatcher:
     def close(self, wait: bool, cancel_waiting: bool = False) -> None:
         """Takes no more calls, and closes the job when all have finished."""
         with self._lock:
-            self._is_closing = True
+            if self._state is _State.OPEN:
+                self._state = _State.CLOSING
             cancelled = [call for call in self._waiting if not call.started] if cancel_waiting else []
             if cancelled:
                 self._waiting = deque(call for call in self._waiting if call.started)
@@ -135,7 +150,7 @@ class Dispatcher:
             job, sent = self._detach()
             calls = [*sent, *self._waiting]
             self._waiting.clear()
-            self._aborts += 1
+            self._held = _Held.ABORTED
         if job is not None:
             job.cancel()
         self._fail(calls, error)
@@ -146,12 +161,18 @@ class Dispatcher:
             self._is_outdated = True
 
     def _keep_alive(self) -> None:
-        while not self._stopped.wait(_HEARTBEAT_SECONDS):
-            if (job := self._job) is not None and job.exists:
+        while True:
+            with self._lock:
+                if self._can_stop.wait_for(self._is_stopped, _HEARTBEAT_SECONDS):
+                    return
+            if (job := self._job) is not None and job.state is not JobState.SUBMITTING:
                 job.keep_alive()
 
+    def _is_stopped(self) -> bool:
+        return self._state is _State.STOPPED
+
     def _check_open(self) -> None:
-        if self._is_closing:
+        if self._state is not _State.OPEN:
             raise RuntimeError("cannot schedule new futures after shutdown")
 
     def _detach(self) -> tuple[OpenJob | None, list[Call]]:
@@ -177,22 +198,26 @@ class Dispatcher:
                 self._session.packer.drop_copies()
             self._can_send.notify()
 
-    def _put_back(self, calls: list[Call], aborts: int) -> None:
+    def _put_back(self, calls: list[Call]) -> None:
         with self._lock:
-            if aborts == self._aborts:
+            if self._held is _Held.LIVE:
                 self._waiting.extendleft(reversed(calls))
                 self._can_send.notify()
                 return
         self._fail(calls, None)
 
-    def _repeat(self, calls: list[Call], aborts: int, error: GridError) -> None:
+    def _repeat(self, calls: list[Call], error: GridError) -> None:
         """Sends calls again after a failure that none of them is known to have caused."""
         for call in calls:
             call.repeats += 1
-        self._put_back([call for call in calls if call.repeats <= _MAX_REPEATS], aborts)
-        self._fail([call for call in calls if call.repeats > _MAX_REPEATS], error)
+        self._put_back([call for call in calls if call.repeats <= MAX_REPEATS])
+        self._fail([call for call in calls if call.repeats > MAX_REPEATS], error)
 
     # The sending thread
+
+    def _is_spent(self, job: OpenJob) -> bool:
+        """The job gets no more shards, and is closed when those that it has are finished."""
+        return self._is_outdated or job.shards == MAX_SHARDS
 
     def _has_room(self) -> bool:
         job, session = self._job, self._session
@@ -200,7 +225,7 @@ class Dispatcher:
             return False
         if job is None:
             return True
-        if job.refuses or job.starts.is_paused or ((self._is_outdated or job.shards == MAX_SHARDS) and job.batches):
+        if job.state is JobState.REFUSING or job.starts.is_paused or (self._is_spent(job) and job.batches):
             return False
         # A second batch for each worker hides the round trip. Long calls stay here instead, where they can be cancelled.
         depth = 1 if self._options.max_workers and not self._batcher.is_short(self._waiting[0]) else 2
@@ -210,8 +235,9 @@ class Dispatcher:
         while True:
             with self._lock:
                 while not self._has_room():
-                    if self._is_closing and self.unfinished == 0:
-                        self._stopped.set()
+                    if self._state is _State.CLOSING and self.unfinished == 0:
+                        self._state = _State.STOPPED
+                        self._can_stop.notify()
                         self._can_receive.notify()
                         return
                     # Nothing announces the end of a pause after a failed start.
@@ -225,9 +251,7 @@ class Dispatcher:
             job = self._open_job(session)
             with self._lock:
                 first, batches = job.shards, list[list[Call]]()
-                while job is self._job and self._has_room() and len(batches) < _BATCHES_PER_APPEND and job.shards < MAX_SHARDS:
-                    if self._is_outdated:
-                        break
+                while job is self._job and self._has_room() and len(batches) < _BATCHES_PER_APPEND and not self._is_spent(job):
                     batch, cancelled = self._batcher.take(self._waiting, 2 * session.workers)
                     self._finished += cancelled
                     if batch:
@@ -239,14 +263,14 @@ class Dispatcher:
                 job.append(first, [shard_of(batch) for batch in batches])
         except Exception as error:
             if isinstance(error, ConflictError) and job is not None:
-                job.refuses = True
+                job.state = JobState.REFUSING
             else:
                 self.abort(error.with_traceback(None), job)
 
     def _open_job(self, session: Session) -> OpenJob:
         with self._lock:
             job = self._job
-            if job is not None and (job.batches or not (self._is_outdated or job.shards == MAX_SHARDS)):
+            if job is not None and (job.batches or not self._is_spent(job)):
                 return job
             self._job = None
         if job is not None:
@@ -260,7 +284,6 @@ class Dispatcher:
                 raise
         self._job = job = OpenJob(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
         job.submit(session.spec)
-        job.exists = True
         if job is not self._job:
             job.cancel()  # An abort came before the job existed.
         return job
@@ -273,11 +296,11 @@ class Dispatcher:
             with self._lock:
                 # One more round after the last result shows what child processes have printed.
                 pause = _POLL_SECONDS if was_busy else _HEARTBEAT_SECONDS
-                was_busy = bool(self._can_receive.wait_for(lambda: self._stopped.is_set() or (self._job and self._job.batches), pause))
+                was_busy = bool(self._can_receive.wait_for(lambda: self._is_stopped() or (self._job and self._job.batches), pause))
                 job = self._job
-                if self._stopped.is_set():
+                if self._is_stopped():
                     break
-            if job is not None and job.exists:
+            if job is not None and job.state is not JobState.SUBMITTING:
                 try:
                     self._receive(job)
                 except Exception as error:
@@ -291,7 +314,7 @@ class Dispatcher:
         self._session.connection.close()
 
     def _receive(self, job: OpenJob) -> None:
-        stored, refuses = job.stored, job.refuses
+        stored, refuses = job.stored, job.state is JobState.REFUSING
         answer = job.results(_POLL_SECONDS if job.batches else 0)
         if "waiting" in answer and job.batches and not answer["results"]:
             self._explain_wait(answer["waiting"])
@@ -330,9 +353,9 @@ class Dispatcher:
         with self._lock:
             if job is not self._job:
                 return
-            aborts, (_, calls) = self._aborts, self._detach()
+            self._held, (_, calls) = _Held.LIVE, self._detach()
         job.cancel()
-        self._repeat(calls, aborts, error)
+        self._repeat(calls, error)
 
     def _read_log(self, job: OpenJob) -> None:
         for entry in job.new_log_entries():
@@ -353,58 +376,59 @@ class Dispatcher:
             if (batch := job.batches.get(result["shard"])) is None:
                 continue
             device = printable(result.get("deviceName") or result.get("device") or "a device")
-            printed, records, error = True, list[Record](), None
-            try:
-                if result["state"] == "done":
-                    printed, records = read_records(job.output(result), len(batch))
-            except ResultError as malformed:
-                error = malformed.with_traceback(None)
+            printed, ending = self._read(job, result, len(batch), device)
             if (printed or result.get("stderrBase64")) and not has_read_log:
                 self._read_log(job)
                 has_read_log = True
-            failed_start = self._failed_start(result, records, device)
-            with self._lock:
-                if job.batches.pop(result["shard"], None) is None:
-                    continue
-                aborts = self._aborts
-                if failed_start is not None:
-                    if not self._is_outdated:
-                        job.starts.failed(failed_start)
-                    self._put_back(batch, aborts)
-                    continue
-                if records or _FAILED_ITEM.match(result.get("reason") or ""):
-                    job.starts.succeeded()
-                for call, record in zip(batch, records, strict=False):
-                    self._batcher.measured(call.kind, record.seconds)
-                self._put_back(batch[len(records) :] if records else [], aborts)
-            if records:
-                self._deliver(batch[: len(records)], records, device, aborts)
-            elif error is not None:
-                self._fail(batch, error)
+            if not self._hold(job, result["shard"], ending, device):
+                continue
+            if isinstance(ending, list):
+                self._deliver(batch[: len(ending)], ending, device)
+            elif isinstance(ending, Failure):
+                self._crashed(batch, ending)
             else:
-                self._crashed(batch, result, device, aborts)
+                self._fail(batch, ending)
 
-    def _failed_start(self, result: Mapping[str, Any], records: list[Record], device: str) -> BaseException | None:
-        """Why the worker of a shard did not start. A worker that somebody has ended does not count."""
-        if records:
-            return self._ending(records[0], device)[1] if records[0].outcome == Outcome.INITIALIZER_RAISED else None
-        reason = printable(result.get("reason") or "")
-        if not reason.startswith(_FAILED_START) or _KILLED.match(reason):
-            return None
-        output = printable(base64.b64decode(result.get("stderrBase64") or "")[-2000:].decode(errors="replace")).strip()
-        message = f"A worker failed to start on {device}: {reason.removeprefix(_FAILED_START)}\n{output}"
-        return StartError("WORKER_START_FAILED", message.strip())
+    def _read(self, job: OpenJob, result: Mapping[str, Any], calls: int, device: str) -> tuple[bool, _Ending]:
+        """Whether the shard may have printed something, and how it has ended."""
+        try:
+            printed, records = read_records(job.output(result), calls) if result["state"] == "done" else (True, [])
+        except ResultError as error:
+            return True, error.with_traceback(None)
+        return printed, records or Failure(result, device)
 
-    def _deliver(self, calls: list[Call], records: list[Record], device: str, aborts: int) -> None:
+    def _hold(self, job: OpenJob, shard: int, ending: _Ending, device: str) -> bool:
+        """Removes the shard from its job, and puts back the calls that did not run. Returns whether any are left to finish."""
+        records = ending if isinstance(ending, list) else []
+        failed_start: BaseException | None = ending.start_error() if isinstance(ending, Failure) else None
+        if records and records[0].outcome == Outcome.INITIALIZER_RAISED:
+            failed_start = self._ending(records[0], device)[1]
+        with self._lock:
+            if (batch := job.batches.pop(shard, None)) is None:
+                return False
+            self._held = _Held.LIVE
+            if failed_start is not None:
+                if not self._is_outdated:
+                    job.starts.failed(failed_start)
+                self._put_back(batch)
+                return False
+            if records or (isinstance(ending, Failure) and ending.item is not None):
+                job.starts.succeeded()
+            for call, record in zip(batch, records, strict=False):
+                self._batcher.measured(call.kind, record.seconds)
+            self._put_back(batch[len(records) :] if records else [])
+            return True
+
+    def _deliver(self, calls: list[Call], records: list[Record], device: str) -> None:
         repeated: list[Call] = []
         for call, record in zip(calls, records, strict=True):
             value, error, may_repeat = self._ending(record, device)
-            if may_repeat and call.repeats < _MAX_REPEATS:
+            if may_repeat and call.repeats < MAX_REPEATS:
                 call.repeats += 1
                 repeated.append(call)
             else:
                 _finish(call, value, error)
-        self._put_back(repeated, aborts)
+        self._put_back(repeated)
         self._count_finished(len(calls) - len(repeated))
 
     def _ending(self, record: Record, device: str) -> tuple[Any, BaseException | None, bool]:
@@ -427,18 +451,10 @@ class Dispatcher:
             error.msg = f"{error.msg}. {note}"
         return False
 
-    def _crashed(self, batch: list[Call], result: Mapping[str, Any], device: str, aborts: int) -> None:
-        reason = printable(result.get("reason") or "")
-        was_killed = _KILLED.match(reason)
-        marked = _FAILED_ITEM.match(reason)
-        fix = 'The executor sets the limits, as in Executor(memory="8G", time_limit=3600).' if " limit" in reason else None
-        error = WorkerError("WORKER_FAILED", f"The call ended its worker on {device}: {reason[marked.end() if marked else 0 :]}", fix=fix)
-        if marked and int(marked[1]) < len(batch):
-            culprit = batch.pop(int(marked[1]))
-            self._put_back(batch, aborts)
-            if was_killed:
-                self._repeat([culprit], aborts, error)
-            else:
-                self._fail([culprit], error)
-        else:
-            self._repeat(batch, aborts, error)
+    def _crashed(self, batch: list[Call], failure: Failure) -> None:
+        if failure.item is None or failure.item >= len(batch):
+            self._repeat(batch, failure.call_error())
+            return
+        culprit = batch.pop(failure.item)
+        self._put_back(batch)
+        (self._repeat if failure.was_killed else self._fail)([culprit], failure.call_error())

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import pickle
+from collections.abc import Mapping
 from concurrent.futures import BrokenExecutor
 from typing import Any
 
 
 class GridError(Exception):
     """An expected failure. `code` is stable, `path` names the field or setting, and `fix` says what to do."""
+
+    failure: Mapping[str, Any] | None = None
+    """If a worker has failed: its `cause` and `message`, and the `signal` or `limit` if there is one."""
 
     def __init__(self, code: str, message: str, *, path: str | None = None, fix: str | None = None) -> None:
         super().__init__(code, message)

@@ -9,6 +9,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping
+from enum import Enum, auto
 from typing import Any, TypeVar
 from urllib.parse import quote
 
@@ -21,9 +22,17 @@ T = TypeVar("T")
 
 MAX_SHARDS = 1_000_000
 OUTAGE_SECONDS = 600
-"""How long calls wait for a coordinator that does not answer."""
+"""How long calls wait for a coordinator that does not answer, as in the TypeScript client."""
 _INLINE_BYTES = 64 * 2**10
 _START_PAUSES = (1, 2, 4, 8, 16)
+
+
+class JobState(Enum):
+    SUBMITTING = auto()
+    """The grid may not have the job yet."""
+    OPEN = auto()
+    REFUSING = auto()
+    """An append has met a conflict. The next response with results shows why."""
 
 
 class Starts:
@@ -61,10 +70,8 @@ class OpenJob:
         """The number of indexes that were given out."""
         self.stored = 0
         """The number of shards that the grid has confirmed."""
-        self.exists = False
+        self.state = JobState.SUBMITTING
         self.starts = Starts()
-        self.refuses = False
-        """An append has met a conflict. The next response with results shows why."""
         self._connection = connection
         self._on_outage = on_outage
         self._abandoned = threading.Event()
@@ -74,6 +81,7 @@ class OpenJob:
 
     def submit(self, spec: Mapping[str, Any]) -> None:
         self._request("POST", "/api/jobs", {"id": self.id, "spec": spec})
+        self.state = JobState.OPEN
 
     def append(self, first: int, shards: list[tuple[bytes, list[Reference]]]) -> None:
         body = {"first": first, "shards": [self._shard(data, files) for data, files in shards]}

@@ -383,3 +383,20 @@ scenario('logs and progress arrive while a shard runs, from its own device only,
     { deviceName: 'only', seconds: 10 },
   ]);
 });
+
+scenario('the fields of a failure come from its agent, or from the words of a released one', async (grid) => {
+  const failure = { cause: 'signal', signal: 'SIGSEGV', message: 'it crashed', quote: { stream: 'stdout', text: 'a\0b' } } as const;
+  const released = 'the program exceeded its time limit of 5 s: raise it with --time or limits.timeoutSeconds';
+  const answer: Answer = ({ fence, job, shard }, device) => {
+    const told = shard === 0 ? { reason: 'other words', cause: { code: 'other' as const, failure } } : { reason: released };
+    device.send({ type: 'attemptFailed', fence, job, shard, fault: 'program', ...told });
+    return null;
+  };
+  await grid.addDevice('only', answer, CURRENT);
+  const job = await grid.run({ run: 'work', shards: { count: 2 } });
+  expect(job.failure).toEqual({ shard: 0, message: '2 of 2 shards failed; shard 0: it crashed' });
+  expect((await grid.jobService.shardReports(JOB, { from: 0, to: 2 }, null)).map((report) => report.failure)).toEqual([
+    { ...failure, quote: { stream: 'stdout', text: 'a\uFFFDb' } },
+    { cause: 'limit', message: released, limit: { name: 'timeoutSeconds', value: 5 } },
+  ]);
+});

@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import type { Append, ResultsQuery, ShardsWait } from '#contract/api/open-jobs.ts';
-import { workerReason } from '#contract/jobs/worker.ts';
+import { workerReason } from '#contract/jobs/failure-words.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import type { Job } from '#sdk/job.ts';
@@ -108,6 +108,18 @@ describe('failed starts of workers', () => {
       expect(await settled).toEqual(returned(1));
     }
   });
+});
+
+it.each([
+  [{ cause: 'signal', signal: 'SIGSEGV', item: 0 }, 2, 'twice'],
+  [{ cause: 'signal', signal: 'SIGKILL', item: 0 }, 4, '4 times'],
+  [{ cause: 'exit' }, 4, '4 times'],
+])('a call whose shard fails with %o runs %i times', async (fields, runs, count) => {
+  const { job, calls } = await scene();
+  const settled = calls(1);
+  const failed = { state: 'failed', reason: 'other words', failure: { ...fields, worker: 'shard', message: 'it ended' } };
+  for (let shard = 0; shard < runs; shard++) await job.end(shard, shard + 1, failed);
+  expect(await settled).toMatchObject([{ reason: { code: 'WORKER_FAILED', message: `the call failed ${count}: it ended` } }]);
 });
 
 describe('the job is kept alive', () => {

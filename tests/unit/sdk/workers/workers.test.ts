@@ -4,8 +4,9 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import { describe, expect, expectTypeOf, it } from 'vitest';
 
+import { workerReason } from '#contract/jobs/failure-words.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { parseWorkerReason, workerReason } from '#contract/jobs/worker.ts';
+import { parseWorkerReason } from '#contract/jobs/legacy/failure-texts.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
 import type { Workers, WorkersOptions } from '#sdk/index.ts';
 import { BatchSize } from '#sdk/workers/batch-size.ts';

@@ -1,5 +1,4 @@
 <script lang="ts">
-  import { causeOf } from '#contract/api/failure-text.ts';
   import type { ShardDetail } from '#contract/api/live.ts';
 
   import { useNow } from '../../app/context.ts';
@@ -31,7 +30,7 @@
             <i class={line.kind} style:left="{line.from * 100}%" style:width="{(line.to - line.from) * 100}%"></i>
             <span class={side(line)} style:--from="{line.from * 100}%" style:--to="{line.to * 100}%">{line.label} · {duration(line.milliseconds)}</span>
           </div>
-          {#if line.reason !== null}<p class="reason">{causeOf(line.reason)}</p>{/if}
+          {#if line.reason !== null}<p class="reason">{line.reason}</p>{/if}
         </li>
       {/each}
     </ol>

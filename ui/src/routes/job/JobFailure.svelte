@@ -1,7 +1,9 @@
 <script lang="ts">
-  import { causeOf, shardNamedIn } from '#contract/api/failure-text.ts';
+  import { failureOfJob } from '#contract/api/job-status.ts';
   import type { JobSummary } from '#contract/api/live.ts';
   import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+  import { headlineOf } from '#contract/jobs/failure-words.ts';
+  import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 
   import { count } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
@@ -10,22 +12,22 @@
   /** Why the selected shard failed, or else the job. The program's own text is left to the log. */
   const { summary, report }: { summary: JobSummary; report: ShardReport | undefined } = $props();
 
-  const reasons = $derived(summary.state === 'failed' ? summary.reasons.map(({ reason }) => reason) : []);
-  const named = $derived(shardNamedIn(reasons[0]));
-  const failed = $derived(report?.reason && (report.state === 'failed' || report.shard === named) ? report : null);
-  const others = $derived(failed === null ? reasons : reasons.filter((reason) => shardNamedIn(reason) === null));
+  const failure = $derived(failureOfJob(summary));
+  const failed = $derived(report?.reason && (report.state === 'failed' || report.shard === failure?.shard) ? report : null);
+  /** The job's own reason, unless it only names a shard, and a failed shard is shown. */
+  const ofJob = $derived(failed === null || failure?.shard === undefined ? failure?.message : undefined);
   const input = $derived(failed === null ? '' : inputLabel(failed.input));
 </script>
 
-{#if failed !== null || others.length > 0}
+{#if failed !== null || ofJob}
   <Notice tone="bad">
     {#if failed !== null}
       <p>
         <b>{summary.shards === 1 ? 'Failed' : `Shard ${count(failed.shard)}${input === '' ? '' : ` (${input})`} failed`}{failed.deviceName === null ? '' : ` on ${failed.deviceName}`}.</b>
-        <Sentence text={causeOf(failed.reason ?? '')} />
+        <Sentence text={headlineOf(shardFailureOf(failed))} />
       </p>
       {#if failed.failedOutput}<p>The Output tab has the declared files that it left.</p>{/if}
     {/if}
-    {#each others as reason (reason)}<p><Sentence text={causeOf(reason)} /></p>{/each}
+    {#if ofJob}<p><Sentence text={ofJob} /></p>{/if}
   </Notice>
 {/if}

@@ -1,8 +1,9 @@
 <script lang="ts">
   import { onDestroy, untrack } from 'svelte';
 
-  import { quoteOf, shardNamedIn } from '#contract/api/failure-text.ts';
+  import { failureOfJob } from '#contract/api/job-status.ts';
   import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+  import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 
   import { useSession } from '../../app/context.ts';
   import { param } from '../../app/query-params.ts';
@@ -68,7 +69,7 @@
     const { states, summary: now } = view.current;
     if (states.length === 0 || (opening !== null && openedFailed === (now?.state === 'failed'))) return;
     openedFailed = now?.state === 'failed';
-    opening = Math.min(states.length - 1, shardNamedIn(now?.reasons[0]?.reason) ?? Math.max(0, states.indexOf(SHARD_STATES.indexOf('failed'))));
+    opening = Math.min(states.length - 1, (now && failureOfJob(now)?.shard) ?? Math.max(0, states.indexOf(SHARD_STATES.indexOf('failed'))));
   });
   $effect(() => {
     const { states } = view.current;
@@ -121,7 +122,7 @@
         <ShardPanel shard={selected} view={inspected.current} {summary} {report} showsProof={query.current.tab === 'verification'}>
           <Tabs label="Details" tabs={TABS} selected={query.current.tab} onselect={(tab) => query.set({ tab })}>
             {#if query.current.tab === 'log'}
-              <LogViewer job={id} shard={selected} shards={summary.shards} isOpen={summary.finishedAt === null} lastWords={quoteOf(report?.reason ?? '')} />
+              <LogViewer job={id} shard={selected} shards={summary.shards} isOpen={summary.finishedAt === null} lastWords={(report && shardFailureOf(report).quote?.text) ?? ''} />
             {:else if query.current.tab === 'table'}
               <ResultTable {summary} {selected} onchoose={choose} />
             {:else if query.current.tab === 'timeline'}

@@ -1,7 +1,6 @@
 import type { MapCell } from '#contract/api/cluster-map.ts';
 import { DEVICE_STATUSES, type DeviceStatus, type FleetTotals } from '#contract/api/device-status.ts';
-import { causeOf } from '#contract/api/failure-text.ts';
-import { jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+import { failureOfJob, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 
@@ -70,8 +69,7 @@ function jobItems({ jobs, now }: GridState): AttentionItem[] {
   const retried = new Set(jobs.map((job) => job.inherited?.job));
   return jobs.flatMap((job): AttentionItem[] => {
     if ((job.finishedAt !== null && now - job.finishedAt > RECENT_MS) || retried.has(job.id)) return [];
-    const note = jobStatusNote(job);
-    const item = { key: job.id, href: jobHref(job.id), detail: note && causeOf(note) };
+    const item = { key: job.id, href: jobHref(job.id), detail: failureOfJob(job)?.message || jobStatusNote(job) };
     const status = jobStatus(job);
     if (status === 'failed') return [{ ...item, tone: 'bad', title: `Job ${job.name} failed` }];
     if (status === 'unplaceable') return [{ ...item, tone: 'warn', title: `Job ${job.name} is unplaceable` }];

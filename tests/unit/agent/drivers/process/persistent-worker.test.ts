@@ -4,6 +4,7 @@ import path from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 
 import type { Layer, PreparedProcess, RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
+import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 import { commandDriver } from '#tests/support/command-driver.ts';
@@ -85,6 +86,17 @@ describe('a persistent worker', () => {
     await shard('mark(9)');
     expect(await reasonOf(input)).toMatch(reason);
     expect((await shard('$served')).output).toBe('1');
+  });
+
+  it.each([
+    ['mark(3); print STDERR "boom hunter22"; exit 5', { cause: 'exit', item: 3, quote: { stream: 'stderr', text: 'boom ***' } }],
+    ['kill KILL, $$', { cause: 'signal', signal: 'SIGKILL', message: 'the program ended with SIGKILL' }],
+    ['mark(2); "x" x 2e6', { cause: 'limit', item: 2, limit: { name: 'outputMiB', value: 1 } }],
+  ])('explains `%s` in fields, which the parser of released reasons also finds', async (input, fields) => {
+    let facts: object | undefined;
+    const reason = await reasonOf(input, { process: { secrets: ['hunter22'] }, explain: (given) => (facts = given) });
+    expect(facts).toMatchObject({ worker: 'shard', ...fields });
+    expect(shardFailureOf({ reason })).toEqual(facts);
   });
 
   it('limits the time of each shard, without the start-up', async () => {

@@ -1,0 +1,40 @@
+import { z } from 'zod';
+
+/** Why a shard or a job has failed, for programs. The `reason` beside it says the same for people. */
+
+/** The names of `limits` in a job spec. */
+const LimitName = z.enum(['memoryMiB', 'timeoutSeconds', 'outputMiB', 'processes', 'scratchMiB']);
+export type LimitName = z.infer<typeof LimitName>;
+
+const Text = z.string().max(2000);
+
+/** It is reported by the agent, and not signed. A value that only a later release knows is left out, or becomes `other`. */
+export const ShardFailure = z.object({
+  /**
+   * - `exit`, `signal`: the program ended with a failing exit code, or by a signal.
+   * - `limit`: it exceeded a limit of the job.
+   * - `error`: its persistent worker replied with an error.
+   * - `transfer`, `damaged-object`: an object could not be transferred, or did not have its hash.
+   */
+  cause: z.enum(['exit', 'signal', 'limit', 'error', 'transfer', 'damaged-object', 'other']).catch('other'),
+  /** What happened, without `worker`, `item` and `quote`. */
+  message: Text,
+  /** Present if a persistent worker failed: during its start-up, or while it had the shard. */
+  worker: z.enum(['start', 'shard']).optional().catch(undefined),
+  /** The item that the worker marked last. */
+  item: z.uint32().optional(),
+  signal: z.string().max(32).optional(),
+  /** The limit that was exceeded. With another cause than `limit`, the program's output suggests that it was reached. */
+  limit: z.object({ name: LimitName, value: z.number() }).optional().catch(undefined),
+  /** The program's last lines, joined into one. Its log has them with their line breaks. */
+  quote: z.object({ stream: z.enum(['stdout', 'stderr']), text: Text }).optional(),
+});
+export type ShardFailure = z.infer<typeof ShardFailure>;
+
+export const JobFailure = z.object({
+  /** The job's reason, up to the text of a program that it quotes. */
+  message: z.string(),
+  /** The shard that the reason names. */
+  shard: z.number().int().optional(),
+});
+export type JobFailure = z.infer<typeof JobFailure>;

@@ -1,0 +1,43 @@
+import { causeInText } from '../../agent/legacy/failure-texts.ts';
+import { type FailurePlace, placeFields } from '../failure-words.ts';
+import type { JobFailure, LimitName, ShardFailure } from '../failure.ts';
+
+/** Released agents and coordinators, and the rows that they stored, have only a failure's `reason`. These functions read its fields there. */
+
+const QUOTE = /; its (std(?:err|out)) ends: /;
+const ENDED = /^the (?:program|module) ended with (?:(SIG\w+)|exit code)/;
+const LIMIT = /^[^;]*?limit of (\d+) (?:MiB|s|processes)[^;]*? raise it with --[a-z-]+ or limits\.(\w+)/;
+const LIMITS: readonly LimitName[] = ['memoryMiB', 'timeoutSeconds', 'outputMiB', 'processes', 'scratchMiB'];
+
+/** The reverse of `workerReason`. Null if the shard failed outside its worker. */
+export function parseWorkerReason(reason: string): { readonly at: FailurePlace; readonly cause: string } | null {
+  const [, start, item, cause] = /^worker failed(?:( to start)| at item (\d+))?: (.*)$/s.exec(reason) ?? [];
+  if (cause === undefined) return null;
+  return { at: start === undefined ? (item === undefined ? null : Number(item)) : 'start', cause };
+}
+
+export function shardFailureOf({ reason, failure }: { reason: string | null; failure?: ShardFailure | null | undefined }): ShardFailure {
+  if (failure) return failure;
+  const worker = parseWorkerReason(reason ?? '');
+  const text = worker?.cause ?? reason ?? '';
+  const quote = QUOTE.exec(text);
+  const message = text.slice(0, quote?.index);
+  const [ended, signal] = ENDED.exec(message) ?? [];
+  const [, value, limit] = LIMIT.exec(message) ?? [];
+  const name = LIMITS.find((each) => each === limit);
+  const { code } = causeInText(reason ?? '');
+  return {
+    cause: signal ? 'signal' : ended ? 'exit' : name ? 'limit' : code === 'stale-epoch' ? 'other' : code,
+    message,
+    ...(worker && placeFields(worker.at)),
+    ...(signal !== undefined && { signal }),
+    ...(name !== undefined && { limit: { name, value: Number(value) } }),
+    ...(quote && { quote: { stream: quote[1] === 'stdout' ? 'stdout' : 'stderr', text: text.slice(quote.index + quote[0].length) } }),
+  };
+}
+
+export function jobFailureOf(reason: string, failure: JobFailure | undefined): JobFailure {
+  if (failure) return failure;
+  const [, shard] = /^(?:\d+ of \d+ shards failed; )?shard (\d+): /.exec(reason) ?? [];
+  return { message: reason.slice(0, QUOTE.exec(reason)?.index), ...(shard !== undefined && { shard: Number(shard) }) };
+}

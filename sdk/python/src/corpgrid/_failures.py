@@ -1,0 +1,52 @@
+"""What a failed shard means for its calls. sdk/workers/call-pool.ts has the same rule, but also repeats a call once that ended its worker.
+
+the worker did not start                      all calls are sent again, as `Starts` allows
+it was killed, or no call is marked           the marked call, or else each, is sent again up to `MAX_REPEATS` times
+it crashed or exceeded a limit at a call      that call fails, and the others are sent again
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping
+from typing import Any
+
+from ._console import printable
+from ._errors import StartError, WorkerError
+from ._legacy.failure_texts import failure_in_text
+
+MAX_REPEATS = 3
+_KILLED = ("SIGKILL", "SIGTERM", "SIGHUP")
+"""Somebody ended the worker. A crash has another signal, and an exceeded limit another cause."""
+
+
+class Failure:
+    """A failed shard, from its result."""
+
+    def __init__(self, result: Mapping[str, Any], device: str) -> None:
+        self._result = result
+        self._device = device
+        self._fields: Mapping[str, Any] = result.get("failure") or failure_in_text(result.get("reason") or "")
+        self.item: int | None = self._fields.get("item")
+        """The call that the worker marked last."""
+        self.was_killed = self._fields.get("signal") in _KILLED
+
+    def start_error(self) -> StartError | None:
+        """Why the worker did not start. A worker that somebody has ended does not count."""
+        if self._fields.get("worker") != "start" or self.was_killed:
+            return None
+        output = printable(base64.b64decode(self._result.get("stderrBase64") or "")[-2000:].decode(errors="replace")).strip()
+        error = StartError("WORKER_START_FAILED", f"A worker failed to start on {self._device}: {self._text()}\n{output}".strip())
+        error.failure = self._fields
+        return error
+
+    def call_error(self) -> WorkerError:
+        text = printable(self._result.get("reason") or "") if self.item is None else self._text()
+        fix = 'The executor sets the limits, as in Executor(memory="8G", time_limit=3600).' if "limit" in self._fields else None
+        error = WorkerError("WORKER_FAILED", f"The call ended its worker on {self._device}: {text}", fix=fix)
+        error.failure = self._fields
+        return error
+
+    def _text(self) -> str:
+        quote = self._fields.get("quote")
+        return printable(self._fields["message"] + (f"; its {quote['stream']} ends: {quote['text']}" if quote else ""))
