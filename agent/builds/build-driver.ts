@@ -1,5 +1,4 @@
 import { mkdtemp, realpath } from 'node:fs/promises';
-import { homedir } from 'node:os';
 import path from 'node:path';
 
 import { completeOutput, type Outcome } from '#agent/drivers/complete-output.ts';
@@ -25,7 +24,7 @@ import { pullImage } from './image.ts';
 import { installNpm, resolveNpm } from './npm.ts';
 import { packBuild } from './pack-build.ts';
 import { installPip, resolvePip } from './pip.ts';
-import { type Machine, readIfPossible, SettingsError } from './sources/settings.ts';
+import { builderMachine, type Machine, SettingsError } from './sources/settings.ts';
 
 /**
  * The files of an environment have a fixed time, so Python would take its bytecode for stale and compile it at every start. Packages ship
@@ -40,10 +39,6 @@ if [ -x bin/python ]; then
 fi
 : >conda-meta/history
 chmod -R a+rX .`;
-
-export function builderMachine(): Machine {
-  return { env: process.env, home: homedir(), read: readIfPossible };
-}
 
 /** Adds builds to the process driver, which runs their commands. A build's output is the archive of its environment. */
 export function withBuilds(driver: Required<Driver>, context: DriverContext, machine: () => Machine = builderMachine): Required<Driver> {

@@ -3,17 +3,18 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 
 import { oneLine } from '#agent/drivers/one-line.ts';
-import { findProgram, INSTALL_MICROMAMBA } from '#runtime/programs/programs.js';
+import { GridError } from '#runtime/errors.ts';
+import { findProgram, type ProgramName } from '#runtime/programs/programs.js';
 
 import { BuildFailure } from './build-failure.ts';
+import { canUseCondaForge, INSTALL_PYTHON } from './conda-forge-programs.ts';
 
 /** npm is not among them: it comes with the Node of the environment. */
-export const BUILD_TOOLS = ['micromamba', 'uv', 'crane'] as const;
-export type BuildTool = (typeof BUILD_TOOLS)[number];
+export type BuildTool = 'micromamba' | 'uv' | 'crane';
 
 const INSTALLER = fileURLToPath(new URL('install-tool.main.ts', import.meta.url));
-/** The exit code of the installer on a machine without micromamba, mamba and conda. */
-export const NO_CONDA = 3;
+const REACH_SOURCES =
+  'check the access to conda-forge and PyPI; a mirror is `channel_alias` in ~/.condarc, and `index-url` in ~/.config/pip/pip.conf';
 
 const installing = new Map<BuildTool, Promise<string>>();
 
@@ -33,15 +34,19 @@ export async function toolFolder(tool: BuildTool, note: (text: string) => void, 
 }
 
 function install(tool: BuildTool): Promise<string> {
+  return installInBackground(tool).catch(({ message, fix }: GridError) => {
+    throw new BuildFailure(`the builder could not install ${tool}: ${message}. Fix: on the builder, ${fix}`);
+  });
+}
+
+/** Installs a program from conda-forge in a process of its own, and returns its folder. @throws GridError BAD_CONFIGURATION */
+export function installInBackground(name: ProgramName): Promise<string> {
   return new Promise((resolve, reject) => {
-    execFile(process.execPath, ['--no-warnings', INSTALLER, tool], (error, _stdout, stderr) => {
-      const folder = findProgram(tool);
+    execFile(process.execPath, ['--no-warnings', INSTALLER, name], (_error, _stdout, stderr) => {
+      const folder = findProgram(name);
       if (folder !== undefined) return resolve(folder);
-      const reason =
-        error?.code === NO_CONDA
-          ? `the builder needs ${tool} from conda-forge, but has no micromamba, mamba or conda. Fix: as the agent’s user, run this on the builder: ${INSTALL_MICROMAMBA}`
-          : `the builder could not install ${tool}: ${oneLine(stderr.replace(/^Installing.*/, '').slice(-1000), 1000)}. Fix: an admin must check that the builder reaches conda-forge`;
-      reject(new BuildFailure(reason));
+      const reason = oneLine(stderr.replaceAll(/^(Installing| +still) .*/gm, '').slice(-1000), 1000);
+      reject(new GridError('BAD_CONFIGURATION', reason, { fix: canUseCondaForge() ? REACH_SOURCES : `run ${INSTALL_PYTHON}` }));
     });
   });
 }

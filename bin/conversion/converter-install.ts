@@ -2,13 +2,14 @@ import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
+import { installInBackground } from '#agent/builds/build-tools.ts';
+import { canUseCondaForge } from '#agent/builds/conda-forge-programs.ts';
 import { engineFolder, installEngine } from '#agent/engines/engines.ts';
 import { GridError } from '#runtime/errors.ts';
 import { CACHE_FOLDER } from '#runtime/programs/locations.js';
-import { findConda, findProgram, INSTALL_MICROMAMBA } from '#runtime/programs/programs.js';
+import { findProgram } from '#runtime/programs/programs.js';
 
 /** llama.cpp's converter on this machine. */
 export interface InstalledConverter {
@@ -18,7 +19,6 @@ export interface InstalledConverter {
   readonly source: string;
 }
 
-const INSTALLER = fileURLToPath(new URL('../../agent/builds/install-tool.main.ts', import.meta.url));
 const NEEDED = ['convert_hf_to_gguf.py', 'conversion', 'gguf-py', 'models/templates', 'models/*-gpt-neox.gguf', 'models/*-llama-spm.gguf'];
 
 /** The converter means to skip the attention masks in GPT-2's checkpoints, but passes them on and then fails on their names. */
@@ -39,21 +39,16 @@ export async function installConverter(onStep: (step: string) => void): Promise<
 
 /** The installation has a process of its own, so that it outlives a preview that runs out of time. */
 async function installEnvironment(onStep: (step: string) => void): Promise<string> {
-  if (findConda() === undefined) {
+  onStep('installing llama.cpp’s converter from conda-forge (once)');
+  return installInBackground('converter').catch(({ message, fix }: GridError) => {
     throw new GridError(
-      'BAD_CONFIGURATION',
-      'this model needs llama.cpp’s converter, and installing that needs micromamba, mamba or conda',
+      canUseCondaForge() ? 'MODEL_FAILED' : 'BAD_CONFIGURATION',
+      `llama.cpp’s converter could not be installed: ${message}`,
       {
-        fix: `run \`${INSTALL_MICROMAMBA}\` as the user who runs the conversion, or pull a GGUF version of the model`,
+        fix: `pull a GGUF version of the model, or on the machine that converts, ${fix}`,
       },
     );
-  }
-  onStep('installing llama.cpp’s converter from conda-forge (once)');
-  const { stderr } = await run(process.execPath, ['--no-warnings', INSTALLER, 'converter']);
-  const installed = findProgram('converter');
-  if (installed !== undefined) return installed;
-  const said = stderr.replace(/^Installing.*/m, '').replaceAll(/\s+/g, ' ');
-  throw new GridError('MODEL_FAILED', said.trim().slice(0, 1_000), { fix: 'check that this machine reaches conda-forge, and pull again' });
+  });
 }
 
 /** The source appears completely or not at all, so several conversions may do this at once. */

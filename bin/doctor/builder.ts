@@ -1,20 +1,15 @@
-import { builderMachine } from '#agent/builds/build-driver.ts';
-import { BUILD_TOOLS } from '#agent/builds/build-tools.ts';
+import { canUseCondaForge, INSTALL_PYTHON, NEEDS_PYTHON } from '#agent/builds/conda-forge-programs.ts';
 import { readCondaSources } from '#agent/builds/sources/conda-sources.ts';
 import { readNpmSources } from '#agent/builds/sources/npm-sources.ts';
 import { readPythonSources } from '#agent/builds/sources/python-sources.ts';
-import { type Machine, SettingsError } from '#agent/builds/sources/settings.ts';
-import { findConda, findProgram, INSTALL_MICROMAMBA } from '#runtime/programs/programs.js';
+import { builderMachine, type Machine, SettingsError } from '#agent/builds/sources/settings.ts';
 
 import { ok, type Verdict, warn } from './finding.ts';
 
 /** Whether this machine could build environments, and from which sources. It contacts none of them. */
-export function checkBuilder(
-  machine: Machine = builderMachine(),
-  hasTools = BUILD_TOOLS.every((tool) => findProgram(tool) !== undefined) || findConda() !== undefined,
-): Verdict {
+export function checkBuilder(machine: Machine = builderMachine(), hasTools = canUseCondaForge()): Verdict {
   if (!hasTools) {
-    return warn('as a builder, this machine needs micromamba, mamba or conda; running jobs needs none', `run ${INSTALL_MICROMAMBA}`);
+    return warn(`as a builder, this machine needs ${NEEDS_PYTHON}; running jobs needs none`, `run ${INSTALL_PYTHON}`);
   }
   try {
     const conda = readCondaSources(machine);

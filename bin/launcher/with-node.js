@@ -12,6 +12,7 @@ import { pathToFileURL } from 'node:url';
 import { startOf, stillRuns, takeLock, textOf } from '../../runtime/programs/install-lock.js';
 import { CACHE_FOLDER, IS_CLONE, ROOT } from '../../runtime/programs/locations.js';
 import { installProgram, NPM_CI, pathOfNode } from '../../runtime/programs/programs.js';
+import { whileReporting } from '../../runtime/programs/report-wait.js';
 import { nodeFlags, simulationFlags } from './node-flags.js';
 
 const modules = path.join(ROOT, 'node_modules');
@@ -68,11 +69,8 @@ function installIfNeeded() {
 function install() {
   process.stderr.write('Installing dependencies from package-lock.json (once, about half a minute) ...\n');
   const npm = process.platform === 'win32' ? 'npm.cmd' : 'npm';
-  const result = spawnSync(npm, NPM_CI, {
-    cwd: ROOT,
-    stdio: ['ignore', 2, 2],
-    shell: process.platform === 'win32',
-  });
+  const options = { cwd: ROOT, stdio: ['ignore', 2, 2], shell: process.platform === 'win32' };
+  const result = whileReporting('installing dependencies', () => spawnSync(npm, [...NPM_CI, '--no-progress'], options));
   if (result.status === 0) note(stamp, lockfileHash());
   else process.stderr.write('The installation failed; the lines above say why. Fix it (network? disk?) and run the command again.\n');
   return result.status === 0;

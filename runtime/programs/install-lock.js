@@ -4,6 +4,7 @@ import { uptime } from 'node:os';
 import path from 'node:path';
 
 import { CACHE_FOLDER, IS_CLONE, ROOT } from './locations.js';
+import { reportWait } from './report-wait.js';
 
 const lock = path.join(IS_CLONE ? ROOT : CACHE_FOLDER, '.installing');
 
@@ -57,21 +58,31 @@ function removeLock(found) {
 /** Waits for the installation lock, and holds it until the returned function is called. */
 export function takeLock() {
   mkdirSync(path.dirname(lock), { recursive: true });
-  for (let isReported = false; ;) {
-    try {
-      writeFileSync(lock, `${process.pid} ${startOf(process.pid)}`, { flag: 'wx' });
-      return () => rmSync(lock, { force: true });
-    } catch (error) {
-      if (error.code !== 'EEXIST') throw error;
+  let endReport;
+  try {
+    while (!createLock()) {
+      const found = textOf(lock);
+      const [holder, startTime] = found.split(' ');
+      if (!stillRuns(Number(holder), startTime, lock)) {
+        removeLock(found);
+        continue;
+      }
+      if (endReport === undefined) process.stderr.write('Another command is installing the dependencies; waiting for it ...\n');
+      endReport ??= reportWait(`waiting for process ${holder}`);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
     }
-    const found = textOf(lock);
-    const [holder, startTime] = found.split(' ');
-    if (!stillRuns(Number(holder), startTime, lock)) {
-      removeLock(found);
-      continue;
-    }
-    if (!isReported) process.stderr.write('Another command is installing the dependencies; waiting for it ...\n');
-    isReported = true;
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+  } finally {
+    endReport?.();
+  }
+  return () => rmSync(lock, { force: true });
+}
+
+function createLock() {
+  try {
+    writeFileSync(lock, `${process.pid} ${startOf(process.pid)}`, { flag: 'wx' });
+    return true;
+  } catch (error) {
+    if (error.code === 'EEXIST') return false;
+    throw error;
   }
 }

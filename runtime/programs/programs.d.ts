@@ -4,15 +4,28 @@
 export const NPM_CI: readonly string[];
 /** Arguments that override the flags of an outer npm. */
 export const NPM_DEFAULTS: readonly string[];
-export type ProgramName = 'node' | 'postgresql' | 'bubblewrap' | 'micromamba' | 'uv' | 'python' | 'crane' | 'converter';
-/** The command with which an ordinary user installs micromamba where `findConda` finds it. */
-export const INSTALL_MICROMAMBA: string;
-/** The first of micromamba, mamba and conda that runs. */
+export type ProgramName = 'node' | 'postgresql' | 'bubblewrap' | 'perl' | 'micromamba' | 'uv' | 'python' | 'crane' | 'converter';
+
+export interface InstallMethod {
+  /** Continues "Installing NAME". */
+  readonly source: string;
+  /** Creates the folder. @throws Error with the reason */
+  install(folder: string): void;
+}
+
+export interface InstallOptions {
+  /** The address of a mirror of conda-forge. */
+  readonly channel?: string | undefined;
+  /** Tried last. */
+  readonly otherwise?: InstallMethod;
+}
+
+/** The first of the machine's micromamba, mamba and conda that runs, or else the micromamba in CorpGrid's cache. */
 export function findConda(): string | undefined;
 /** The folder with the program's `bin`; undefined if it is not installed. */
 export function findProgram(name: ProgramName): string | undefined;
 /**
- * Returns the folder with the program's `bin`, and installs the program if necessary. That blocks the thread for up to a minute. Returns
- * undefined if the installation failed; stderr says why.
+ * Returns the folder with the program's `bin`, and installs the program if necessary: with `findConda`, from the distribution or from npm,
+ * in that order. That blocks the thread for up to a minute. Returns undefined if the installation failed; stderr says why.
  */
-export function installProgram(name: ProgramName): string | undefined;
+export function installProgram(name: ProgramName, options?: InstallOptions): string | undefined;

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { homedir } from 'node:os';
 import path from 'node:path';
 
 /** Reads the configuration files of package managers. */
@@ -9,6 +10,10 @@ export interface Machine {
   readonly home: string;
   /** Undefined if the file cannot be read. */
   read(file: string): string | undefined;
+}
+
+export function builderMachine(): Machine {
+  return { env: process.env, home: homedir(), read: readIfPossible };
 }
 
 export function readIfPossible(file: string): string | undefined {
