@@ -1,3 +1,4 @@
+import type { InstallForSandbox } from '#agent/sandbox/bubblewrap/find-bubblewrap.ts';
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { OwnerAccess } from '#agent/access/job-access.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -74,8 +75,9 @@ export interface AgentOptions {
   readonly log: Log;
   /** The clock and scheduler; default: the real ones. */
   readonly host?: Host;
-  /** Installs bubblewrap on a Linux machine that has none, and returns its path. */
-  readonly installBubblewrap?: () => string | undefined;
+  readonly installForSandbox?: InstallForSandbox;
+  /** The parent process tells the user if commands cannot run, so the log has no warning about it. */
+  readonly isSandboxReported?: boolean;
   /** The root of /sys; tests pass a fake tree. */
   readonly systemRoot?: string | undefined;
   /** `onRefused`: the grid refused this device permanently. `onState`: the link opened or was lost. */

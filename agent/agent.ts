@@ -17,6 +17,7 @@ import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import { listSlices } from '#agent/models/slice-files.ts';
 import { StageStore } from '#agent/models/stage-store.ts';
+import { obstacleOf } from '#agent/sandbox/sandbox-problem.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
 import { type Journal, openJournal } from '#agent/session/journal.ts';
 import { readPause } from '#agent/session/pause.ts';
@@ -94,6 +95,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       kinds: runner.kinds,
       driverFeatures: runner.features,
       sandbox: compute.confinement?.sandbox.grade,
+      withoutCommands: compute.confinement && obstacleOf(compute.confinement),
       access: access.offer,
       installation: options.updates?.installation,
       checkOnly: options.checkOnly,

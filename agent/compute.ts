@@ -24,8 +24,8 @@ export interface Compute {
 }
 
 /** An agent without slots only serves models, and needs a sandbox only for its first stage of a split model. */
-export function searchSandbox({ slots, installBubblewrap }: AgentOptions): Promise<FoundSandbox> | undefined {
-  return slots === 0 ? undefined : findSandbox({ installBubblewrap });
+export function searchSandbox({ slots, installForSandbox }: AgentOptions): Promise<FoundSandbox> | undefined {
+  return slots === 0 ? undefined : findSandbox({ installForSandbox });
 }
 
 export async function planCompute(options: AgentOptions, found: GpusFound, confining: Promise<FoundSandbox> | undefined): Promise<Compute> {
@@ -36,7 +36,8 @@ export async function planCompute(options: AgentOptions, found: GpusFound, confi
   });
   const usableGpus = gpuCapabilities(plan, memoryBytes());
   const confinement = await confining;
-  if (confinement !== undefined) logSandbox(confinement, options.log);
+  if (confinement !== undefined && (confinement.sandbox.takesPrograms || options.isSandboxReported !== true))
+    logSandbox(confinement, options.log);
   return { found, plan, usableGpus, confinement };
 }
 
@@ -57,10 +58,10 @@ export function openRunner(
   return selectDrivers(drivers, { allowed: options.jobs, log: options.log });
 }
 
-export function stageStarter({ installBubblewrap, systemRoot, log }: AgentOptions, { found, plan, confinement }: Compute): StartStage {
+export function stageStarter({ installForSandbox, systemRoot, log }: AgentOptions, { found, plan, confinement }: Compute): StartStage {
   let confining = confinement && Promise.resolve(confinement);
   return async (stage) => {
-    confining ??= findSandbox({ installBubblewrap }).then((first) => {
+    confining ??= findSandbox({ installForSandbox }).then((first) => {
       logSandbox(first, log);
       return first;
     });

@@ -4,12 +4,13 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { type PytestResult, runPytest } from './python.ts';
-import { missingTools, requiredTools } from './tools.ts';
+import { prepareCommands } from './prepare-commands.ts';
+import { BUBBLEWRAP, missingTools, requiredTools, type Tool } from './tools.ts';
 
 /**
  * `npm test`, and with `--full` `npm run test:full` (docs/testing.md). Other arguments go to Vitest; without any, or with `sdk/python`,
- * the Python client's quick tests run too. Tests that need a missing tool are reported,
- * and count as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
+ * the Python client's quick tests run too. On Linux the tests of commands always run, or fail. Tests that need another missing tool are
+ * counted as skipped, or as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
  */
 
 interface VitestReport {
@@ -39,17 +40,39 @@ function printSlowest({ testResults }: VitestReport): void {
     process.stdout.write(`${(ms / 1000).toFixed(1).padStart(7)} s  ${path.relative(ROOT, name)}\n`);
 }
 
+/** `files`: the selected files that are left out. `tests`: the tests of other files that skipped themselves. */
+function printSkipped(missing: readonly Tool[], files: ReadonlySet<string>, tests: number): void {
+  const withFiles = missing.flatMap(({ name, files: own = [] }) => (own.some((file) => files.has(file)) ? [name] : []));
+  const others = missing.flatMap(({ name, files: own }) => (own === undefined ? [name] : []));
+  const lines = [
+    files.size === 0 ? [] : `  ${files.size} test files, for lack of ${[...new Set(withFiles)].join(', ')}`,
+    tests === 0
+      ? []
+      : `  ${tests} tests of other files, for another system or user${others.length === 0 ? '' : `, or for lack of ${others.join(', ')}`}`,
+  ].flat();
+  if (lines.length > 0) process.stdout.write(`Skipped (docs/testing.md says where each program comes from):\n${lines.join('\n')}\n`);
+}
+
 const isFull = process.argv.includes('--full');
 const folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-test-'));
 const reportFile = path.join(folder, 'report.json');
 const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
 
-const missing = missingTools();
-for (const { name, without } of missing) process.stdout.write(`skipped because ${name} is missing: ${without}\n`);
+const given = process.argv.slice(2).filter((arg) => arg !== '--full');
+// Vitest selects the files whose paths contain an argument.
+const filters = given.filter((arg) => arg.includes('/')).map((arg) => path.relative(ROOT, arg).replace(/:\d+$/, ''));
+const selected = globSync('tests/**/*.test.ts', { cwd: ROOT, exclude: isFull ? [] : [SLOW] }).filter(
+  (file) => filters.length === 0 || filters.some((filter) => file.includes(filter)),
+);
+
+const obstacles = await prepareCommands(selected);
+for (const obstacle of obstacles) process.stdout.write(`${obstacle}\n`);
+const missing = missingTools().concat(obstacles.length > 0 ? [BUBBLEWRAP] : []);
+const ofThisTier = missing.filter(({ isSlow }) => isFull || isSlow !== true);
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
+const leftOut = new Set(missing.flatMap(({ files = [] }) => files).filter((file) => selected.includes(file)));
 const excluded = [...missing.flatMap(({ files = [] }) => files), ...(isFull ? [] : [SLOW])];
 
-const given = process.argv.slice(2).filter((arg) => arg !== '--full');
 const isPython = (arg: string): boolean => /^sdk\/python\/?$/.test(arg);
 const args = [
   vitest,
@@ -73,7 +96,7 @@ const code = await exited;
 if (pytest.output !== '') process.stdout.write(`pytest in sdk/python:\n${pytest.output}`);
 
 let passed = 0;
-let failed = unmet.length;
+let failed = unmet.length + obstacles.length;
 let skipped = 0;
 if (existsSync(reportFile)) {
   const report = JSON.parse(readFileSync(reportFile, 'utf8')) as VitestReport;
@@ -88,8 +111,12 @@ if (code !== 0 && failed === 0) failed = 1;
 passed += pytest.passed;
 failed += pytest.failed;
 skipped += pytest.skipped;
+printSkipped(ofThisTier, leftOut, skipped);
+skipped += leftOut.size;
 if (!isFull)
   process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
-for (const { name } of unmet) process.stdout.write(`FAILED: ${name} is required here (CORPGRID_REQUIRE) and not installed\n`);
+for (const { name, without } of unmet)
+  process.stdout.write(`FAILED: CORPGRID_REQUIRE names ${name}, which is missing; not tested: ${without}\n`);
+for (const obstacle of obstacles) process.stdout.write(`FAILED: ${obstacle}\n`);
 process.stdout.write(`${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}\n`);
 process.exitCode = failed > 0 || passed === 0 ? 1 : 0;

@@ -14,6 +14,8 @@ export interface Tool {
   readonly without: string;
   /** Test files that are excluded without it. Individual tests in other files skip themselves. */
   readonly files?: readonly string[];
+  /** Only tests in slow files skip themselves without it. */
+  readonly isSlow?: boolean;
 }
 
 const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
@@ -32,27 +34,28 @@ const filesThatMatch = (text: RegExp): string[] =>
   globSync('tests/{integration,faults,conformance}/**/*.test.ts', { cwd: ROOT }).filter((file) =>
     text.test(readFileSync(path.join(ROOT, file), 'utf8')),
   );
+export const BUBBLEWRAP: Tool = {
+  name: 'bubblewrap',
+  command: 'bwrap',
+  args: ['--version'],
+  without: 'the sandbox of attempts (tests/unit/agent)',
+  files: [
+    'built-environments.slow',
+    'commands',
+    'commands.slow',
+    'sdk.slow',
+    'workers.slow',
+    'functions.slow',
+    'references.slow',
+    'package.slow',
+  ]
+    .map((name) => `tests/integration/${name}.test.ts`)
+    .concat(BUILDS, TRANSCRIPTION),
+};
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
-  {
-    name: 'bubblewrap',
-    command: 'bwrap',
-    args: ['--version'],
-    without: 'the sandbox of attempts (tests/unit/agent)',
-    files: [
-      'built-environments.slow',
-      'commands',
-      'commands.slow',
-      'sdk.slow',
-      'workers.slow',
-      'functions.slow',
-      'references.slow',
-      'package.slow',
-    ]
-      .map((name) => `tests/integration/${name}.test.ts`)
-      .concat(BUILDS, TRANSCRIPTION),
-  },
+  BUBBLEWRAP,
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
   {
     name: 'system-node',
@@ -102,6 +105,13 @@ const TOOLS: readonly Tool[] = [
     ],
     without: 'the Debian package and the services under systemd, in the virtual machine that CORPGRID_TEST_DEBIAN names (docs/testing.md)',
     files: [machines('debian')],
+  },
+  {
+    name: 'debootstrap',
+    command: '/bin/sh',
+    args: ['-c', 'test "$(id -u)" = 0 && debootstrap --version && micromamba --version'],
+    without: 'the README on a minimal Debian, which needs root',
+    files: ['tests/integration/plain-machine.slow.test.ts'],
   },
   {
     name: 'umoci',
@@ -187,12 +197,14 @@ const TOOLS: readonly Tool[] = [
   },
   {
     name: 'vulkan',
+    isSlow: true,
     command: process.execPath,
     args: ['-e', `require('node:fs').accessSync(process.env.CORPGRID_VULKAN ?? '')`],
     without: 'a model on two GPUs, with the driver that CORPGRID_VULKAN names (tests/integration/inference, docs/gpus.md)',
   },
   {
     name: 'llama-server',
+    isSlow: true,
     command: process.env['CORPGRID_LLAMA_SERVER'] ?? 'llama-server',
     args: ['--version'],
     without: 'models on a real llama-server (tests/integration/inference)',
@@ -316,9 +328,10 @@ const TOOLS: readonly Tool[] = [
     without: 'the tests of transcription, which speak Spanish with it',
     files: ['tests/integration/transcription/transcription.slow.test.ts'],
   },
-  { name: 'jq', command: 'jq', args: ['--version'], without: 'the walk-through of docs/http-api.md' },
+  { name: 'jq', isSlow: true, command: 'jq', args: ['--version'], without: 'the walk-through of docs/http-api.md' },
   {
     name: 'python-socketio',
+    isSlow: true,
     command: process.env['CORPGRID_SOCKETIO_PYTHON'] ?? 'python3',
     args: ['-c', 'import socketio, requests'],
     without: 'the Python example of docs/socketio.md',

@@ -1,3 +1,4 @@
+import type { CommandObstacle } from '#contract/agent/command-obstacle.ts';
 import { messageOf } from '#runtime/errors.ts';
 
 import type { Sandbox } from './sandbox.ts';
@@ -6,6 +7,8 @@ import { ProbeFailed, type Violations } from './self-test.ts';
 export interface SandboxProblem {
   readonly reason: string;
   readonly fix?: string;
+  /** For a problem that keeps commands from running. Default: `selfTest`. */
+  readonly obstacle?: CommandObstacle;
 }
 
 export interface FoundSandbox {
@@ -33,6 +36,11 @@ export async function problemOf(result: Promise<Violations>, { name, subject, fi
     const prefix = error instanceof ProbeFailed ? `${subject === 'process' ? 'nothing' : 'no command'} runs in ${name} here: ` : '';
     return { reason: prefix + messageOf(error), ...(fix !== undefined && { fix }) };
   }
+}
+
+/** Undefined if commands run. */
+export function obstacleOf({ sandbox, problem }: FoundSandbox): CommandObstacle | undefined {
+  return sandbox.takesPrograms ? undefined : (problem?.obstacle ?? 'selfTest');
 }
 
 export function withoutCommands(sandbox: Sandbox, problem: SandboxProblem | null): FoundSandbox {

@@ -17,6 +17,7 @@ import { signalGroup } from '#runtime/os/process-group.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { kernelLimitsTasks } from './bubblewrap/tree.ts';
+import type { Perl } from './bubblewrap/host-perl.ts';
 import { type CommandEnd, GENERATED_ETC, type TreeCommand, type TreeOptions } from './process-tree.ts';
 import type { ConfinedProgram, Sandbox } from './sandbox.ts';
 
@@ -61,12 +62,13 @@ export function testLinuxProcess(sandbox: Sandbox): Promise<Violations> {
 }
 
 /** Tests `Sandbox.openTree` on Linux. */
-export function testLinuxTree(sandbox: Sandbox, perl: string): Promise<Violations> {
+export function testLinuxTree(sandbox: Sandbox, perl: Perl): Promise<Violations> {
   // Commands see /usr, where CorpGrid itself may be installed.
   const secret = SECRET.startsWith('/usr/') ? '/etc/fstab' : SECRET;
   return withListener(async (port) => {
-    const argv = [perl, '-e', TREE_PROBE, secret, String(port), String(kernelLimitsTasks() ? TASKS : 0)];
-    const { stdout, stderr } = await runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS }, { argv, env: {} });
+    const start = typeof perl === 'string' ? { argv: [perl], env: {} } : perl;
+    const argv = [...start.argv, '-e', TREE_PROBE, secret, String(port), String(kernelLimitsTasks() ? TASKS : 0)];
+    const { stdout, stderr } = await runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS }, { argv, env: start.env });
     const lines = stdout.trim().split('\n');
     if (lines.pop() === 'done') return lines;
     throw new ProbeFailed(firstLines(stderr));

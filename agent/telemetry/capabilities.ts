@@ -50,6 +50,7 @@ export function readCapabilities(options: {
   driverFeatures?: readonly string[];
   /** The grade of the agent's sandbox; undefined if the agent runs no jobs. */
   sandbox?: SandboxGrade | undefined;
+  withoutCommands?: Capabilities['withoutCommands'];
   access?: Capabilities['access'];
   installation?: Capabilities['installation'];
   checkOnly?: boolean | undefined;
@@ -129,6 +130,7 @@ export function readCapabilities(options: {
     ],
     site: options.site,
     sandbox: options.sandbox,
+    ...(options.withoutCommands && { withoutCommands: options.withoutCommands }),
     ...(options.access && { access: options.access }),
     ...(!options.takesModels && options.models.length > 0 && { downloadsModels: false }),
     ...(options.installation && { installation: options.installation }),

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import type { CommandEnd } from '#agent/sandbox/process-tree.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
-import { installBubblewrap } from '#bin/commands/agent/install-bubblewrap.ts';
+import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { MIB, MODEL_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -89,7 +89,7 @@ async function findCommandSandbox(): Promise<Sandbox> {
     new GridError('BAD_CONFIGURATION', `this model needs llama.cpp’s converter, which runs only in the Linux sandbox: ${why}`, { fix });
   const elsewhere = `download the model on a Linux machine and run \`corpgrid models pull FOLDER\` there, or ${USE_GGUF}`;
   if (process.platform !== 'linux') throw refusal(`this machine runs ${process.platform}`, elsewhere);
-  const { sandbox, problem } = await findSandbox({ installBubblewrap });
+  const { sandbox, problem } = await findSandbox({ installForSandbox });
   if (sandbox.takesPrograms) return sandbox;
   throw refusal(problem?.reason ?? 'this machine has none', problem?.fix === undefined ? elsewhere : `${problem.fix}; or ${elsewhere}`);
 }

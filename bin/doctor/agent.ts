@@ -4,7 +4,7 @@ import { loadEngine, tryOwnEngine } from '#agent/inference/llama-cpp/engine-tria
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
-import { installBubblewrap } from '#bin/commands/agent/install-bubblewrap.ts';
+import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
 import { gib } from '#contract/gib.ts';
 
 import { checkBuilder } from './builder.ts';
@@ -14,7 +14,7 @@ import { checkIdleDetection, checkPower, sensorsOfMachine } from './sensors.ts';
 
 /** Checks what an agent finds out at its start. */
 
-export const findOwnSandbox = (): Promise<FoundSandbox> => findSandbox({ installBubblewrap });
+export const findOwnSandbox = (): Promise<FoundSandbox> => findSandbox({ installForSandbox });
 export const systemRoot = (): string | undefined => process.env['CORPGRID_SYSTEM_ROOT'];
 
 export async function checkAgent(sandbox: Promise<FoundSandbox> = findOwnSandbox()): Promise<Finding[]> {

@@ -25,6 +25,13 @@ function duration(seconds: number): string {
   return seconds < 90 * 60 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
 }
 
+/** A step of a build may print nothing for minutes, so the line changes every four seconds, and after five minutes once a minute. */
+function buildTime({ state, environment }: JobSummary, since: number): string {
+  if (state !== 'queued' || environment?.build === undefined || environment.hash !== undefined) return '';
+  const seconds = (performance.now() - since) / 1000;
+  return seconds < 4 ? '' : ` (${seconds < 300 ? `${4 * Math.floor(seconds / 4)} s` : `${Math.floor(seconds / 60)} min`})`;
+}
+
 /** The share of a running job that is done and the time left; null until there is any. */
 export function progressNote({ progress }: JobSummary): string | null {
   if (progress === undefined || progress.fraction === 0) return null;
@@ -57,6 +64,8 @@ export function showJobProgress(
 ): Promise<JobSummary> {
   return withProgress(async (progress) => {
     let warning: string | undefined;
+    let shownLacks = '';
+    const started = performance.now();
     let reuseNote: Promise<void> | undefined;
     const buildLog = createBuildLog(client, () => progress.end());
     const listener: JobListener = {
@@ -66,7 +75,7 @@ export function showJobProgress(
           progress.clear();
           return onReports(reports, job);
         }),
-      onProgress({ job, why }) {
+      onProgress({ job, why, lacks }) {
         buildLog.update(job);
         if (job.reused === 0) reuseNote ??= explainReuse(client, job, () => progress.clear());
         if (job.warning !== warning && !isOver(job)) {
@@ -74,7 +83,12 @@ export function showJobProgress(
           note(`warning: ${(warning = job.warning)}`);
         }
         if (onlyWaiting && why === null) progress.end();
-        else if (isMidLine?.() !== true) progress.update(progressLine(job, why));
+        else if (isMidLine?.() !== true) progress.update(progressLine(job, why) + (lacks.length === 0 ? buildTime(job, started) : ''));
+        // The progress line is cut at the terminal's width.
+        if (lacks.length === 0 || shownLacks === lacks.join()) return;
+        shownLacks = lacks.join();
+        progress.end();
+        for (const lack of lacks) note(`  ${onOneLine(lack)}`);
       },
       onUnreachable: () => (isMidLine?.() === true ? undefined : progress.update('the grid does not answer, trying again ...')),
     };

@@ -115,6 +115,10 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
 export const JobHold = z.enum(['none', 'queued', 'paused', 'ended', 'needs', 'quota', 'share', 'merge', 'retry', 'disk', 'parallel']);
 export type JobHold = z.infer<typeof JobHold>;
 
+/** What some devices lack for a job. `text` is a line that names the first of them, and says how to supply it. */
+export const DeviceLack = z.strictObject({ reason: DeviceReason, devices: z.number().int(), text: z.string() });
+export type DeviceLack = z.infer<typeof DeviceLack>;
+
 export const WhyPending = z.strictObject({
   job: JobId,
   /** The shard that was asked about or, if no shard is untouched, one that needs another vote. Null means any untouched shard. */
@@ -129,6 +133,8 @@ export const WhyPending = z.strictObject({
   eligible: z.number().int(),
   /** The other devices, by reason; most first. */
   reasons: z.array(z.strictObject({ reason: DeviceReason, devices: z.number().int(), text: z.string() })),
+  /** Only if no enrolled device can take the job, or the build of its environment. */
+  lacks: z.array(DeviceLack).optional(),
 });
 export type WhyPending = z.infer<typeof WhyPending>;
 
@@ -141,5 +147,7 @@ export const JobWait = z.strictObject({
   text: z.string(),
   /** The job of the same tenant that occupies most of the suitable devices. Jobs of other tenants are never named. */
   ahead: z.strictObject({ id: JobId, name: z.string() }).optional(),
+  /** For an unplaceable job. Devices outside its pools are left out. */
+  lacks: z.array(DeviceLack).optional(),
 });
 export type JobWait = z.infer<typeof JobWait>;

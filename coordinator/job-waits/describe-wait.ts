@@ -9,6 +9,8 @@ import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/wh
 import { insideText } from '#contract/pools/pool-words.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
+import { lacksOf, type UnsuitableDevice } from './device-lacks.ts';
+
 /** With these vitals, only a device's hardware and software can exclude it. */
 const IDLE: Vitals = { ...UNKNOWN_VITALS, power: 'mains' };
 
@@ -60,6 +62,7 @@ const FILTER_ORDER = [...Object.keys(REQUIREMENTS), ...Object.keys(BARS)] as Dev
  */
 function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | null {
   const reasons = new Set<DeviceReason>();
+  const unsuitable: UnsuitableDevice[] = [];
   for (const device of devices) {
     const { id, state, capabilities } = device;
     if (state === 'revoked' || capabilities === null) continue;
@@ -71,6 +74,7 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
     const reason = unmet ?? barred.get(id);
     if (reason === undefined) return null;
     reasons.add(reason);
+    if (reason in REQUIREMENTS) unsuitable.push({ name: device.name, capabilities, reason });
   }
   const { scope } = demand;
   const hasOutsiders = reasons.delete('pool');
@@ -84,7 +88,8 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
   const which = `${where}${reasons.size > 1 ? 'that meets its other requirements ' : ''}`;
   const bar = hasOutsiders ? `${BARS[reason]} (only devices ${where}count)` : BARS[reason];
   const text = requirement === undefined ? bar : `no device ${which}${requirement}`;
-  return text === undefined ? null : { status: 'unplaceable', reason, text };
+  const lacks = lacksOf(unsuitable, demand.kind);
+  return text === undefined ? null : { status: 'unplaceable', reason, text, ...(lacks.length > 0 && { lacks }) };
 }
 
 export interface WaitFacts extends ExplainedWait {

@@ -84,8 +84,12 @@ export class WaitMonitor {
     this.#timer?.cancel();
   }
 
+  waitOf(id: string): JobWait | undefined {
+    return this.#idle.get(id)?.wait;
+  }
+
   annotate(summary: JobSummary): JobSummary {
-    const waiting = summary.state === 'running' ? this.#idle.get(summary.id)?.wait : undefined;
+    const waiting = summary.state === 'running' ? this.waitOf(summary.id) : undefined;
     return waiting === undefined ? summary : { ...summary, waiting };
   }
 
@@ -185,12 +189,24 @@ export class WaitMonitor {
   }
 }
 
-/** Adds the `waiting` field to the summaries that the service reads. */
-export function withWaits(service: JobService, monitor: Pick<WaitMonitor, 'annotate'>): JobService {
+/** Adds the `waiting` field to the summaries that the service reads, and what the devices lack to its explanations. */
+export function withWaits(service: JobService, monitor: Pick<WaitMonitor, 'annotate' | 'waitOf'>): JobService {
   return {
     ...service,
     list: async (...args) => (await service.list(...args)).map((summary) => monitor.annotate(summary)),
     summary: async (...args) => monitor.annotate(await service.summary(...args)),
+    async why(id, index, tenant) {
+      const why = await service.why(id, index, tenant);
+      const { build, hash } = (why.hold === 'queued' && (await service.summary(id, tenant)).environment) || {};
+      const isBuilding = build !== undefined && hash === undefined;
+      const wait = why.hold === 'none' || isBuilding ? monitor.waitOf(isBuilding ? build : id) : undefined;
+      if (wait?.status !== 'unplaceable' || why.eligible > 0) return why;
+      return {
+        ...why,
+        ...(isBuilding && { text: `its environment cannot be built, because ${wait.text}` }),
+        ...(wait.lacks && { lacks: wait.lacks }),
+      };
+    },
     async snapshot(...args) {
       const snapshot = await service.snapshot(...args);
       return { ...snapshot, summary: monitor.annotate(snapshot.summary) };

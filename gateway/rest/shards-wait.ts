@@ -26,6 +26,7 @@ export async function shardsWait({ jobs, services }: Pick<GatewayArgs, 'jobs' | 
     status: build.waiting?.status ?? 'waiting',
     reason: 'environment',
     text: buildText(build),
+    ...(build.waiting?.lacks && { lacks: build.waiting.lacks }),
     build: { job: buildId, progress, line },
   };
 }

@@ -178,7 +178,9 @@ export async function migrate(orm: MikroORM, progress?: ProgressOptions): Promis
         await waitForLock(transaction);
       }
       await refuseNewer(orm);
-      reported?.begin((await orm.migrator.getPending()).length);
+      // A new database has no rows to migrate, so it gets no warning.
+      if ((await orm.migrator.getExecuted()).length === 0) reported?.end();
+      else reported?.begin((await orm.migrator.getPending()).length);
       const applied = await orm.migrator.up();
       return applied.map((migration) => migration.name);
     });

@@ -16,6 +16,8 @@ export interface JobProgress {
   readonly job: JobSummary;
   /** Why no shard is running; null if one is running or none is due. */
   readonly why: string | null;
+  /** If no device can take the job: what they lack and how to supply it, one line for each group of them. */
+  readonly lacks: readonly string[];
 }
 
 export interface JobListener extends FollowListener<JobProgress> {
@@ -29,12 +31,22 @@ function isWaiting({ state, counts, waiting }: JobSummary): boolean {
   return (state === 'queued' || state === 'running') && counts.leased === 0 && counts.pending + counts.blocked + counts.voting > 0;
 }
 
-/** Explains why no shard of a job is running. Returns null if one is running or none is due. */
+type Explanation = Omit<JobProgress, 'job'>;
+const NOT_WAITING: Explanation = { why: null, lacks: [] };
+
+/** Explains why no shard of a job is running, in one or more lines. Returns null if one is running or none is due. */
 export async function whyWaiting(client: Pick<GridClient, 'why'>, job: JobSummary): Promise<string | null> {
-  if (!isWaiting(job)) return null;
-  const { shard, text } = await client.why(job.id);
+  const { why, lacks } = await explainWait(client, job);
+  return why === null ? null : [why, ...lacks].join('\n    ');
+}
+
+async function explainWait(client: Pick<GridClient, 'why'>, job: JobSummary): Promise<Explanation> {
+  if (!isWaiting(job)) return NOT_WAITING;
+  const { shard, text, lacks = [] } = await client.why(job.id);
   // A shard that has one vote may have other attempts running. The coordinator names no shard in that case.
-  return shard === null && job.counts.pending + job.counts.blocked === 0 ? null : text;
+  return shard === null && job.counts.pending + job.counts.blocked === 0
+    ? NOT_WAITING
+    : { why: text, lacks: lacks.map((lack) => lack.text) };
 }
 
 /** Waits until a job is done, failed or cancelled, and returns its last summary. Errors are those of `jobUpdates`. */
@@ -43,15 +55,15 @@ export async function followJob(client: GridClient, id: string, listener: JobLis
   const explains = (job: JobSummary): boolean => onProgress !== undefined && isWaiting(job);
   const waitMs = (job: JobSummary): number | undefined => (explains(job) ? EXPLAIN_EVERY_MS : undefined);
   let waitingSince = Number.POSITIVE_INFINITY;
-  let explained: { readonly why: string | null; readonly at: number } | undefined;
+  let explained: { readonly explanation: Explanation; readonly at: number } | undefined;
   let last: JobSummary | undefined;
   for await (const { job, reports } of jobUpdates(client, id, { reports: onReports !== undefined, waitMs, onUnreachable, signal })) {
     waitingSince = explains(job) ? Math.min(waitingSince, Date.now()) : Number.POSITIVE_INFINITY;
     if (Date.now() - waitingSince < EXPLAIN_AFTER_MS) explained = undefined;
     else if (explained === undefined || Date.now() - explained.at >= EXPLAIN_EVERY_MS)
-      explained = { why: await retrying(() => whyWaiting(client, job), signal, onUnreachable), at: Date.now() };
+      explained = { explanation: await retrying(() => explainWait(client, job), signal, onUnreachable), at: Date.now() };
     if (reports.length > 0) await onReports?.(reports, job);
-    onProgress?.({ job, why: explained?.why ?? null });
+    onProgress?.({ job, ...(explained?.explanation ?? NOT_WAITING) });
     last = job;
   }
   return last ?? client.job(id);

@@ -26,6 +26,19 @@ echo "no such package for this platform" >&2
 exit 1
 `;
 
+/** The machine's lists name no package, so only a download with lists of its own succeeds. */
+const APT = `#!/bin/sh
+echo "apt-get $*" >> "$CALLS"
+case "$*" in --version|*update) ;; -c*download*) : > bubblewrap.deb ;; *) exit 100 ;; esac
+`;
+const DPKG = '#!/bin/sh\n/bin/mkdir -p "$3/usr/bin" && echo deb > "$3/usr/bin/bwrap"\n';
+const fedora = (verdict: string) => ({
+  dnf: '#!/bin/sh\n[ "$1" = --version ] || : > "$5/$6.rpm"\n',
+  rpmkeys: `#!/bin/sh\necho "$2: ${verdict}"\n`,
+  rpm2archive: '#!/bin/sh\n',
+  tar: '#!/bin/sh\n/bin/mkdir -p "$4/usr/bin" && echo rpm > "$4/usr/bin/bwrap"\n',
+});
+
 /** A clone with nothing but these tools on the PATH. */
 async function makeClone(tools: Readonly<Record<string, string>>) {
   const root = await temporaryFolder('programs');
@@ -35,8 +48,8 @@ async function makeClone(tools: Readonly<Record<string, string>>) {
   await writeFile(file('package-lock.json'), '{}');
   await mkdir(file('tools'));
   for (const [name, text] of Object.entries(tools)) await writeFile(file(`tools/${name}`), text, { mode: 0o755 });
-  const bring = () => {
-    const script = "import('./runtime/programs/programs.js').then((m) => console.log(m.installProgram('postgresql')))";
+  const bring = (name = 'postgresql') => {
+    const script = `import('./runtime/programs/programs.js').then((m) => console.log(m.installProgram('${name}')))`;
     const env = { PATH: file('tools'), CALLS: file('calls') };
     const { stdout, stderr } = spawnSync(process.execPath, ['-e', script], { cwd: root, env, encoding: 'utf8' });
     return { found: stdout.trim().replace(`${root}/`, ''), stderr };
@@ -64,6 +77,21 @@ describe.runIf(process.platform !== 'win32')('a program outside node_modules', (
     const broken = await makeClone({ micromamba: BROKEN, npm: NPM });
     expect(broken.bring()).toMatchObject({ found, stderr: expect.stringContaining('no such package for this platform') });
     expect(await readFile(broken.file(`${found}/bin/postgres`), 'utf8')).toBe('npm\n');
+  });
+
+  it.runIf(process.platform === 'linux')('is downloaded with package lists of its own if the machine’s are missing', async () => {
+    const { file, bring, calls } = await makeClone({ 'apt-get': APT, 'dpkg-deb': DPKG });
+    expect(bring('bubblewrap').found).toBe('.programs/bubblewrap-0');
+    expect(await readFile(file('.programs/bubblewrap-0/bin/bwrap'), 'utf8')).toBe('deb\n');
+    expect(await readdir(file('.programs/bubblewrap-0'))).toEqual(['.complete', 'bin', 'usr']);
+    expect((await calls()).at(-1)).toMatch(/^apt-get -c \S+ -o APT::Get::AllowUnauthenticated=false download bubblewrap$/);
+  });
+
+  it.runIf(process.platform === 'linux')('is unpacked from an RPM only if that has a valid signature', async () => {
+    const signed = await makeClone(fedora('digests signatures OK'));
+    expect(await readFile(signed.file(`${signed.bring('bubblewrap').found}/bin/bwrap`), 'utf8')).toBe('rpm\n');
+    const unsigned = await makeClone(fedora('digests OK'));
+    expect(unsigned.bring('bubblewrap')).toEqual({ found: 'undefined', stderr: expect.stringContaining('bubblewrap.rpm is not signed') });
   });
 
   it('is not treated as complete if its installation was interrupted', async () => {
@@ -94,3 +122,20 @@ describe.runIf(process.platform !== 'win32')('a program outside node_modules', (
     expect([found, stderr]).toEqual(['undefined', expect.stringContaining('PostgreSQL could not be installed')]);
   });
 });
+
+it.runIf(process.platform !== 'win32')(
+  'a step that blocks the thread is reported until it ends, and the step around it is not',
+  async () => {
+    // The step ends when this reader has seen two lines.
+    const script = `import('./report-wait.js').then(({ reportWait }) => {
+    const ends = [reportWait('starting', 300), reportWait('installing', 1)];
+    require('node:fs').readSync(0, Buffer.alloc(1));
+    for (const end of ends.reverse()) end();
+  })`;
+    const pipeline =
+      'mkfifo "$2/f" && "$0" -e "$1" 2>&1 <"$2/f" | { read -r a; read -r b; echo "$a; $b" >&2; echo; cat >/dev/null; } >"$2/f"';
+    const folder = await temporaryFolder('report-wait');
+    const { stderr, status } = spawnSync('sh', ['-c', pipeline, process.execPath, script, folder], { cwd: SOURCE, encoding: 'utf8' });
+    expect([status, stderr]).toEqual([0, expect.stringMatching(/^still installing \(\d+ s\); still installing \(\d+ s\)\n$/)]);
+  },
+);

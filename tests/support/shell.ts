@@ -17,8 +17,9 @@ export interface Shell {
   end(): Promise<void>;
 }
 
-export function openShell(cwd: string, env: NodeJS.ProcessEnv): Shell {
-  const child = spawn('bash', [], { cwd, env, stdio: ['pipe', 'pipe', 'inherit'], detached: true });
+/** @param bash the command that starts the shell */
+export function openShell(cwd: string, env: NodeJS.ProcessEnv, [program, ...args]: readonly [string, ...string[]] = ['bash']): Shell {
+  const child = spawn(program, args, { cwd, env, stdio: ['pipe', 'pipe', 'inherit'], detached: true });
   const closed = once(child, 'close');
   const isRunning = (): boolean => child.exitCode === null && child.signalCode === null;
   let output = '';

@@ -5,7 +5,7 @@ import { librariesOfNode } from '#runtime/os/node-libraries.ts';
 
 import type { Cgroups } from '../cgroup.ts';
 import { type ConfinedProgram, DEFAULT_MEMORY_MIB, type Sandbox } from '../sandbox.ts';
-import type { HostPerl } from './host-perl.ts';
+import type { HostPerl, Perl } from './host-perl.ts';
 import { JOB_USER } from './job-user.ts';
 import { createLauncher } from './launch.ts';
 import { type FilteredArch, singleProcessFilter } from './seccomp.ts';
@@ -55,8 +55,8 @@ function argumentsOf(
 }
 
 export interface BubblewrapOptions {
-  /** Perl's executable, below /usr. Without it there are no process trees. */
-  readonly perl?: string | undefined;
+  /** Without it there are no process trees. */
+  readonly perl?: Perl | undefined;
   /** Without it there are no images. */
   readonly hostPerl?: HostPerl | undefined;
   readonly cgroups?: Cgroups | undefined;

@@ -10,35 +10,43 @@ import { type FoundSandbox, problemOf, type SandboxProblem, withoutCommands } fr
 import { bareProcess } from '../sandbox.ts';
 import { testImage, testLinuxProcess, testLinuxTree } from '../self-test.ts';
 import { createBubblewrap } from './bubblewrap.ts';
-import { findHostPerl, type HostPerl } from './host-perl.ts';
+import { findHostPerl, type HostPerl, type Perl } from './host-perl.ts';
 import { switchesUser } from './job-user.ts';
 import type { FilteredArch } from './seccomp.ts';
 import { userNamespaceFix } from './user-namespaces.ts';
 
+/** Installs a program that the machine lacks, and returns its executable; undefined if that fails. */
+export type InstallForSandbox = (name: 'bubblewrap' | 'perl') => string | undefined;
+
 export interface LinuxMachine {
   /** Where bubblewrap is searched. Default: PATH. */
   readonly path?: string | undefined;
-  /** Installs bubblewrap on a machine that has none that runs commands, and returns its executable. */
-  readonly installBubblewrap?: (() => string | undefined) | undefined;
+  /** Where the system's Perl is searched. Default: /usr/bin, which sandboxes see. */
+  readonly perlFolder?: string;
+  readonly installForSandbox?: InstallForSandbox | undefined;
+  /** Leaves a delegated cgroup to the agent that starts later. */
+  readonly leavesCgroup?: boolean;
 }
 
-const INSTALL = 'install bubblewrap: `apt-get install bubblewrap`, or the equivalent of your distribution';
+const INSTALL = 'run `sudo apt-get install bubblewrap`, or on Fedora `sudo dnf install bubblewrap`';
 const NOT_AS_ROOT = 'if AppArmor confines bubblewrap, as on Ubuntu 25.04 and later, run the agent as another user than root';
-const INSTALL_PERL = 'install Perl: `apt-get install perl-base`, or the equivalent of your distribution';
+const INSTALL_PERL = 'run `sudo apt-get install perl-base`, or on Fedora `sudo dnf install perl-interpreter`';
 const UPGRADE = 'install bubblewrap 0.12.0 or newer, from your distribution or from conda-forge, first on the PATH of the agent';
 const DELEGATE = 'run the agent as a service of its own with Delegate=yes, as docs/sandbox.md describes';
 
 /** Tries every bubblewrap on the PATH, because a security policy may cover one of them and not another. */
 export async function findBubblewrap(
   arch: FilteredArch,
-  { path: folders = process.env['PATH'], installBubblewrap }: LinuxMachine,
+  { path: folders = process.env['PATH'], perlFolder = '/usr/bin', installForSandbox, leavesCgroup = false }: LinuxMachine,
 ): Promise<FoundSandbox> {
   const onPath = await findPrograms('bwrap', folders);
-  const first = onPath[0] ?? installBubblewrap?.();
-  if (first === undefined) return { sandbox: bareProcess, problem: { reason: 'bubblewrap is not installed', fix: INSTALL } };
-  // Only the system's own Perl is visible inside the sandbox.
-  const [perl] = await findPrograms('perl', '/usr/bin');
-  const host = { arch, perl, ...delegatedCgroups(perl, arch) };
+  const first = onPath[0] ?? installForSandbox?.('bubblewrap');
+  if (first === undefined)
+    return { sandbox: bareProcess, problem: { reason: 'bubblewrap is not installed', fix: INSTALL, obstacle: 'bubblewrap' } };
+  const [systemPerl] = await findPrograms('perl', perlFolder);
+  const ownPerl = systemPerl === undefined ? installForSandbox?.('perl') : undefined;
+  const perl = systemPerl ?? (ownPerl === undefined ? undefined : await findHostPerl(ownPerl));
+  const host = { arch, perl, ...(!leavesCgroup && delegatedCgroups(systemPerl, arch)) };
 
   let best = await testWithCgroups(first, host);
   const tryAlso = async (bubblewrap: string | undefined): Promise<void> => {
@@ -47,7 +55,7 @@ export async function findBubblewrap(
   };
   for (const other of onPath.slice(1)) if (rankOf(best) < RUNS_COMMANDS) await tryAlso(other);
   // Ubuntu's profile for /usr/bin/bwrap denies the capabilities that the supervisor of a root agent needs, and covers no other copy.
-  if (rankOf(best) === RUNS_PROCESSES && perl !== undefined && onPath.length > 0) await tryAlso(installBubblewrap?.());
+  if (rankOf(best) === RUNS_PROCESSES && perl !== undefined && onPath.length > 0) await tryAlso(installForSandbox?.('bubblewrap'));
   return best;
 }
 
@@ -59,7 +67,7 @@ function rankOf({ sandbox }: FoundSandbox): number {
 
 interface Host {
   readonly arch: FilteredArch;
-  readonly perl: string | undefined;
+  readonly perl: Perl | undefined;
   readonly cgroups?: Cgroups | undefined;
   /** Why a delegated cgroup could not be taken over. */
   readonly cgroupFailure?: string;
@@ -92,10 +100,10 @@ async function test(bubblewrap: string, { arch, perl, cgroups }: Host): Promise<
   const { hostPerl, obstacle } = perl === undefined ? {} : await prepareImages(version, perl);
   const options = { perl, cgroups, sizesTmpfs: version.isAtLeast(0, 7) };
   const sandbox = createBubblewrap(bubblewrap, arch, { ...options, hostPerl });
-  const fix = userNamespaceFix(await realpath(bubblewrap));
-  const problem = await problemOf(testLinuxProcess(sandbox), { name: 'bubblewrap', subject: 'process', fix });
-  if (problem !== null) return { sandbox: bareProcess, problem };
-  if (perl === undefined) return withoutCommands(sandbox, { reason: 'Perl is not installed', fix: INSTALL_PERL });
+  const remedy = userNamespaceFix();
+  const problem = await problemOf(testLinuxProcess(sandbox), { name: 'bubblewrap', subject: 'process', fix: remedy.fix });
+  if (problem !== null) return { sandbox: bareProcess, problem: { ...problem, ...(problem.fix !== undefined && remedy) } };
+  if (perl === undefined) return withoutCommands(sandbox, { reason: 'Perl is not installed', fix: INSTALL_PERL, obstacle: 'perl' });
   const [treeProblem, imageProblem] = await Promise.all([
     problemOf(testLinuxTree(sandbox, perl), { name: 'bubblewrap', subject: 'command', ...(switchesUser() && { fix: NOT_AS_ROOT }) }),
     obstacle ?? problemOf(testImage(sandbox), { name: 'an image', subject: 'command' }),
@@ -118,13 +126,10 @@ async function versionOf(bubblewrap: string): Promise<Version> {
 }
 
 /** Before 0.12.0, bubblewrap follows the links of an image out of the sandbox while it creates mount points (CVE-2026-87766). */
-async function prepareImages(
-  version: Version,
-  perl: string,
-): Promise<{ readonly hostPerl?: HostPerl; readonly obstacle?: SandboxProblem }> {
+async function prepareImages(version: Version, perl: Perl): Promise<{ readonly hostPerl?: HostPerl; readonly obstacle?: SandboxProblem }> {
   if (!version.isAtLeast(0, 12)) return { obstacle: { reason: `bubblewrap ${version.text} does not mount an image safely`, fix: UPGRADE } };
   try {
-    return { hostPerl: await findHostPerl(perl) };
+    return { hostPerl: typeof perl === 'string' ? await findHostPerl(perl) : perl };
   } catch (error) {
     return { obstacle: { reason: messageOf(error) } };
   }

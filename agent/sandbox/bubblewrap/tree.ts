@@ -10,7 +10,7 @@ import { preferForOomKill } from '#runtime/os/process-memory.ts';
 import type { Cgroup, Cgroups } from '../cgroup.ts';
 import { CHECKPOINT_PATH, type CommandEnd, FILE_TIME, NETWORK_PORT, type ProcessTree, type TreeOptions } from '../process-tree.ts';
 import { hasTimeZone, imageMounts, prefixMounts } from './environment-view.ts';
-import type { HostPerl } from './host-perl.ts';
+import type { HostPerl, Perl } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from './launch.ts';
 import { receivePort } from './network-port.ts';
@@ -44,7 +44,7 @@ const ENVIRONMENT = { PATH: '/usr/bin:/bin:/usr/local/bin', LANG: 'C.UTF-8', HOM
 export interface TreeTools {
   readonly launch: Launcher;
   readonly arch: FilteredArch;
-  readonly perl: string;
+  readonly perl: Perl;
   /** Without it there are no images. */
   readonly hostPerl: HostPerl | undefined;
   readonly cgroups: Cgroups | undefined;
@@ -117,7 +117,8 @@ function systemOf(
   const { first, last } = systemPrograms();
   const parents = ['/etc', '/etc/ssl', '/var/cache', '/var/lib', '/corpgrid'].flatMap((folder) => ['--dir', folder]);
   const prefix = environment === undefined ? [] : prefixMounts(environment.folder);
-  return { first: [...parents, ...first, ...(hasNetwork === true ? authorityMounts() : []), ...prefix], last, perl: [perl] };
+  const { options, argv } = typeof perl === 'string' ? { options: [], argv: [perl] } : perl;
+  return { first: [...parents, ...first, ...(hasNetwork === true ? authorityMounts() : []), ...prefix, ...options], last, perl: argv };
 }
 
 function optionsOf(

@@ -1,19 +1,34 @@
+import { existsSync } from 'node:fs';
+
 import { readKernelFile } from '#runtime/os/processes.ts';
 
-/** Ubuntu 24.04 and later set this to 1: a program of an ordinary user then needs an AppArmor profile to create a user namespace. */
-const RESTRICTION = '/proc/sys/kernel/apparmor_restrict_unprivileged_userns';
-const PROFILE_FILE = '/etc/apparmor.d/corpgrid-bwrap';
-/** Needs no quoting for the shell, and is no pattern for AppArmor. */
-const PLAIN_PATH = /^[\w./+-]+$/;
+import type { SandboxProblem } from '../sandbox-problem.ts';
+
+const PROFILE = '/etc/apparmor.d/bwrap-userns-restrict';
+const SHIPPED_PROFILE = '/usr/share/apparmor/extra-profiles/bwrap-userns-restrict';
+const SETTINGS_FILE = '/etc/sysctl.d/90-corpgrid.conf';
+/** Each forbids user namespaces at 0. The second is Debian's own. */
+const SWITCHES = { 'user.max_user_namespaces': 15_000, 'kernel.unprivileged_userns_clone': 1 };
+
+const readSetting = (name: string): string => readKernelFile(`/proc/sys/${name.replace('.', '/')}`).trim();
 
 /**
- * What lets this bubblewrap create user namespaces. Ubuntu's own profile, `bwrap-userns-restrict`, covers only /usr/bin/bwrap.
+ * Why nothing may run in bubblewrap on this machine, and the command that allows it.
  *
- * @param bubblewrap its real path, because AppArmor resolves links
+ * From Ubuntu 24.04, a program needs an AppArmor profile to use a user namespace. The command loads Ubuntu's own. That covers only
+ * /usr/bin/bwrap, which belongs to root, and passes no right on to the programs in a sandbox. A profile for the copy in CorpGrid's cache
+ * would give the right to whatever the user puts there.
  */
-export function userNamespaceFix(bubblewrap: string, isRestricted = readKernelFile(RESTRICTION).trim() === '1'): string {
-  if (!isRestricted) return 'allow bubblewrap to create user namespaces, as docs/sandbox.md describes';
-  if (!PLAIN_PATH.test(bubblewrap)) return `load an AppArmor profile that grants userns to ${bubblewrap}, as docs/sandbox.md describes`;
-  const profile = `abi <abi/4.0>, profile corpgrid-bwrap ${bubblewrap} flags=(unconfined) { userns, }`;
-  return `let AppArmor allow it user namespaces: \`echo '${profile}' | sudo tee ${PROFILE_FILE} && sudo apparmor_parser -r ${PROFILE_FILE}\``;
+export function userNamespaceFix(read = readSetting, hasProfile = existsSync(PROFILE)): Required<Omit<SandboxProblem, 'reason'>> {
+  const off = Object.entries(SWITCHES).flatMap(([name, value]) => (read(name) === '0' ? [`${name}=${value}`] : []));
+  if (off.length > 0) {
+    const command = `printf '%s\\n' ${off.join(' ')} | sudo tee ${SETTINGS_FILE} && sudo sysctl -p ${SETTINGS_FILE}`;
+    return { obstacle: 'forbidden', fix: `allow user namespaces: \`${command}\`` };
+  }
+  if (read('kernel.apparmor_restrict_unprivileged_userns') !== '1')
+    return { obstacle: 'selfTest', fix: 'allow bubblewrap to create user namespaces, as docs/sandbox.md describes' };
+  const install = hasProfile
+    ? 'sudo apt-get install -y bubblewrap'
+    : `sudo apt-get install -y bubblewrap apparmor-profiles && sudo install -m 644 ${SHIPPED_PROFILE} ${PROFILE}`;
+  return { obstacle: 'forbidden', fix: `let AppArmor allow the sandbox: \`${install} && sudo apparmor_parser -r ${PROFILE}\`` };
 }

@@ -16,7 +16,7 @@ import { checkGridUrls } from '#sdk/client/grid-client.ts';
 import { parseMiB } from '#sdk/client/run-flags/units.ts';
 
 import { type AccessOptions, ownerAccessOf } from '../access-options.ts';
-import { installBubblewrap } from './install-bubblewrap.ts';
+import { installForSandbox } from './install-for-sandbox.ts';
 import { parseOwnerAny } from '../limit-options.ts';
 import { parseLevel, parseWhole, version } from '../settings.ts';
 import { adminLimitsOf, CONFIGURATION_FILE } from './system-agent.ts';
@@ -144,7 +144,8 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     contextSize: options.contextSize === undefined ? undefined : parseWhole(options.contextSize, '--context-size', 64, 1_048_576),
     sequences: options.sequences === undefined ? undefined : parseWhole(options.sequences, '--sequences', 1, 64),
     threads: options.threads === undefined ? undefined : parseWhole(options.threads, '--threads', 1, 1_024),
-    installBubblewrap,
+    installForSandbox,
+    isSandboxReported: options.tied === true && process.platform === 'linux',
     systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
     version: version(),
     newKey: options.newKey === true,

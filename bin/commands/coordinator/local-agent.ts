@@ -2,12 +2,15 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { note } from '#bin/terminal/print.ts';
 import type { Coordinator } from '#coordinator/coordinator.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { nodeFlags } from '../../launcher/node-flags.js';
 import { type AccessOptions, ownerAccessOf } from '../access-options.ts';
+import { installForSandbox } from '../agent/install-for-sandbox.ts';
 import { ROOT } from '../settings.ts';
 
 /** The delay before an agent is restarted. */
@@ -31,6 +34,17 @@ export function accessArguments(options: AccessOptions & { readonly withAgent?: 
   }
   ownerAccessOf(options);
   return [...allowHost.map((host) => `--allow-host=${host}`), ...share.map((folder) => `--share=${folder}`)];
+}
+
+/** Installs the sandbox that the agent will use, and tells the user if it runs no commands. Never rejects. */
+export async function warnIfCommandsAreOff(): Promise<void> {
+  // Elsewhere the agent's log reports it: a self-test on Windows changes access lists.
+  if (process.platform !== 'linux') return;
+  const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true });
+  if (sandbox.takesPrograms) return;
+  note(`Commands and functions are off on this machine, because they run only in a sandbox: ${problem?.reason}`);
+  if (problem?.fix !== undefined)
+    note(`  fix: ${problem.fix}\n  Then start CorpGrid again. Models and WebAssembly jobs work without that.`);
 }
 
 /**

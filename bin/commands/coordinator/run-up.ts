@@ -13,12 +13,13 @@ import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
 import { IS_CLONE } from '#runtime/programs/locations.js';
+import { reportWait } from '#runtime/programs/report-wait.js';
 import { credentialsFile } from '#sdk/client/credentials.ts';
 import { checkGridUrl } from '#sdk/client/grid-client.ts';
 
 import { ensureUiBuilt } from '../../launcher/build-ui.ts';
 import type { AccessOptions } from '../access-options.ts';
-import { accessArguments, startLocalAgent } from './local-agent.ts';
+import { accessArguments, startLocalAgent, warnIfCommandsAreOff } from './local-agent.ts';
 import { operatorName, storeOperatorKey } from './operator-credentials.ts';
 import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from '../settings.ts';
 import { beginIn } from './start-folder.ts';
@@ -63,6 +64,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);
   });
+  const sandboxChecked = options.withAgent === true ? warnIfCommandsAreOff() : undefined;
   const start = async (): Promise<Coordinator> => {
     // The installed package contains the built UI.
     if (options.ui && IS_CLONE) await ensureUiBuilt((line) => void process.stderr.write(`${line}\n`));
@@ -92,13 +94,15 @@ export async function runUp(options: UpOptions): Promise<void> {
       onFailed: stopping.fail,
     });
   };
-  const coordinator = await start().catch(async (error: unknown) => {
-    // Diagnose the failure first, because discarding the folder frees disk space.
-    const failure = await startFailure(error, dataFolder);
-    await folder.discard();
-    throw failure;
-  });
-  await folder.keep();
+  const coordinator = await start()
+    .finally(reportWait('starting'))
+    .catch(async (error: unknown) => {
+      // Diagnose the failure first, because discarding the folder frees disk space.
+      const failure = await startFailure(error, dataFolder);
+      await folder.discard();
+      throw failure;
+    });
+  await Promise.all([folder.keep(), sandboxChecked]);
   const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
   const stored = await storeKey(coordinator, url, dataFolder);
   const firstKey = options.hideKey === true ? null : coordinator.firstKey;

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { printJob } from '#bin/terminal/job-summary.ts';
-import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { note, onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
@@ -25,8 +25,9 @@ export function withGrid(command: Command): Command {
     .hook('preAction', ignoreHangupUnderNohup);
 }
 
-function printWhy({ shard, pending, text, reasons, eligible, devices }: WhyPending): void {
+function printWhy({ shard, pending, text, reasons, eligible, devices, lacks = [] }: WhyPending): void {
   print(shard === null ? `${pending} shard${pending === 1 ? '' : 's'} pending: ${text}` : `shard ${shard}: ${text}`);
+  for (const lack of lacks) print(`  ${onOneLine(lack.text)}`);
   if (reasons.length === 0) return;
   const rows = reasons.map((r) => [r.devices, r.reason, textAfterCount(r)]);
   printTable(['DEVICES', 'REASON', 'DETAIL'], [...rows, [eligible, 'eligible', `of ${devices}`]]);

@@ -27,7 +27,7 @@ import { saveResults } from '#sdk/client/results/save-results.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
 
 import { DEFAULT_OUT, type RunDelivery } from './finish-run.ts';
-import { installBubblewrap } from '../agent/install-bubblewrap.ts';
+import { installForSandbox } from '../agent/install-for-sandbox.ts';
 import { interruptible } from '../interruptible.ts';
 import { withLocalAccess } from './run/local-access.ts';
 import { type EnvironmentPlace, withLocalEnvironment } from './run/local-environment.ts';
@@ -158,7 +158,7 @@ interface LocalPlace extends EnvironmentPlace {
 async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace): Promise<DriverResult> {
   const { folder, outputPath, failedPath, environment, signal, grid } = place;
   const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
-  const { sandbox, problem } = await findSandbox({ installBubblewrap });
+  const { sandbox, problem } = await findSandbox({ installForSandbox });
   const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder }).find(
     ({ kind }) => kind === 'process',
   );

@@ -5,6 +5,7 @@ import { MODEL_KINDS } from '../../inference/model-kind.ts';
 import { GpuBackend, JobKind, ModelEngine, SandboxGrade } from '../../jobs/requirements.ts';
 import { Fence, Label, Sha256 } from '../../primitives.ts';
 import { AccessOffer } from '../access-order.ts';
+import { CommandObstacle } from '../command-obstacle.ts';
 import { Installation } from '../agent-update.ts';
 import { StageInventory } from '../stage-link.ts';
 import { UNKNOWN_VITALS, Vitals } from '../vitals.ts';
@@ -78,6 +79,8 @@ export const Capabilities = z.object({
   site: Label.optional(),
   /** The sandbox grade that its self-test found; absent if it was not tested. */
   sandbox: SandboxGrade.optional(),
+  /** Absent if commands can run, and for released agents. A code that a later version adds is read as absent. */
+  withoutCommands: CommandObstacle.optional().catch(undefined),
   access: AccessOffer.optional(),
   /** The agent serves only its own models. */
   downloadsModels: z.literal(false).optional(),

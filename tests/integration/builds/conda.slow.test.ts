@@ -3,7 +3,6 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { INSTALL_MICROMAMBA } from '#runtime/programs/programs.js';
 import { ROOT } from '#runtime/programs/locations.js';
 import { type BuildGrid, installedTool, startBuildGrid } from '#tests/support/builds/build-grid.ts';
 import { PLATFORM } from '#tests/support/environments.ts';
@@ -16,14 +15,7 @@ let test: BuildGrid;
 beforeAll(async () => void (test = await startBuildGrid()));
 afterAll(() => test.end());
 
-it('the build and `doctor` name the command that installs micromamba', async () => {
-  const reason = await test.failedBuild('--conda', PACKAGES);
-  expect(reason).toMatch(/has no micromamba, mamba or conda\. Fix: /);
-  expect(reason).toContain(INSTALL_MICROMAMBA);
-  expect(await test.doctor()).toMatch(/^warn +environments +.*needs micromamba, mamba or conda.*\n +fix: run curl .*micro\.mamba\.pm/m);
-
-  // Where that command puts it. The agent keeps running.
-  copyFileSync(`${installedTool('micromamba')}/bin/micromamba`, path.join(test.machine.home, '.local/bin/micromamba'));
+it('`doctor` accepts a builder that has Python and no conda client', async () => {
   expect(await test.doctor()).toMatch(/^ok +environments +as a builder, this machine uses .*pypi\.org/m);
 });
 

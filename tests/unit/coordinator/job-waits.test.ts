@@ -52,7 +52,8 @@ it('names the unmet requirement of an unplaceable job, pushes it once, and clear
     await grid.addDevice('aa', answers, { sandbox: 'limited' });
     (await grid.addDevice('bb', answers, { sandbox: 'limited' })).cut({ loseWork: true });
     await grid.submit(jobId(1), 1, 1, { changes: { resources: { sandbox: 'strong' } } });
-    const waiting = { status: 'unplaceable', reason: 'sandbox', text: 'no device has a strong sandbox' };
+    const lacks = [{ reason: 'sandbox', devices: 2, text: expect.stringMatching(/^\w+ and \w+ have a weaker sandbox .*corpgrid doctor/) }];
+    const waiting = { status: 'unplaceable', reason: 'sandbox', text: 'no device has a strong sandbox', lacks };
     expect(await listed(1, 8_000)).toMatchObject({ state: 'running', waiting });
     expect(pushed.flatMap((job) => job.waiting ?? [])).toEqual([waiting]);
     await grid.addDevice('cc', neverEnds, { sandbox: 'strong' });

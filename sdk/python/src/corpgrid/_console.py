@@ -9,12 +9,14 @@ import re
 import shutil
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 _CONTROL = re.compile(r"(\x1b\[[0-9;]{0,40}m)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]")
 _QUIET_SECONDS = 2
-_PLAIN_LINE_SECONDS = 10
+_PLAIN_LINE_SECONDS = 3.5
+"""A file gets a line this often during the first `_LONG_SECONDS` of a wait, and less often afterwards."""
+_LONG_SECONDS = 300
 
 
 def printable(text: str) -> str:
@@ -49,21 +51,25 @@ class Console:
             self._unfinished[key] = data[used:]
         _write("stdout" if entry["stream"] == "stdout" else "stderr", printable(text))
 
-    def waiting(self, reason: str, detail: str) -> None:
+    def waiting(self, reason: str, detail: str, advice: Sequence[str] = ()) -> None:
         """A terminal or a notebook gets one line that is rewritten. A file gets a line for each new reason, and at intervals."""
         now = time.monotonic()
         self._since = self._since or now
         if not self._progress or now - self._since < _QUIET_SECONDS:
             return
         line = " ".join(printable(f"corpgrid: {reason} ({now - self._since:.0f} s; {detail})").split())
+        short = " ".join(printable(f"corpgrid: {now - self._since:.0f} s; {detail}").split())
         is_new = reason != self._shown[0]
         is_live = hasattr(sys.stderr, "isatty") and (sys.stderr.isatty() or type(sys.stderr).__module__.startswith("ipykernel"))
-        if is_new or (not is_live and now - self._shown[1] >= max(_PLAIN_LINE_SECONDS, (now - self._since) / 5)):
+        interval = _PLAIN_LINE_SECONDS if now - self._since < _LONG_SECONDS else (now - self._since) / 5
+        if is_new or (not is_live and now - self._shown[1] >= interval):
             self._erase()
             self._shown = reason, now
-            _write("stderr", f"{line}\n")
+            _write("stderr", f"{line if is_new else short}\n")
+            for each in advice if is_new else ():
+                _write("stderr", f"  {' '.join(printable(each).split())}\n")
         elif is_live:
-            line = " ".join(printable(f"corpgrid: {now - self._since:.0f} s; {detail}").split())[: shutil.get_terminal_size().columns - 1]
+            line = short[: shutil.get_terminal_size().columns - 1]
             _write("stderr", f"\r{line:{self._line_width}}")
             self._line_width = len(line)
 

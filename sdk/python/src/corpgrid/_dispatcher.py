@@ -18,7 +18,7 @@ import contextlib
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from concurrent.futures import CancelledError, InvalidStateError
 from enum import Enum, auto
 from typing import Any
@@ -365,10 +365,10 @@ class Dispatcher:
     def _explain_wait(self, waiting: Mapping[str, Any]) -> None:
         build = waiting.get("build") or {}
         parts = [f"{build['progress']:.0%}" if build.get("progress") is not None else "", build.get("line") or ""]
-        self._explain(waiting["text"], ", ".join(filter(None, parts))[:200])
+        self._explain(waiting["text"], ", ".join(filter(None, parts))[:200], [lack["text"] for lack in waiting.get("lacks", ())])
 
-    def _explain(self, reason: str, detail: str) -> None:
-        self._console.waiting(reason, detail or f"{self._finished:,} of {self._submitted:,} calls have finished")
+    def _explain(self, reason: str, detail: str, advice: Sequence[str] = ()) -> None:
+        self._console.waiting(reason, detail or f"{self._finished:,} of {self._submitted:,} calls have finished", advice)
 
     def _deliver_all(self, job: OpenJob, results: Iterable[Mapping[str, Any]]) -> None:
         has_read_log = False

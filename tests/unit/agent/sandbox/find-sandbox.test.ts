@@ -1,11 +1,12 @@
 import { spawnSync } from 'node:child_process';
-import { chmodSync, closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, closeSync, copyFileSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { userNamespaceFix } from '#agent/sandbox/bubblewrap/user-namespaces.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { obstacleOf } from '#agent/sandbox/sandbox-problem.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { testLinuxProcess, testProcess } from '#agent/sandbox/self-test.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -69,11 +70,26 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
     expect(problem?.fix).toContain('user namespaces');
   });
 
-  it('has a fix with an AppArmor profile for the bubblewrap in use', () => {
-    expect(userNamespaceFix('/opt/conda/bin/bwrap', true)).toContain(
-      'profile corpgrid-bwrap /opt/conda/bin/bwrap flags=(unconfined) { userns, }',
-    );
-    expect(userNamespaceFix("/home/o'neil/bwrap", true)).not.toContain('sudo');
+  it.each([false, true])('has a fix for AppArmor that names no program but the distribution’s (with its profile: %s)', (hasProfile) => {
+    const { obstacle, fix } = userNamespaceFix((name) => (name.includes('apparmor') ? '1' : '100'), hasProfile);
+    expect(obstacle).toBe('forbidden');
+    expect(fix).toMatch(/`sudo apt-get install -y bubblewrap.* && sudo apparmor_parser -r \/etc\/apparmor.d\/bwrap-userns-restrict`$/);
+    expect(fix.includes('apparmor-profiles')).toBe(!hasProfile);
+    expect(fix.match(/(?<= )\/\S+/g)?.filter((file) => !/^\/(etc|usr\/share)\/apparmor/.test(file))).toEqual([]);
+  });
+
+  it('has a fix that sets the kernel’s switches for user namespaces', () => {
+    const { fix } = userNamespaceFix((name) => (name === 'kernel.unprivileged_userns_clone' ? '0' : ''));
+    expect(fix).toContain("`printf '%s\\n' kernel.unprivileged_userns_clone=1 | sudo tee /etc/sysctl.d/90-corpgrid.conf && sudo sysctl -p");
+  });
+
+  it.runIf(hasBubblewrap)('runs commands with an installed Perl if the system has none', async () => {
+    const [perlFolder, cache] = [await temporaryFolder('nothing'), await temporaryFolder('a cache')];
+    const without = await findSandbox({ perlFolder });
+    expect([without.sandbox.takesPrograms, without.problem?.obstacle]).toEqual([false, 'perl']);
+    copyFileSync('/usr/bin/perl', path.join(cache, 'perl'));
+    const { sandbox, problem } = await findSandbox({ perlFolder, installForSandbox: (name) => path.join(cache, name) });
+    expect([sandbox.takesPrograms, problem]).toEqual([true, undefined]);
   });
 
   it.runIf(hasBubblewrap)('is the next bubblewrap on the PATH if nothing runs in the first', async () => {
@@ -84,7 +100,7 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
   it.runIf(hasBubblewrap)('is an installed bubblewrap if that of the machine runs no commands', async () => {
     const confined = await folderWith('case " $* " in *" --args "*) exit 1;; esac; exec bwrap "$@"');
     const installed = path.join(await folderWith('exec bwrap "$@"'), 'bwrap');
-    expect((await findSandbox({ path: confined, installBubblewrap: () => installed })).sandbox.takesPrograms).toBe(true);
+    expect((await findSandbox({ path: confined, installForSandbox: () => installed })).sandbox.takesPrograms).toBe(true);
   });
 
   it.runIf(hasBubblewrap)('runs commands with only the options of bubblewrap 0.6.1, which Ubuntu 22.04 has', async () => {
@@ -95,13 +111,13 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
   });
 
   it.runIf(hasBubblewrap)('is an installed bubblewrap if the machine has none', async () => {
-    const installBubblewrap = (): string => spawnSync('/bin/sh', ['-c', 'command -v bwrap'], { encoding: 'utf8' }).stdout.trim();
-    expect((await findSandbox({ path: await temporaryFolder('nothing'), installBubblewrap })).sandbox.grade).toBe('limited');
+    const installForSandbox = (): string => spawnSync('/bin/sh', ['-c', 'command -v bwrap'], { encoding: 'utf8' }).stdout.trim();
+    expect((await findSandbox({ path: await temporaryFolder('nothing'), installForSandbox })).sandbox.grade).toBe('limited');
   });
 
   it('is weak without bubblewrap', async () => {
     const found = await findSandbox({ path: await temporaryFolder('nothing') });
-    expect([found.sandbox.grade, found.problem?.reason]).toEqual(['weak', 'bubblewrap is not installed']);
+    expect([found.sandbox.grade, found.problem?.reason, obstacleOf(found)]).toEqual(['weak', 'bubblewrap is not installed', 'bubblewrap']);
   });
 });
 

@@ -11,6 +11,7 @@
   import Notice from '../../parts/Notice.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import SegmentBar from '../../parts/SegmentBar.svelte';
+  import DeviceLacks from './DeviceLacks.svelte';
   import WhyNotReused from './WhyNotReused.svelte';
   import WhyWaiting from './WhyWaiting.svelte';
 
@@ -60,9 +61,10 @@
     </p>
   {/if}
   {#if summary.waiting}
-    {@const { status, text, ahead } = summary.waiting}
+    {@const { status, text, ahead, lacks } = summary.waiting}
     <Notice tone={status === 'unplaceable' ? 'warn' : 'note'} role="status">
       <p>{#if ahead}Waiting behind <a href={jobHref(ahead.id)}>{ahead.name}</a>.{:else}<Sentence {text} />{/if}</p>
+      {#if lacks}<DeviceLacks {lacks} />{/if}
       {#if status === 'unplaceable'}<p>The job starts when a suitable device joins. Otherwise cancel it and ask for less.</p>{/if}
     </Notice>
   {/if}

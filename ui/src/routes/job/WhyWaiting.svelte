@@ -10,6 +10,7 @@
   import { count, counted } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
+  import DeviceLacks from './DeviceLacks.svelte';
 
   /** Why the shards of a job wait, or why one does. It polls while it is expanded. */
   interface Props {
@@ -61,6 +62,7 @@
     <Problem {problem} title="The reason could not be loaded." />
   {:else if why}
     <p><Sentence text={why.text} /></p>
+    {#if why.lacks && why.hold === 'queued'}<DeviceLacks lacks={why.lacks} />{/if}
     {#if why.reasons.length > 0}
       <ul aria-label="Devices by reason">
         <li><b>{count(why.eligible)}</b> of {counted(why.devices, 'device')} could take {shard === undefined ? 'one' : 'it'} now</li>

@@ -1,0 +1,63 @@
+import type { CommandObstacle } from '#contract/agent/command-obstacle.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { JobKind } from '#contract/jobs/requirements.ts';
+import { textAfterCount } from '#contract/jobs/text-after-count.ts';
+import { type DeviceLack, type DeviceReason, REASON_TEXT } from '#contract/jobs/why-pending.ts';
+
+/** Says what each device lacks for a job that none of them can take, and how to supply it. Each text continues "N devices". */
+
+const MAX_NAMES = 3;
+const install = (debian: string, fedora: string): string =>
+  `run \`sudo apt-get install ${debian}\` there (Fedora: \`sudo dnf install ${fedora}\`), and restart the agent`;
+const ASK_DOCTOR = '`corpgrid doctor` there prints the cause and the fix';
+const LARGER = 'ask for less, or add a larger machine';
+
+const OBSTACLES: Readonly<Record<CommandObstacle, string>> = {
+  bubblewrap: `have no bubblewrap, the sandbox of commands, and could not download it: ${install('bubblewrap', 'bubblewrap')}`,
+  perl: `have no Perl, which the sandbox of commands needs, and could not download it: ${install('perl-base', 'perl-interpreter')}`,
+  forbidden: 'have a system that forbids the sandbox of commands: `corpgrid doctor` there prints the one command that allows it',
+  selfTest: `have a sandbox that fails its self-test: ${ASK_DOCTOR}`,
+};
+
+/** For the reasons whose text has no fix. */
+const FIXES: Readonly<Partial<Record<DeviceReason, string>>> = {
+  agentVersion: 'upgrade CorpGrid there, or run a new join line',
+  os: 'add a machine with the job’s system',
+  arch: 'add a machine with the job’s processor',
+  sandbox: '`corpgrid doctor` there says what limits it',
+  driver: 'upgrade the driver',
+  backend: '`corpgrid doctor` there lists the GPUs that the agent can use',
+  coresTotal: LARGER,
+  memoryTotal: LARGER,
+  vramTotal: LARGER,
+};
+
+function withoutKind({ slots, withoutCommands, sandbox }: Capabilities, kind: JobKind): string {
+  if (slots === 0) return 'accept no jobs: start the agent without `--slots 0`';
+  if (kind === 'process' && withoutCommands !== undefined) return OBSTACLES[withoutCommands];
+  // Released agents send no obstacle.
+  if (kind === 'process' && sandbox === 'weak') return `have no sandbox for commands: ${ASK_DOCTOR}`;
+  return `do not run ${kind === 'process' ? 'commands' : `${kind} jobs`}: allow \`${kind}\` in the agent’s \`--jobs\`; otherwise ${ASK_DOCTOR}`;
+}
+
+export interface UnsuitableDevice {
+  readonly name: string;
+  readonly capabilities: Capabilities;
+  readonly reason: DeviceReason;
+}
+
+/** One entry for the devices that lack the same; most first. */
+export function lacksOf(devices: readonly UnsuitableDevice[], kind: JobKind): DeviceLack[] {
+  const groups = Map.groupBy(devices, ({ reason, capabilities }) => {
+    if (reason === 'kind') return withoutKind(capabilities, kind);
+    return FIXES[reason] === undefined ? REASON_TEXT[reason] : `${REASON_TEXT[reason]}: ${FIXES[reason]}`;
+  });
+  const lacks = [...groups].map(([text, group]): DeviceLack => {
+    // A machine chooses its name, and clients show text between backticks as a command.
+    const names = group.slice(0, MAX_NAMES).map(({ name }) => name.replaceAll(/[`\p{C}]/gu, '\ufffd'));
+    const subject = new Intl.ListFormat('en-GB').format(group.length > MAX_NAMES ? [...names, `${group.length - MAX_NAMES} more`] : names);
+    const count = group.length;
+    return { reason: group[0]?.reason ?? 'kind', devices: count, text: `${subject} ${textAfterCount({ devices: count, text })}` };
+  });
+  return lacks.sort((a, b) => b.devices - a.devices);
+}

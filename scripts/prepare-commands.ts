@@ -1,0 +1,29 @@
+import { spawnSync } from 'node:child_process';
+import path from 'node:path';
+
+import { installFromCondaForge } from '#agent/builds/conda-forge-programs.ts';
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
+
+/** The folders whose tests run commands or build environments. */
+const RUNS_COMMANDS = /^tests\/(integration|faults|e2e|conformance|contract\/drivers|unit\/(agent|bin))/;
+
+const isOnPath = (program: string): boolean => spawnSync(program, ['--version'], { stdio: 'ignore' }).status === 0;
+
+/** Tests and their agents find programs on the PATH, also where they have another cache. */
+function addToPath(folder: string): void {
+  process.env['PATH'] += path.delimiter + folder;
+}
+
+/** Obtains the sandbox and micromamba as an agent does. Returns why commands cannot be tested, if the files test any. */
+export async function prepareCommands(files: readonly string[]): Promise<string[]> {
+  if (process.platform !== 'linux' || !files.some((file) => RUNS_COMMANDS.test(file))) return [];
+  const bubblewrap = isOnPath('bwrap') ? undefined : installForSandbox('bubblewrap');
+  if (bubblewrap !== undefined) addToPath(path.dirname(bubblewrap));
+  // Without access to conda-forge, the tests of environments are counted as skipped.
+  const micromamba = isOnPath('micromamba') ? undefined : installFromCondaForge('micromamba');
+  if (micromamba !== undefined) addToPath(path.join(micromamba, 'bin'));
+  const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true });
+  if (sandbox.takesPrograms) return [];
+  return [`the tests of commands cannot run here: ${problem?.reason}${problem?.fix === undefined ? '' : `\n  fix: ${problem.fix}`}`];
+}

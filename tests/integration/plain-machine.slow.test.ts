@@ -1,0 +1,91 @@
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+
+import { ROOT } from '#runtime/programs/locations.js';
+import { createPlainMachine } from '#tests/support/plain-machine.ts';
+import type { Shell } from '#tests/support/shell.ts';
+import { missingLines, stepsOf } from '#tests/support/transcript.ts';
+
+/** The README on a minimal Debian, with the real package sources and the port 7070. The tests continue one another. */
+
+const READY = 'Ctrl-C stops it.';
+let machine: ReturnType<typeof createPlainMachine>;
+beforeAll(() => void (machine = createPlainMachine()));
+afterAll(() => machine.end());
+
+async function output(shell: Shell, command: string): Promise<string> {
+  const ended = await shell.run(command);
+  expect(ended.code, `$ ${command}\n${ended.output}`).toBe(0);
+  return ended.output;
+}
+
+/** Starts the grid in the background of the shell, and stops it after the test. Returns what it has printed. */
+async function start(shell: Shell, command = 'npm start'): Promise<string> {
+  onTestFinished(async () => void (await shell.run('kill -- -$grid; wait $grid; while kill -0 -- -$grid; do read -rt 0.2 <> <(:); done')));
+  await output(shell, `set -m; ${command} >~/up.log 2>&1 & grid=$!; set +m`);
+  return output(shell, `tail -n +1 --pid $grid -f ~/up.log > >(sed '/${READY}/q') & wait $!; cat ~/up.log; grep -q '${READY}' ~/up.log`);
+}
+
+it('an ordinary user types the README, with nothing installed by hand', { timeout: 1_800_000 }, async () => {
+  const shell = machine.login('user');
+  expect(await output(shell, 'node --version; ! command -v bwrap micromamba mamba conda pip gcc curl')).toMatch(/^v20\.17\.\d+\n$/);
+  const host = (await output(shell, 'uname -n')).trim();
+  const typed: string[] = [];
+  for (const step of stepsOf(readFileSync(path.join(ROOT, 'README.md'), 'utf8'))) {
+    if ('file' in step) {
+      writeFileSync(path.join(machine.clone, step.file), step.text);
+      continue;
+    }
+    // The manual's own test runs those of the model's HTTP API.
+    if (step.command.startsWith('curl ')) continue;
+    const printed = step.command === 'npm start' ? await start(shell) : await output(shell, step.command);
+    const shown = step.shown.map((line) => line.replaceAll('desk-1', host));
+    expect.soft(missingLines(shown, printed), `$ ${step.command}\n${printed}`).toEqual([]);
+    typed.push(step.command);
+  }
+  expect(typed.join('\n')).toMatch(/^npm start$[^]*^corpgrid run [^]*^python [^]*^corpgrid chat /m);
+  expect(await output(shell, 'cat ~/up.log')).not.toMatch(/^\{|warn|migrat/im);
+  expect(await output(shell, 'ls -A ~'), 'what the set-up leaves in the home folder').not.toMatch(/conda|mamba/);
+});
+
+it('`npm test` runs the tests of commands there', async () => {
+  const printed = await output(
+    machine.login('user'),
+    'NO_COLOR=1 npm test -- tests/integration/commands.test.ts tests/contract/drivers.test.ts',
+  );
+  expect(printed).toMatch(/✓ .*tests\/integration\/commands\.test\.ts/);
+  expect(printed).toMatch(/^\d+ passed, 0 failed/m);
+});
+
+/** In a user namespace that allows no further ones. */
+const forbidding = (command: string): string =>
+  `unshare --map-current-user --keep-caps sh -c 'echo 0 >/proc/sys/user/max_user_namespaces && exec setpriv --inh-caps=-all --ambient-caps=-all ${command}'`;
+
+it('where the system forbids a sandbox, the start, a command, a function and `npm test` say so', async () => {
+  const shell = machine.login('user');
+  expect(await start(shell, forbidding('npm start'))).toMatch(
+    /^Commands and functions are off .*\n +fix: allow user namespaces: `printf .*user\.max_user_namespaces=15000 .*sudo sysctl[^]*^CorpGrid runs/m,
+  );
+  const LACK = 'has a system that forbids the sandbox of commands';
+  for (const command of [
+    'bin/corpgrid run --no-workdir -- true',
+    'bin/corpgrid run --no-workdir --conda jq -- true',
+    '.venv/bin/python squares.py',
+  ])
+    expect(await output(shell, `grep -m 1 '${LACK}' <(timeout 120 ${command} 2>&1) && kill $!`)).toContain('`corpgrid doctor`');
+  expect(await output(shell, 'cat ~/up.log')).not.toMatch(/^\{/m);
+  const tested = await shell.run(`NO_COLOR=1 ${forbidding('npm test -- tests/integration/commands.test.ts')}`);
+  expect(tested).toMatchObject({ code: 1, output: expect.stringMatching(/^FAILED: the tests of commands cannot run here.*\n +fix: /m) });
+});
+
+it('root runs a command with its own packages, also without Perl and without `venv`', async () => {
+  const copy =
+    'cp -a /home/user/corpgrid/{.[!.]*,*} . && chown -R root: . && rm -rf data .programs/{bubblewrap,micromamba,uv}-* .programs/mamba';
+  mkdirSync(path.join(machine.root, 'root/corpgrid'));
+  const shell = machine.login('root');
+  await output(shell, `${copy} && rm -r /usr/bin/perl /usr/lib/python3.*/{ensurepip,distutils/cmd.py}`);
+  expect(await start(shell)).toMatch(/Installing bubblewrap with apt-get[^]*Installing Perl 5 with apt-get/);
+  expect(await output(shell, 'bin/corpgrid run --no-workdir --conda jq -- jq -n 6*7')).toMatch(/^42$/m);
+});

@@ -1,0 +1,86 @@
+import { execFileSync } from 'node:child_process';
+import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
+
+import { openShell, type Shell } from './shell.ts';
+
+/** A minimal Debian with only Node 20.17, npm, git and Python with `venv`, and without package lists. Making and entering it needs root. */
+
+const BASE = path.join(CACHE_FOLDER, 'plain-debian');
+const AUTHORITIES = '/etc/ssl/certs/ca-certificates.crt';
+/** How this machine reaches the package sources and the model hub. */
+const INHERITED = /^((https?|no)_proxy|HF_ENDPOINT|CONDA_CHANNEL_ALIAS|PIP_INDEX_URL|npm_config_registry)$/i;
+const FILES = ['/etc/resolv.conf', '/etc/hosts', AUTHORITIES];
+const HOMES = { user: '/home/user', root: '/root' };
+
+/** A user namespace cannot be created inside a chroot, so the root is changed with pivot_root. The first shell reaps orphans. */
+const ENTER = `
+set -e
+mount --bind "$0" "$0" && cd "$0"
+mount -t proc proc proc && mount --rbind /dev dev && mount --rbind /sys sys
+pivot_root . mnt && cd / && umount -l /mnt
+set +e
+"$@"
+exit`;
+
+const run = (program: string, ...args: string[]): string => execFileSync(program, args, { encoding: 'utf8', maxBuffer: 1 << 26 });
+
+function buildBase(): void {
+  rmSync(BASE, { recursive: true, force: true });
+  run('debootstrap', '--variant=minbase', '--include=ca-certificates,git,python3,python3-venv', 'bookworm', BASE);
+  // Debian 12 has Node 18.
+  run('micromamba', 'create', '-qy', '--always-copy', '-p', `${BASE}/opt/node`, '--override-channels', '-c', 'conda-forge', 'nodejs=20.17');
+  for (const name of ['node', 'npm']) symlinkSync(`/opt/node/bin/${name}`, `${BASE}/usr/local/bin/${name}`);
+  run('useradd', '--root', BASE, '--create-home', '--uid', '1000', 'user');
+  run('sh', '-c', 'rm -r "$0"/var/lib/apt/lists/* "$0"/var/cache/apt/archives/*.deb', BASE);
+  writeFileSync(`${BASE}.complete`, '');
+}
+
+export function createPlainMachine() {
+  if (!existsSync(`${BASE}.complete`)) buildBase();
+  const root = mkdtempSync(`${BASE}-`);
+  run('cp', '-a', `${BASE}/.`, root);
+  for (const file of FILES) copyFileSync(file, path.join(root, file));
+  const clone = path.join(root, HOMES.user, 'corpgrid');
+  mkdirSync(clone);
+  // The files of the working tree, which may have changes that are not committed.
+  run('sh', '-c', 'cd "$0" && git ls-files -z | tar -c --null --ignore-failed-read -T - | tar -x -C "$1"', ROOT, clone);
+  run('chown', '-R', '1000:1000', clone);
+  const shells: Shell[] = [];
+
+  /** A shell of that user in the folder `corpgrid` of their home. Its processes end with it. */
+  function login(user: keyof typeof HOMES): Shell {
+    const inherited = Object.entries(process.env).filter(([name]) => INHERITED.test(name));
+    const env = { ...Object.fromEntries(inherited), NODE_EXTRA_CA_CERTS: AUTHORITIES, LANG: 'C.UTF-8', HOME: HOMES[user], USER: user };
+    const id = user === 'root' ? '0' : '1000';
+    const bash = [
+      'setpriv',
+      '--reuid',
+      id,
+      '--regid',
+      id,
+      '--clear-groups',
+      'env',
+      '-C',
+      `${HOMES[user]}/corpgrid`,
+      'PATH=/usr/local/bin:/usr/bin:/bin',
+      'bash',
+    ];
+    const isolated = ['--mount', '--pid', '--fork', '--kill-child', 'bash', '-c', ENTER, root, ...bash];
+    const shell = openShell('/', { ...env, PATH: '/usr/sbin:/usr/bin:/sbin:/bin' }, ['unshare', ...isolated]);
+    shells.push(shell);
+    return shell;
+  }
+
+  return {
+    root,
+    clone,
+    login,
+    async end(): Promise<void> {
+      await Promise.all(shells.map((shell) => shell.end()));
+      rmSync(root, { recursive: true, force: true });
+    },
+  };
+}
