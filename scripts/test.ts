@@ -45,10 +45,10 @@ function printSkipped(missing: readonly Tool[], files: ReadonlySet<string>, test
   const withFiles = missing.flatMap(({ name, files: own = [] }) => (own.some((file) => files.has(file)) ? [name] : []));
   const others = missing.flatMap(({ name, files: own }) => (own === undefined ? [name] : []));
   const lines = [
-    files.size === 0 ? [] : `  ${files.size} test files, for lack of ${[...new Set(withFiles)].join(', ')}`,
+    files.size === 0 ? [] : `  test files: ${files.size}, for lack of ${[...new Set(withFiles)].join(', ')}`,
     tests === 0
       ? []
-      : `  ${tests} tests of other files, for another system or user${others.length === 0 ? '' : `, or for lack of ${others.join(', ')}`}`,
+      : `  tests of other files: ${tests}, for another system or user${others.length === 0 ? '' : `, or for lack of ${others.join(', ')}`}`,
   ].flat();
   if (lines.length > 0) process.stdout.write(`Skipped (docs/testing.md says where each program comes from):\n${lines.join('\n')}\n`);
 }

@@ -1,6 +1,6 @@
 // Runs before the CLI and every npm script. Plain JavaScript for Node 20 and newer: it must run before anything is installed.
 //
-// In a clone it first installs the packages of package-lock.json if node_modules differs from it. The installed package never installs or
+// In a clone it installs the packages of package-lock.json if node_modules differs from it. The installed package never installs or
 // writes to itself. Then it runs the given file under Node 24: the system's, or one that it downloads. If this process is that Node, a
 // command that needs no flags runs in it, which saves a second start of Node.
 import { spawn, spawnSync } from 'node:child_process';
@@ -37,8 +37,11 @@ function isMadeByHand() {
   if (!existsSync(list) || statSync(list).mtimeMs < statSync(lockfile).mtimeMs) return false;
   const [present, wanted] = [list, lockfile].map((file) => JSON.parse(readFileSync(file, 'utf8')).packages);
   const isWanted = ([name, { version, integrity }]) => wanted[name]?.version === version && wanted[name].integrity === integrity;
-  // Packages for other platforms are optional. The entry without a name is this project.
-  const isThere = ([name, { optional, peer }]) => name === '' || optional || peer || name in present;
+  // Binaries are optional packages. npm leaves out those for other platforms, but also those that need a newer Node than its own.
+  const isNeeded = (name, { optional, os, cpu, engines }) =>
+    !optional || (engines !== undefined && os?.includes(process.platform) && cpu?.includes(process.arch) && !name.includes('musl'));
+  // The entry without a name is this project.
+  const isThere = ([name, entry]) => name === '' || entry.peer || name in present || !isNeeded(name, entry);
   return Object.entries(present).every(isWanted) && Object.entries(wanted).every(isThere);
 }
 
@@ -60,17 +63,21 @@ function installIfNeeded() {
     );
     return;
   }
+  const binary = nodeBinary();
   const release = takeLock();
-  const isDone = isInstalled() || install();
+  const isDone = isInstalled() || install(binary);
   release();
   if (!isDone) process.exit(1);
 }
 
-function install() {
+/** npm runs under the Node that will use the packages: under Node 20.17 it would leave out the binaries of Vite and Vitest. */
+function install(binary) {
   process.stderr.write('Installing dependencies from package-lock.json (once, about half a minute) ...\n');
-  const npm = process.platform === 'win32' ? 'npm.cmd' : 'npm';
-  const options = { cwd: ROOT, stdio: ['ignore', 2, 2], shell: process.platform === 'win32' };
-  const result = whileReporting('installing dependencies', () => spawnSync(npm, [...NPM_CI, '--no-progress'], options));
+  const { npm_execpath: script = '', PATH } = process.env;
+  const [npm, ...first] = script.endsWith('npm-cli.js') ? [binary, script] : [process.platform === 'win32' ? 'npm.cmd' : 'npm'];
+  const env = { ...process.env, PATH: `${pathOfNode(binary)}${path.delimiter}${PATH}` };
+  const options = { cwd: ROOT, env, stdio: ['ignore', 2, 2], shell: npm === 'npm.cmd' };
+  const result = whileReporting('installing dependencies', () => spawnSync(npm, [...first, ...NPM_CI, '--no-progress'], options));
   if (result.status === 0) note(stamp, lockfileHash());
   else process.stderr.write('The installation failed; the lines above say why. Fix it (network? disk?) and run the command again.\n');
   return result.status === 0;
