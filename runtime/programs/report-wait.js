@@ -8,8 +8,10 @@ const EVERY_MS = 4_000;
 const REPORTER = `
 const { writeSync } = require('node:fs');
 const { flags, latest, id, text, since, everyMs, isTerminal } = require('node:worker_threads').workerData;
-for (let due = since + everyMs; Atomics.wait(flags, 0, 0, Math.max(0, due - Date.now())) === 'timed-out'; due = Date.now() + everyMs) {
-  if (Atomics.load(latest, 0) !== id) continue;
+for (let due = since + everyMs; Atomics.wait(flags, 0, 0, Math.max(0, due - Date.now())) === 'timed-out'; ) {
+  const isInnermost = Atomics.load(latest, 0) === id;
+  due = Date.now() + (isInnermost ? everyMs : everyMs / 4);
+  if (!isInnermost) continue;
   const line = '  still ' + text + ' (' + Math.round((Date.now() - since) / 1000) + ' s)';
   Atomics.store(flags, 1, 1);
   writeSync(2, isTerminal ? '\\x1b[2K' + line + '\\r' : line + '\\n');

@@ -17,7 +17,6 @@ afterAll(() => machine.end());
 
 async function output(shell: Shell, command: string): Promise<string> {
   const ended = await shell.run(command);
-  console.log(`$ ${command}\n${ended.output}`); // TMP
   expect(ended.code, `$ ${command}\n${ended.output}`).toBe(0);
   return ended.output;
 }
@@ -25,7 +24,7 @@ async function output(shell: Shell, command: string): Promise<string> {
 /** Starts the grid in the background of the shell, and stops it after the test. Returns what it has printed. */
 async function start(shell: Shell, command = 'npm start'): Promise<string> {
   onTestFinished(async () => void (await shell.run('kill -- -$grid; wait $grid; while kill -0 -- -$grid; do read -rt 0.2 <> <(:); done')));
-  await output(shell, `set -m; ${command} >~/up.log 2>&1 & grid=$!; set +m`);
+  await output(shell, `: >~/up.log; set -m; ${command} >~/up.log 2>&1 & grid=$!; set +m`);
   const printed = await output(shell, `tail -n +1 --pid $grid -f ~/up.log | sed '/${READY}/q'`);
   expect(printed).toContain(READY);
   return printed;

@@ -34,7 +34,7 @@ async function makeTree() {
   const start = (...args: string[]) => startBehind('', ...args);
   /** `words` of the shell come first, in the process that then becomes the command. */
   const startBehind = (words: string, ...args: string[]) => {
-    const env = { ...process.env, PATH: `${file('bin')}${path.delimiter}${process.env['PATH']}` };
+    const env = { ...process.env, npm_execpath: '', PATH: `${file('bin')}${path.delimiter}${process.env['PATH']}` };
     const command = [process.execPath, file('bin/launcher/with-node.js'), 'hello.js', ...args];
     const child = spawn('sh', ['-c', `${words}\nexec "$@"`, 'sh', ...command], { cwd: root, env, stdio: 'pipe' });
     let output = '';
@@ -110,6 +110,15 @@ describe.runIf(process.platform !== 'win32')('the dependencies', () => {
     const again = start();
     expect([await again.ended, await installs()]).toEqual([0, 1]);
     expect(again.said()).not.toContain('waiting for it');
+  });
+
+  it('are installed again if an npm under an older Node has left out a binary for this platform', async () => {
+    const { file, start, installs } = await makeTree();
+    const binary = { version: '1', optional: true, os: [process.platform], cpu: [process.arch], engines: { node: '>=22' } };
+    await writeFile(file('package-lock.json'), JSON.stringify({ packages: { 'node_modules/binary': binary } }));
+    await mkdir(file('node_modules'));
+    await writeFile(file('node_modules/.package-lock.json'), JSON.stringify({ packages: {} }));
+    expect([await start().ended, await installs()]).toEqual([0, 1]);
   });
 
   it('are not treated as complete when only some are installed', async () => {

@@ -1,6 +1,12 @@
 import { execFileSync } from 'node:child_process';
+import { readdirSync } from 'node:fs';
 
-/** The running children of `parent`, from `ps` (Linux and macOS). Zombies are excluded. */
+import { readKernelFile } from '#runtime/os/processes.ts';
+
+/** A minimal Linux has no `ps`, and macOS no /proc. */
+const hasProc = process.platform === 'linux';
+
+/** The running children of `parent`. Zombies are excluded. */
 export function childrenOf(parent: number): number[] {
   return list()
     .filter((process) => process.parent === parent && !process.state.startsWith('Z'))
@@ -14,19 +20,22 @@ export function isAlive(id: number): boolean {
 
 /** The process group. Ctrl-C in a terminal interrupts all processes of the foreground group. */
 export function groupOf(id: number): number {
-  return Number(execFileSync('ps', ['-o', 'pgid=', '-p', String(id)], { encoding: 'utf8' }));
+  return list().find((process) => process.id === id)?.group ?? Number.NaN;
 }
 
 export function commandLineOf(id: number): string {
+  if (hasProc) return readKernelFile(`/proc/${id}/cmdline`).replaceAll('\0', ' ');
   return execFileSync('ps', ['-ww', '-o', 'args=', '-p', String(id)], { encoding: 'utf8' });
 }
 
-function list(): { id: number; parent: number; state: string }[] {
-  const lines = execFileSync('ps', ['-A', '-o', 'pid=,ppid=,stat=,comm='], { encoding: 'utf8' }).trim().split('\n');
+function list(): { id: number; parent: number; group: number; state: string }[] {
+  const lines = hasProc
+    ? readdirSync('/proc').flatMap((id) => (/^\d+$/.test(id) && readKernelFile(`/proc/${id}/stat`).replace(/\(.*\)/s, '')) || [])
+    : execFileSync('ps', ['-A', '-o', 'pid=,stat=,ppid=,pgid=,comm='], { encoding: 'utf8' }).trim().split('\n');
   return lines
     .map((line) => line.trim().split(/\s+/))
-    .filter(([, , , command]) => command !== 'ps')
-    .map(([id, parent, state]) => ({ id: Number(id), parent: Number(parent), state: state ?? '' }));
+    .filter(([, , , , command]) => command !== 'ps')
+    .map(([id, state = '', parent, group]) => ({ id: Number(id), parent: Number(parent), group: Number(group), state }));
 }
 
 /** The state as `ps` reports it, such as R (running) or T (stopped). Empty if there is no such process. */
