@@ -75,7 +75,7 @@ function install(binary) {
   process.stderr.write('Installing dependencies from package-lock.json (once, about half a minute) ...\n');
   const { npm_execpath: script = '', PATH } = process.env;
   const [npm, ...first] = script.endsWith('npm-cli.js') ? [binary, script] : [process.platform === 'win32' ? 'npm.cmd' : 'npm'];
-  const env = { ...process.env, PATH: `${pathOfNode(binary)}${path.delimiter}${PATH}` };
+  const env = binary === process.execPath ? process.env : { ...process.env, PATH: `${pathOfNode(binary)}${path.delimiter}${PATH}` };
   const options = { cwd: ROOT, env, stdio: ['ignore', 2, 2], shell: npm === 'npm.cmd' };
   const result = whileReporting('installing dependencies', () => spawnSync(npm, [...first, ...NPM_CI, '--no-progress'], options));
   if (result.status === 0) note(stamp, lockfileHash());

@@ -1,10 +1,10 @@
-import { copyFileSync, cpSync, readFileSync } from 'node:fs';
+import { cpSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { ROOT } from '#runtime/programs/locations.js';
-import { type BuildGrid, installedTool, startBuildGrid } from '#tests/support/builds/build-grid.ts';
+import { type BuildGrid, startBuildGrid } from '#tests/support/builds/build-grid.ts';
 import { PLATFORM } from '#tests/support/environments.ts';
 
 /** A new builder without any tools, and conda-forge itself. The tests continue one another. */
