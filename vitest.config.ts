@@ -2,7 +2,8 @@ import { availableParallelism } from 'node:os';
 
 import { defineConfig } from 'vitest/config';
 
-// docs/testing.md describes the suites; scripts/test.ts selects the tier. Timeouts only tell a hang from work, also on a much slower machine.
+// docs/internals/testing.md describes the suites; scripts/test.ts selects the tier. Timeouts only tell a hang from work, also on a much
+// slower machine.
 const common = {
   expect: { poll: { timeout: 30_000 } },
   // An S3 client without keys must never ask the machine's metadata service.

@@ -206,7 +206,7 @@ export const fencing: Benchmark = {
         },
         targets: {
           fencedToPlain: { atMost: 1.1 },
-          // Moves and single votes have no target. docs/scale.md explains what their lock costs and why it stays.
+          // Moves and single votes have no target. docs/internals/dispatch.md explains what their lock costs and why it stays.
           fencedToPlainBatchCommit: { atMost: 1.1 },
           leaseOf256To16: { atMost: 1 },
           leaseStatementsPerSecondOf256Partitions: { atMost: 0.5 },

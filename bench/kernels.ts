@@ -36,7 +36,8 @@ export const kernels: Benchmark = {
         ratios[`${subject.name}.copyRate/bare`] = rounded(found.copyMiBPerSecond / found.bareCopyMiBPerSecond);
         targets[`${subject.name}.stepRate/bare`] = { atLeast: 0.9 };
       }
-      const absent = Object.keys(targets).length > 0 ? {} : { gpu: 'no kernel back end works here; docs/gpus.md names the substitutes' };
+      const absent =
+        Object.keys(targets).length > 0 ? {} : { gpu: 'no kernel back end works here; docs/internals/testing.md names the substitutes' };
       return { figures, ratios, targets, absent };
     } finally {
       await rm(folder, { recursive: true, force: true });

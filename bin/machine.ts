@@ -5,7 +5,10 @@ import { CACHE_FOLDER, INSTALL_FOLDER, IS_SYSTEM_PACKAGE, ownsSystemFolder } fro
 
 import { nodeFlags } from './launcher/node-flags.js';
 
-/** The entry point of an agent package: the CLI that the join line, the login line and the Debian package install (docs/machines.md). */
+/**
+ * The entry point of an agent package: the CLI that the join line, the login line and the Debian package install
+ * (docs/operate/machines.md).
+ */
 
 // The service's definition outlives releases and versions of Node, so it contains no flags of V8.
 const flags = nodeFlags(process.argv.slice(2)).filter((flag) => !process.execArgv.includes(flag));

@@ -1,4 +1,4 @@
-# A coordinator with PostgreSQL, Redis and S3 (Garage). docs/containers.md has the steps, and creates the .env file.
+# A coordinator with PostgreSQL, Redis and S3 (Garage). docs/operate/containers.md has the steps, and creates the .env file.
 name: corpgrid
 
 services:

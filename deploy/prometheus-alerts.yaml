@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (docs/monitoring.md). They expect the scrape job to be named `corpgrid`.
+# Alert rules for Prometheus (docs/operate/monitoring.md). They expect the scrape job to be named `corpgrid`.
 # Every coordinator reports the totals of the whole grid, so those are aggregated with `max`.
 groups:
   - name: corpgrid

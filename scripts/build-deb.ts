@@ -8,7 +8,7 @@ import { ROOT, version } from '#runtime/programs/locations.js';
 
 import { ARCHITECTURES, buildDeb, type DebOptions } from './package/debian.ts';
 
-/** `npm run build:deb` builds the agent's Debian package, and prints its path as its last line (docs/roll-out.md). */
+/** `npm run build:deb` builds the agent's Debian package, and prints its path as its last line (docs/operate/roll-out.md). */
 
 const committed = spawnSync('git', ['log', '-1', '--format=%ct'], { cwd: ROOT, encoding: 'utf8' });
 const date = committed.status === 0 ? new Date(Number(committed.stdout) * 1_000) : new Date();

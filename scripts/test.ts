@@ -8,9 +8,9 @@ import { prepareCommands } from './prepare-commands.ts';
 import { BUBBLEWRAP, missingTools, requiredTools, type Tool } from './tools.ts';
 
 /**
- * `npm test`, and with `--full` `npm run test:full` (docs/testing.md). Other arguments go to Vitest; without any, or with `sdk/python`,
- * the Python client's quick tests run too. On Linux the tests of commands always run, or fail. Tests that need another missing tool are
- * counted as skipped, or as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
+ * `npm test`, and with `--full` `npm run test:full` (docs/internals/testing.md). Other arguments go to Vitest; without any, or with
+ * `sdk/python`, the Python client's quick tests run too. On Linux the tests of commands always run, or fail. Tests that need another
+ * missing tool are counted as skipped, or as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
  */
 
 interface VitestReport {
@@ -50,7 +50,8 @@ function printSkipped(missing: readonly Tool[], files: ReadonlySet<string>, test
       ? []
       : `  tests of other files: ${tests}, for another system or user${others.length === 0 ? '' : `, or for lack of ${others.join(', ')}`}`,
   ].flat();
-  if (lines.length > 0) process.stdout.write(`Skipped (docs/testing.md says where each program comes from):\n${lines.join('\n')}\n`);
+  if (lines.length > 0)
+    process.stdout.write(`Skipped (docs/internals/testing.md says where each program comes from):\n${lines.join('\n')}\n`);
 }
 
 const isFull = process.argv.includes('--full');

@@ -93,7 +93,7 @@ const TOOLS: readonly Tool[] = [
     name: 'qemu',
     command: '/bin/sh',
     args: ['-c', 'qemu-system-x86_64 --version && test "$(uname -m)" = x86_64 && test -x "$CORPGRID_TEST_GUEST/bin/busybox"'],
-    without: 'a real cgroup, in a virtual machine with the kernel that CORPGRID_TEST_GUEST names (docs/testing.md)',
+    without: 'a real cgroup, in a virtual machine with the kernel that CORPGRID_TEST_GUEST names (docs/internals/testing.md)',
     files: ['tests/integration/cgroup-guest.slow.test.ts'],
   },
   {
@@ -103,7 +103,8 @@ const TOOLS: readonly Tool[] = [
       '-c',
       'for name in qemu-system-x86_64 qemu-img ssh nc ansible-playbook lintian; do command -v $name || exit; done; test "$(uname -m)" = x86_64 && test -e "$CORPGRID_TEST_DEBIAN/root.img"',
     ],
-    without: 'the Debian package and the services under systemd, in the virtual machine that CORPGRID_TEST_DEBIAN names (docs/testing.md)',
+    without:
+      'the Debian package and the services under systemd, in the virtual machine that CORPGRID_TEST_DEBIAN names (docs/internals/testing.md)',
     files: [machines('debian')],
   },
   {
@@ -200,7 +201,7 @@ const TOOLS: readonly Tool[] = [
     isSlow: true,
     command: process.execPath,
     args: ['-e', `require('node:fs').accessSync(process.env.CORPGRID_VULKAN ?? '')`],
-    without: 'a model on two GPUs, with the driver that CORPGRID_VULKAN names (tests/integration/inference, docs/gpus.md)',
+    without: 'a model on two GPUs, with the driver that CORPGRID_VULKAN names (tests/integration/inference, docs/internals/testing.md)',
   },
   {
     name: 'llama-server',
@@ -311,14 +312,14 @@ const TOOLS: readonly Tool[] = [
     name: 'wine',
     command: '/bin/sh',
     args: ['-c', 'command -v wine && test -f "$CORPGRID_WINE/node.exe"'],
-    without: 'the Windows code under Wine, with the Node that CORPGRID_WINE names (docs/testing.md)',
+    without: 'the Windows code under Wine, with the Node that CORPGRID_WINE names (docs/internals/testing.md)',
     files: [platforms('wine')],
   },
   ...['codex', 'opencode'].map((name) => ({
     name,
     command: process.env[`CORPGRID_${name.toUpperCase()}`] ?? name,
     args: ['--version'],
-    without: 'the settings of docs/clients.md in the real coding agents',
+    without: 'the settings of docs/models/clients.md in the real coding agents',
     files: ['tests/conformance/coding-agents.slow.test.ts'],
   })),
   {
@@ -328,13 +329,13 @@ const TOOLS: readonly Tool[] = [
     without: 'the tests of transcription, which speak Spanish with it',
     files: ['tests/integration/transcription/transcription.slow.test.ts'],
   },
-  { name: 'jq', isSlow: true, command: 'jq', args: ['--version'], without: 'the walk-through of docs/http-api.md' },
+  { name: 'jq', isSlow: true, command: 'jq', args: ['--version'], without: 'the walk-through of docs/reference/http-api.md' },
   {
     name: 'python-socketio',
     isSlow: true,
     command: process.env['CORPGRID_SOCKETIO_PYTHON'] ?? 'python3',
     args: ['-c', 'import socketio, requests'],
-    without: 'the Python example of docs/socketio.md',
+    without: 'the Python example of docs/reference/socketio.md',
   },
   { name: 'tinyproxy', command: 'tinyproxy', args: ['-v'], without: 'a grid behind an HTTP proxy', files: [outside('http-proxy')] },
   {

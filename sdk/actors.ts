@@ -1,5 +1,5 @@
 /**
- * The actor runtime that CorpGrid is built on, for one process (docs/actors.md). It runs under Node 20 and newer.
+ * The actor runtime that CorpGrid is built on, for one process (docs/programs/local-actors.md). It runs under Node 20 and newer.
  *
  * @example
  * const Counter = protocol('counter', { add: tell<number>(), total: ask<void, number>() });

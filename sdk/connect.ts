@@ -62,7 +62,7 @@ export interface Client extends Fleet, Deployments {
   /** The same for the jobs of a job file. Each job comes after those that it needs. */
   runFile(file: string): Promise<Job[]>;
   /**
-   * Runs the functions of a module on the grid (docs/functions.md). It does not wait for a machine.
+   * Runs the functions of a module on the grid (docs/programs/functions.md). It does not wait for a machine.
    *
    * @example
    * const workers = await grid.workers<typeof import('./square.js')>({ module: './square.js' });
@@ -72,7 +72,7 @@ export interface Client extends Fleet, Deployments {
    */
   workers<Module = UntypedModule, Name extends string = 'default'>(options: WorkersOptions<Name>): Promise<Workers<Module, Name>>;
   /**
-   * Turns a recording into text with a Whisper model (docs/transcription.md). A path or a `file:` URL is read while it is uploaded.
+   * Turns a recording into text with a Whisper model (docs/models/transcription.md). A path or a `file:` URL is read while it is uploaded.
    *
    * @example
    * const { text, segments } = await grid.transcribe('whisper-small', 'meeting.m4a', { language: 'en' });

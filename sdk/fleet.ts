@@ -5,7 +5,9 @@ import type { PolicyChange, TenantSummary } from '#contract/api/tenant-policy.ts
 import { findDevice } from './client/find-one.ts';
 import type { GridClient } from './client/grid-client.ts';
 
-/** The part of a client that decides where work runs (docs/pools.md). Every change needs an admin key, and applies when it resolves. */
+/**
+ * The part of a client that decides where work runs (docs/operate/pools.md). Every change needs an admin key, and applies when it resolves.
+ */
 export interface Fleet {
   /** A device is given by its id, an id prefix or its name. @throws GridError NOT_FOUND */
   readonly pools: {

@@ -1,5 +1,5 @@
 /**
- * The client of a CorpGrid grid (docs/sdk.md). It runs under Node 20 and newer.
+ * The client of a CorpGrid grid (docs/programs/sdk.md). It runs under Node 20 and newer.
  *
  * @example
  * const grid = await connect({ url: 'http://127.0.0.1:7070', key: 'cg_…' });

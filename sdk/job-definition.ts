@@ -31,5 +31,5 @@ interface CoercedFields {
     | { readonly outputsOf: string };
 }
 
-/** A job with the fields of a job file (docs/job-spec.md). It needs `run` or `module`. */
+/** A job with the fields of a job file (docs/reference/job-spec.md). It needs `run` or `module`. */
 export type JobDefinition = CoercedFields & Omit<JobFields, keyof CoercedFields>;

@@ -31,7 +31,7 @@ export async function packOpenJob(definition: OpenJobDefinition, cwd: string, id
   if (spec.success) return { ...packed, spec: spec.data };
   packed.close();
   const { path, message } = explainIssues(spec.error);
-  throw new GridError('BAD_SPEC', message, { path: path.replace(/^open\./, ''), fix: 'docs/open-jobs.md describes open jobs' });
+  throw new GridError('BAD_SPEC', message, { path: path.replace(/^open\./, ''), fix: 'docs/reference/open-jobs.md describes open jobs' });
 }
 
 export function openJobHandle(client: GridClient, job: Job, idleSeconds = 300): OpenJob {

@@ -1,7 +1,7 @@
 import type { JobDefinition } from './job-definition.ts';
 import type { Job, ShardResult } from './job.ts';
 
-/** A command whose shards are appended while it runs (docs/open-jobs.md). */
+/** A command whose shards are appended while it runs (docs/reference/open-jobs.md). */
 export interface OpenJobDefinition extends Omit<JobDefinition, 'shards' | 'from' | 'outputs'> {
   /** The job is cancelled after this long without an `append` or a loop over `finished`. Default: 300. */
   readonly idleSeconds?: number;

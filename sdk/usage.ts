@@ -9,7 +9,7 @@ export interface UsageOptions extends Omit<TotalsFilter, 'from' | 'to'> {
   readonly to?: Date | number;
 }
 
-/** What the grid delivered (docs/usage.md). Admin and auditor keys see all tenants, and other keys their own. */
+/** What the grid delivered (docs/operate/usage.md). Admin and auditor keys see all tenants, and other keys their own. */
 export interface Usage {
   /**
    * Core-hours, GPU-hours, tokens and lost work, by tenant unless `by` says otherwise. A device is given by its id, an id prefix or its name.

@@ -1,4 +1,4 @@
-# The portable tests and real jobs on the systems that .ci/run does not cover. docs/platforms.md has the status of this workflow.
+# The portable tests and real jobs on the systems that .ci/run does not cover. docs/reference/platforms.md has the status of this workflow.
 name: platforms
 
 on:

@@ -3,8 +3,8 @@ import { ModelEngine } from '#contract/jobs/requirements.ts';
 import type { ReputationUpdate } from '#store/changes.ts';
 
 /**
- * Interprets an audit's logit gaps, and decides the consequences for the devices. docs/inference.md, "Audits", has the figures and their
- * method.
+ * Interprets an audit's logit gaps, and decides the consequences for the devices. docs/internals/inference.md, "Audits", has the figures
+ * and their method.
  */
 
 /** In logits. A larger gap at one position is not a rounding difference. */

@@ -131,7 +131,7 @@ export interface Submitter {
   readonly keyId?: string;
 }
 
-/** The requests of an open job's client (docs/open-jobs.md). Each can be repeated. */
+/** The requests of an open job's client (docs/reference/open-jobs.md). Each can be repeated. */
 export interface OpenJobService {
   append(job: string, append: Append, by: Submitter): Promise<Appended>;
   close(job: string, shards: number, tenant: string | null): Promise<void>;

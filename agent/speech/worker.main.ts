@@ -9,8 +9,9 @@ import { findPieces, levelsOf } from './find-pieces.ts';
 import { SpeechModel } from './speech-model.ts';
 
 /**
- * The persistent worker of transcriptions (docs/workers.md). It runs in the sandbox, in an environment with ffmpeg and whisper.cpp.
- * Its arguments are the model's file and the number of threads. It prints nothing of a recording, and keeps no file from one shard to the next.
+ * The persistent worker of transcriptions (docs/reference/workers.md). It runs in the sandbox, in an environment with ffmpeg and
+ * whisper.cpp. Its arguments are the model's file and the number of threads. It prints nothing of a recording, and keeps no file from one
+ * shard to the next.
  */
 
 const [REQUESTS, REPLIES] = [3, 4];

@@ -12,7 +12,7 @@ const REQUEST = {
   temperature: 0,
   deterministic: true,
 };
-/** A killed coordinator loses the usage of at most this last period (docs/models.md). */
+/** A killed coordinator loses the usage of at most this last period (docs/operate/usage.md). */
 const UNSAVED_MS = 400;
 /** A resumable stream has a usage entry of its own, under the id of its receipt. Other completions share entries. */
 const RESUMABLE = { 'x-corpgrid-keep': '1' };

@@ -48,7 +48,10 @@ export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSand
       ? `${platform === 'win32' ? 'a Job Object' : 'a cgroup'} enforces their memory limits`
       : `their memory is polled${platform === 'linux' ? ', as this process has no delegated cgroup' : ''}`;
   if (problem === undefined && imageProblem !== undefined) {
-    return warn(`${sandbox.grade} without container images: ${imageProblem.reason}`, imageProblem.fix ?? 'see docs/environment-format.md');
+    return warn(
+      `${sandbox.grade} without container images: ${imageProblem.reason}`,
+      imageProblem.fix ?? 'see docs/operate/troubleshooting.md',
+    );
   }
   if (problem === undefined) return ok(`${sandbox.grade}: jobs and native programs run in the operating system’s sandbox; ${limits}`);
   const without = sandbox.grade === 'weak' || sandbox.takesPrograms ? '' : ' without native programs';
@@ -67,7 +70,7 @@ export async function checkGpus(root?: string): Promise<(readonly [check: string
     if (typeof use === 'string') return [`gpu ${at}`, ok(`${text}: computes models with ${use}`)];
     // An integrated GPU is unused by default.
     if (integrated) return [`gpu ${at}`, ok(`${text}: ${use.reason}`)];
-    return [`gpu ${at}`, warn(`${text}: computes no models: ${use.reason}`, use.fix ?? 'see docs/gpus.md')];
+    return [`gpu ${at}`, warn(`${text}: computes no models: ${use.reason}`, use.fix ?? 'see docs/operate/gpus.md')];
   });
   for (const problem of found.problems)
     verdicts.push(['gpus', warn(problem, 'install or repair the GPU driver; until then, models run on the CPU')]);

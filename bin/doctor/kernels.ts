@@ -11,7 +11,7 @@ import { realHost } from '#runtime/host.ts';
 import { type Finding, ok, runCheck, type Verdict, warn } from './finding.ts';
 
 const CHECKS: Readonly<Record<KernelBackend, string>> = { webgpu: 'GPU kernels', cuda: 'CUDA kernels', metal: 'Metal kernels' };
-const FIX = 'see docs/gpus.md for the requirements of GPU kernels; other features are not affected';
+const FIX = 'see docs/operate/gpus.md for the requirements of GPU kernels; other features are not affected';
 
 /** One finding for each back end. It runs a kernel with a known result in each language, as an agent does at its start. */
 export async function checkKernels(sandbox: Sandbox, gpus: MachineGpus = gpuAccess()): Promise<Finding[]> {

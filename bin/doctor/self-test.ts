@@ -66,7 +66,9 @@ async function runModels(file: string): Promise<Finding[]> {
   const plan = await planGpus(gpus, { selection: [...gpus.keys()], environment: process.env, tryEngine: tryOwnEngine });
   for (const [at, use] of plan.uses.entries()) {
     const run = (): Promise<Verdict> | Verdict =>
-      typeof use === 'string' ? runTrialModel(file, plan.deviceFor([at])) : warn(`not run: ${use.reason}`, use.fix ?? 'see docs/gpus.md');
+      typeof use === 'string'
+        ? runTrialModel(file, plan.deviceFor([at]))
+        : warn(`not run: ${use.reason}`, use.fix ?? 'see docs/operate/gpus.md');
     findings.push(await runCheck(`model on gpu ${at}`, run, REPORT));
   }
   return findings;

@@ -32,7 +32,8 @@ export async function checkIdleDetection(sensors: Sensors): Promise<Verdict> {
     return warn(`unknown, which counts as in use: ${reason}`, IGNORE_USER);
   }
   if (platform !== 'linux') return ok(owner === 'unwatched' ? 'none on this system' : `the user is ${owner}, judged by the last input`);
-  if (isWsl(root)) return warn('WSL cannot see the user of Windows, so the agent works while the machine is in use', 'see docs/wsl.md');
+  if (isWsl(root))
+    return warn('WSL cannot see the user of Windows, so the agent works while the machine is in use', 'see docs/operate/wsl.md');
   if (owner === 'unwatched') return ok('none: this machine has no logind, so it always takes work');
   if (/^Desktop=.*(?:KDE|plasma)/im.test((await describeSessions(['Desktop'], root, ask)) ?? '')) {
     return warn('KDE reports a locked screen, but no idleness', 'turn on automatic screen locking in the settings of KDE');

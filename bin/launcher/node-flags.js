@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 /**
  * Most of a coordinator's objects die young: the actors, messages and rows of each shard. A young generation of 64 MiB instead of 16 saves a
  * tenth of its CPU time. It is set from the start, because V8 grows it only when many objects survive. The last flag lets the old generation
- * grow to twice the live heap between collections, instead of four times (docs/actor-runtime.md).
+ * grow to twice the live heap between collections, instead of four times (docs/internals/actor-runtime.md).
  */
 const COORDINATOR = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--heap-growing-percent=100'];
 

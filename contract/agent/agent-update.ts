@@ -2,7 +2,9 @@ import { z } from 'zod';
 
 import { Body, PublicKey, Sha256 } from '../primitives.ts';
 
-/** The link messages and capabilities of agent updates (docs/machines.md). Only agents that report an `Installation` exchange them. */
+/**
+ * The link messages and capabilities of agent updates (docs/operate/upgrades.md). Only agents that report an `Installation` exchange them.
+ */
 
 export const MAX_AGENT_PACKAGE_BYTES = 64 * 1024 * 1024;
 export const MAX_UPDATE_REASON_LENGTH = 2_000;

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { JobId } from '../primitives.ts';
 
-/** How a coordinator has an agent erase job data (docs/erasure.md). */
+/** How a coordinator has an agent erase job data (docs/operate/retention.md). */
 
 /** The feature of an agent that records whose data it holds, lets it expire, and obeys `erase`. */
 export const ERASURE = 'erasure';

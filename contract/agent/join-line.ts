@@ -1,4 +1,6 @@
-/** The one-line commands that join a machine (docs/machines.md), and those that install the CLI and log in (docs/login.md). */
+/**
+ * The one-line commands that join a machine (docs/operate/machines.md), and those that install the CLI and log in (docs/start/login.md).
+ */
 
 /** The response of `GET /api/join`: the SHA-256 of each join script. */
 export interface JoinScripts {

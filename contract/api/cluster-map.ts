@@ -1,7 +1,7 @@
 import { DEVICE_STATUSES, loadShare, statusOf, type DeviceStatus, type FleetTotals } from './device-status.ts';
 import type { DeviceSummary } from './live.ts';
 
-/** The binary format of the cluster map. docs/socketio.md describes its bytes. */
+/** The binary format of the cluster map. docs/reference/socketio.md describes its bytes. */
 
 export const CELL_BYTES = 8;
 /** The index of a device as a 32-bit integer, and its cell. */

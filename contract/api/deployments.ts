@@ -5,7 +5,7 @@ import { EntityKind, Name } from '../deployments/turns.ts';
 import { JobSpec } from '../jobs/job-spec.ts';
 import { DeviceId, JobId } from '../primitives.ts';
 
-/** The requests and responses of deployments (docs/actors.md). Times are milliseconds since 1970. */
+/** The requests and responses of deployments (docs/programs/durable-actors.md). Times are milliseconds since 1970. */
 
 export const MAX_CALLS = 1_000;
 const MAX_WAIT_MS = 600_000;

@@ -12,7 +12,7 @@ import { JobWait } from '../jobs/why-pending.ts';
 import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
 import { JobEnvironment } from './environments.ts';
 
-/** The responses of the HTTP API and the payloads of the socket.io events (docs/socketio.md). */
+/** The responses of the HTTP API and the payloads of the socket.io events (docs/reference/socketio.md). */
 
 export const ShardCounts = z.record(ShardState, z.number().int().nonnegative());
 export type ShardCounts = z.infer<typeof ShardCounts>;

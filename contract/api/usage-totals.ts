@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { JobId } from '../primitives.ts';
 
-/** What the grid delivered. docs/usage.md defines the figures. Days are UTC, and times are milliseconds since 1970. */
+/** What the grid delivered. docs/operate/usage.md defines the figures. Days are UTC, and times are milliseconds since 1970. */
 
 export const DAY_MS = 86_400_000;
 

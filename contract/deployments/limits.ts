@@ -1,4 +1,4 @@
-/** The limits of deployments (docs/actors.md). This file also runs in the workers, so it imports nothing. */
+/** The limits of deployments (docs/programs/durable-actors.md). This file also runs in the workers, so it imports nothing. */
 
 export const MAX_ID_LENGTH = 200;
 export const MAX_STATE_BYTES = 1024 * 1024;

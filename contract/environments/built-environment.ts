@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { Body, Label, ObjectRef, Sha256 } from '../primitives.ts';
 
-/** An environment that is ready to be mounted, as specs and commands name it. docs/environment-format.md describes the archive. */
+/** An environment that is ready to be mounted, as specs and commands name it. docs/reference/file-formats.md describes the archive. */
 
 export const EnvironmentPlatform = z.enum(['linux-x64', 'linux-arm64']);
 export type EnvironmentPlatform = z.infer<typeof EnvironmentPlatform>;

@@ -3,7 +3,7 @@ import type { LayerLayout, ModelLayout } from './model-layout.ts';
 
 /**
  * The architectures that may be split across machines, and where. A wrong cut usually gives plausible but wrong logits, so every entry is
- * compared with the unsplit model in tests/integration/inference/split-logits.slow.test.ts. See docs/split-architectures.md.
+ * compared with the unsplit model in tests/integration/inference/split-logits.slow.test.ts. See docs/internals/extending.md.
  */
 
 export interface SplitRule {

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { HostPattern, MAX_HOST_PATTERNS, splitPattern } from './host-pattern.ts';
 import { VariableName } from './process-fields.ts';
 
-/** What a command may reach outside its sandbox: hosts, the grid's models, shared folders and secrets (docs/job-access.md). */
+/** What a command may reach outside its sandbox: hosts, the grid's models, shared folders and secrets (docs/jobs/job-access.md). */
 
 export const MAX_MOUNTS = 16;
 export const MAX_JOB_SECRETS = 32;

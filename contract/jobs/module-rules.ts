@@ -34,13 +34,13 @@ export const MODULE_RULES: Readonly<Record<RunnableKind, ModuleRule>> = {
     maxBytes: MAX_PROGRAM_BYTES,
     enoughBytes: PROGRAM_HEAD_BYTES,
     judge: readProgram,
-    fix: 'docs/job-spec.md lists the requirements for a program',
+    fix: 'docs/reference/job-spec.md lists the requirements for a program',
   },
   kernel: {
     maxBytes: MAX_KERNEL_BYTES,
     enoughBytes: Number.POSITIVE_INFINITY,
     judge: (bytes, _limits, languages) => readSources(bytes, languages),
-    fix: 'docs/job-spec.md lists the requirements for a kernel',
+    fix: 'docs/reference/job-spec.md lists the requirements for a kernel',
   },
 };
 

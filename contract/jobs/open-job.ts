@@ -1,8 +1,8 @@
 import { z } from 'zod';
 
 /**
- * An open job gets its shards while it runs (docs/open-jobs.md). Its spec has `shards: { appended: true }` until the client closes it, and
- * `shards: { count }` from then on. The inputs of its shards are stored beside the spec.
+ * An open job gets its shards while it runs (docs/reference/open-jobs.md). Its spec has `shards: { appended: true }` until the client
+ * closes it, and `shards: { count }` from then on. The inputs of its shards are stored beside the spec.
  */
 
 export const OpenSettings = z.strictObject({

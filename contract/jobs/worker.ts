@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-/** Persistent workers: the spec field, and the messages of a worker process (docs/workers.md). */
+/** Persistent workers: the spec field, and the messages of a worker process (docs/reference/workers.md). */
 
 /** The feature of an agent that runs persistent workers. */
 export const WORKERS = 'workers';

@@ -1,5 +1,5 @@
 /**
- * Which devices may have a tenant's data (docs/pools.md). Everything that sends work to a device asks `mayHave`.
+ * Which devices may have a tenant's data (docs/operate/pools.md). Everything that sends work to a device asks `mayHave`.
  *
  * Devices, tenants, jobs and models keep the name of a deleted pool. That name admits nobody, so a deletion never widens access.
  */

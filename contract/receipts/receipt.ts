@@ -15,7 +15,7 @@ import { hasSameOwnerNote, SAME_OWNER_WARNING } from './same-owner.ts';
 import { signedBytes, VoteBatch } from './vote-batch.ts';
 
 /**
- * The signed statements about a job, and its receipts (docs/receipts.md).
+ * The signed statements about a job, and its receipts (docs/reference/receipts.md).
  *
  *   vote      a device signs that this module produced this output from this input, for this shard and fence
  *   leaf      one per shard: the output and the votes that agreed on it

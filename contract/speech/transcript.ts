@@ -1,4 +1,4 @@
-/** The result of a transcription and its formats (docs/transcription.md). The fields are those of OpenAI's `verbose_json`. */
+/** The result of a transcription and its formats (docs/models/transcription.md). The fields are those of OpenAI's `verbose_json`. */
 
 export const MAX_RECORDING_BYTES = 2 * 1024 ** 3;
 

@@ -1,4 +1,4 @@
-# Installs or upgrades the agent's Debian package on the hosts of the group corpgrid_agents, and enrols them (docs/roll-out.md).
+# Installs or upgrades the agent's Debian package on the hosts of the group corpgrid_agents, and enrols them (docs/operate/roll-out.md).
 #
 #   corpgrid_package    the file that `npm run build:deb` wrote
 #   corpgrid_url        the grid's URL

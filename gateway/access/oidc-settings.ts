@@ -44,7 +44,7 @@ export function oidcSettingsOf(env: Environment): OidcSettings | undefined {
   const required = (variable: string): string => {
     const value = env[variable]?.trim();
     if (value) return value;
-    throw invalid(variable, 'sign-in through OpenID Connect needs this variable', 'docs/login.md lists the variables');
+    throw invalid(variable, 'sign-in through OpenID Connect needs this variable', 'docs/operate/users.md lists the variables');
   };
   const secureUrl = (variable: string): URL => {
     const url = URL.parse(required(variable));

@@ -4,7 +4,7 @@ import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
-/** Limits of requests (docs/limits.md). */
+/** Limits of requests (docs/reference/limits.md). */
 
 /** A JSON body or a socket.io message. A submission with 20,000 inputs fits. */
 export const MAX_JSON_BYTES = 8 * MIB;

@@ -65,7 +65,7 @@ export function parse<T extends z.ZodType>(schema: T, value: unknown, code: 'BAD
   if (result.success) return result.data;
   const { path, message } = explainIssues(result.error);
   // That page lists every field of a spec.
-  throw new GridError(code, message, code === 'BAD_SPEC' ? { path, fix: 'docs/job-spec.md describes each field' } : { path });
+  throw new GridError(code, message, code === 'BAD_SPEC' ? { path, fix: 'docs/reference/job-spec.md describes each field' } : { path });
 }
 
 /** The response body for an error. An unexpected error reveals no internals. */

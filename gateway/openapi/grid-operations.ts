@@ -68,7 +68,7 @@ const pool = { admin, params: pools.ByName } as const;
 const deployment = { params: deployments.ByName, query: secrets.OfTenant };
 const entity = { ...deployment, params: deployments.ByEntity };
 const SUBMIT =
-  'The caller chooses `id`, so repeating a request creates one job. The defaults shown are those of a spec with `module`; docs/job-spec.md has those of a spec with `run`.';
+  'The caller chooses `id`, so repeating a request creates one job. The defaults shown are those of a spec with `module`; docs/reference/job-spec.md has those of a spec with `run`.';
 const UPLOAD =
   'Returns `{ state: "present" }`, or `{ state: "missing", put: { method, url, headers } }`: the request that uploads the bytes.';
 const SIGNED = { wildcard: 'path', description: 'Use the signed URL as it was issued. This route does not exist on a grid with S3.' };
@@ -85,7 +85,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /api/jobs/:id/pause': { id: 'pauseJob', summary: 'Pause a job', ...job, response: JobSummary },
     'POST /api/jobs/:id/resume': { id: 'resumeJob', summary: 'Resume a paused job', ...job, response: JobSummary },
     'POST /api/jobs/:id/cancel': { id: 'cancelJob', summary: 'Cancel a job', ...job, response: JobSummary },
-    'POST /api/jobs/:id/shards': { id: 'appendShards', summary: 'Append shards to an open job', description: 'Idempotent by `first`. See docs/open-jobs.md.', ...job, body: Append, response: Appended },
+    'POST /api/jobs/:id/shards': { id: 'appendShards', summary: 'Append shards to an open job', description: 'Idempotent by `first`. See docs/reference/open-jobs.md.', ...job, body: Append, response: Appended },
     'POST /api/jobs/:id/results': { id: 'awaitResults', summary: 'Wait for the next results of an open job', ...job, body: ResultsQuery, response: ResultsPage },
     'POST /api/jobs/:id/close': { id: 'closeJob', summary: 'Close an open job, which is sealed once its shards have finished', ...job, body: Close, response: JobSummary },
     'POST /api/jobs/:id/retry': { id: 'retryJob', summary: 'Run a failed or cancelled job again, as a new job', ...job, body: jobs.Again, status: 201, response: JobSummary },
@@ -114,7 +114,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/deployments/:name': { id: 'getDeployment', summary: 'Get the versions, workers and counts of a deployment', ...deployment, response: deployed.DeploymentDetail },
     'DELETE /api/deployments/:name': { id: 'deleteDeployment', summary: 'Delete a deployment with all its entities', ...deployment },
     'POST /api/deployments/:name/rollback': { id: 'rollBackDeployment', summary: 'Add a copy of an earlier version', ...deployment, body: deployed.Rollback, response: deployed.DeploymentSummary },
-    'POST /api/deployments/:name/:kind/:id/:message': { id: 'callEntity', summary: 'Send a message to an entity, and get its reply', description: 'Calls of an entity with the same `Idempotency-Key` header take effect once within a day. See docs/actors.md.', ...deployment, params: deployments.ByMessage, body: deployed.OneCall, response: deployed.CallReply },
+    'POST /api/deployments/:name/:kind/:id/:message': { id: 'callEntity', summary: 'Send a message to an entity, and get its reply', description: 'Calls of an entity with the same `Idempotency-Key` header take effect once within a day. See docs/programs/durable-actors.md.', ...deployment, params: deployments.ByMessage, body: deployed.OneCall, response: deployed.CallReply },
     'POST /api/deployments/:name/:kind/:id': { id: 'callEntityInOrder', summary: 'Send several messages to an entity, in order', description: 'The response has the outcomes of the first calls. Send the others again with their keys.', ...entity, body: deployed.Calls, response: deployed.CallOutcomes },
     'GET /api/deployments/:name/entities': { id: 'listEntities', summary: 'List the entities of a deployment by kind and id', ...deployment, query: deployments.Listing, response: z.array(deployed.EntitySummary) },
     'GET /api/deployments/:name/entities/:kind/:id': { id: 'getEntity', summary: 'Get the state, mailbox, timers and last crash of an entity', ...entity, response: deployed.EntityDetail },

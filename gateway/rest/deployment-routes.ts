@@ -57,7 +57,7 @@ async function addressed<Params extends z.infer<typeof ByName>, Query extends z.
   return { by, of: { tenant: tenantOf(by, query.tenant), name: params.name }, params, query };
 }
 
-/** Deployments, their entities, and calls of these (docs/actors.md). */
+/** Deployments, their entities, and calls of these (docs/programs/durable-actors.md). */
 export function deploymentRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const { deployments, services, tenants } = args;
 

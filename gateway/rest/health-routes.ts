@@ -6,7 +6,7 @@ import { gridMetrics } from './grid-metrics.ts';
 import { PROMETHEUS_TEXT, prometheusText } from './prometheus-text.ts';
 import { createReadiness } from './readiness.ts';
 
-/** Monitoring endpoints (docs/monitoring.md). Only the metrics need a key, and they contain only totals. */
+/** Monitoring endpoints (docs/operate/monitoring.md). Only the metrics need a key, and they contain only totals. */
 export function healthRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const readiness = createReadiness(args);
 

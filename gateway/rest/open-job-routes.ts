@@ -12,7 +12,7 @@ const CHECK_MS = 1_000;
 /** Ends the cursor of a response with `waiting`, so that the client also learns when the wait is over. */
 const WAS_WAITING = '.';
 
-/** Appending shards to an open job, receiving their results, and closing it (docs/open-jobs.md). */
+/** Appending shards to an open job, receiving their results, and closing it (docs/reference/open-jobs.md). */
 export function openJobRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const { tenants, jobs, host } = args;
 

@@ -51,7 +51,7 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
 
   function oidc(): Oidc & OidcSettings {
     if (provider !== undefined) return provider;
-    throw new GridError('NOT_FOUND', 'this grid has no OpenID provider', { fix: 'sign in with an API key, or see docs/login.md' });
+    throw new GridError('NOT_FOUND', 'this grid has no OpenID provider', { fix: 'sign in with an API key, or see docs/operate/users.md' });
   }
 
   /** Redeems the provider's response, and applies the rules. */

@@ -30,7 +30,7 @@ function noKey(): GridError {
   return new GridError('UNAUTHENTICATED', 'the connection has no API key', { fix: 'connect with io(url, { auth: { key: "cg_…" } })' });
 }
 
-/** Job submission and the live feed over socket.io. docs/socketio.md lists the events. */
+/** Job submission and the live feed over socket.io. docs/reference/socketio.md lists the events. */
 export function openJobSocket(
   server: HttpServer,
   args: GatewayArgs,

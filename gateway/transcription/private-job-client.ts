@@ -16,7 +16,7 @@ const MAX_TRIES = 25;
 
 export type ClientArgs = Pick<GatewayArgs, 'jobs' | 'services' | 'host'>;
 
-/** The coordinator as the client of one private open job (docs/open-jobs.md). */
+/** The coordinator as the client of one private open job (docs/reference/open-jobs.md). */
 export class PrivateJobClient {
   readonly id: string;
   /** The hashes of the objects that it has stored. */

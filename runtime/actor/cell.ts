@@ -115,7 +115,7 @@ export class Cell extends Runner {
     return code === NONE ? undefined : this.nameOf(code);
   }
 
-  /** The message that its last turn handled or is still handling; undefined if the system lane ran last. */
+  /** The message that its last burst handled or is still handling; undefined if the system lane ran last. */
   get latestMessage(): string | undefined {
     const { cell, handled } = this.kernel.inLane;
     if (cell === this && handled === this.handled && !this.isInHand) return undefined;

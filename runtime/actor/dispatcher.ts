@@ -7,7 +7,7 @@ const MESSAGES_PER_SLICE = 65_536;
 const STRETCH_MS = 0.05;
 /** The maximum number of messages between two reads of the clock. */
 const MAX_STRETCH = 1_024;
-/** How long an actor may continue a turn that the end of a stretch has interrupted. */
+/** How long an actor may continue a burst that the end of a stretch has interrupted. */
 const TURN_MS = 0.25;
 /** Code that blocks the thread for longer is reported as slow. */
 const SLOW_MS = 50;
@@ -23,7 +23,7 @@ export interface Runnable {
   nextReady: Runnable | null;
   /**
    * Handles at most this many messages and returns how many it handled, at least 1. Must not throw. With budget left it may continue with
-   * `Dispatcher.next`, and records the last runnable in `Dispatcher.latest`. If that one's turn is unfinished, it calls
+   * `Dispatcher.next`, and records the last runnable in `Dispatcher.latest`. If that one's burst is unfinished, it calls
    * `Dispatcher.interrupted`.
    */
   run(budget: number): number;
@@ -34,14 +34,14 @@ export interface Timekeeper {
   /** Called when the dispatcher starts running actors, after it was idle or had yielded. `ended` is called when it stops again. */
   began(): void;
   ended(): void;
-  /** Called after each yield, before the next turn. */
+  /** Called after each yield, before the next burst. */
   resumed(now: number): void;
-  /** Called after a slow stretch. `last` had the last turn, but if there were several messages, any of them may have been slow. */
+  /** Called after a slow stretch. `last` had the last burst, but if there were several messages, any of them may have been slow. */
   slow(messages: number, ms: number, last: Runnable): void;
 }
 
 /**
- * Gives actors their turns, in the order in which they became ready.
+ * Gives actors their bursts, in the order in which they became ready.
  *
  * The first ready actor schedules (kicks) a drain of the run queue as a microtask. The drain continues until the queue is empty, but yields
  * to the event loop after a slice of 2 ms or 65,536 messages. Only a full yield serves sockets and timers; microtasks and message ports
@@ -53,9 +53,9 @@ export interface Timekeeper {
  * which is short if they take a microsecond or more. For five minutes after a slow stretch, each stretch is one message, so that the next
  * slow handler can be named.
  *
- * A turn that the end of a stretch interrupts continues in the next one, for up to 0.25 ms. Otherwise a consumer could handle fewer
- * messages per turn than its producer sends, and its mailbox would grow. A message that has waited that long costs five times as much,
- * because it has left the CPU caches.
+ * A burst that the end of a stretch interrupts continues in the next one, for up to 0.25 ms. Otherwise a consumer could handle fewer
+ * messages per burst than its producer sends, and its mailbox would grow. A message that has waited that long costs five times as
+ * much, because it has left the CPU caches.
  */
 export class Dispatcher<Shared = unknown> {
   /** The number of messages admitted to all mailboxes. One shared counter saves a field per actor on the hot path. */
@@ -70,9 +70,9 @@ export class Dispatcher<Shared = unknown> {
   /** The run queue is an intrusive linked list. */
   private first: Runnable | null = null;
   private last: Runnable | null = null;
-  /** The runnable that had the last turn. */
+  /** The runnable that had the last burst. */
   latest: Runnable | null = null;
-  /** The runnable whose turn the end of the stretch interrupted, and since when consecutive stretches have ended that way. */
+  /** The runnable whose burst the end of the stretch interrupted, and since when consecutive stretches have ended that way. */
   private unfinished: Runnable | null = null;
   private interruptedSince = 0;
   private draining = false;
@@ -92,7 +92,7 @@ export class Dispatcher<Shared = unknown> {
     this.timekeeper = timekeeper;
   }
 
-  /** The runnable whose turn is next. */
+  /** The runnable whose burst is next. */
   get front(): Runnable | null {
     return this.first;
   }
@@ -119,7 +119,7 @@ export class Dispatcher<Shared = unknown> {
     }
   }
 
-  /** For the running runnable: its budget is used up but its turn is not over. The dispatcher queues it again. */
+  /** For the running runnable: its budget is used up but its burst is not over. The dispatcher queues it again. */
   interrupted(runnable: Runnable): void {
     this.unfinished = runnable;
   }
@@ -181,7 +181,7 @@ export class Dispatcher<Shared = unknown> {
     this.draining = false;
   }
 
-  /** Puts the interrupted runnable at the front of the queue, or at the back if its turn has used up its time. */
+  /** Puts the interrupted runnable at the front of the queue, or at the back if its burst has used up its time. */
   private requeue(now: number): void {
     const { unfinished } = this;
     if (unfinished !== null && now - this.interruptedSince <= TURN_MS) {

@@ -15,7 +15,7 @@ export const NOBODY: (payload: unknown) => unknown = () => undefined;
 
 /**
  * The fields of an actor that every message touches. They come first in the object, so that they share two or three cache lines. With a
- * hundred actors taking turns, that saves a seventh of a message's cost. Rarely used fields follow them.
+ * hundred actors alternating, that saves a seventh of a message's cost. Rarely used fields follow them.
  */
 export abstract class HotState {
   protected flags = 0;

@@ -24,7 +24,7 @@ const IN_HAND = 64;
 const IN_LANE = 128;
 /** The message in the slot is the oldest queued one. */
 const IN_SLOT = 256;
-/** The current handler sent a message to its own actor, which ends the turn after that handler. */
+/** The current handler sent a message to its own actor, which ends the burst after that handler. */
 const SENT_TO_ITSELF = 2048;
 /** Shifts `IN_HAND` to `SENT_TO_ITSELF`. */
 const TO_ITSELF = 5;
@@ -35,9 +35,9 @@ const SAMPLED = 16;
 
 /** A previously idle actor has one message and no other work. */
 const READY = SCHEDULED | IN_SLOT;
-/** A turn begins with the message in the slot if, of these flags, only `IN_SLOT` is set. */
+/** A burst begins with the message in the slot if, of these flags, only `IN_SLOT` is set. */
 const BEFORE_TURN = BUSY | SYSTEM | IN_SLOT;
-/** A turn continues with the ring's next message if, of these flags, only `QUEUED` is set. */
+/** A burst continues with the ring's next message if, of these flags, only `QUEUED` is set. */
 const BEFORE_NEXT = SYSTEM | SENT_TO_ITSELF | QUEUED;
 /** The actor is handling a message, and none is queued. */
 const HANDLING = SCHEDULED | IN_HAND;
@@ -62,7 +62,7 @@ export interface Life {
  * or a callback returns a promise, the runner is busy until that settles, provided that the incarnation is still current; both lanes queue
  * meanwhile. The other half (`Cell`) handles starts, failures and ends through the abstract methods.
  *
- * This is the hot path: a tell allocates nothing and reads no clock, and a turn has one `try`.
+ * This is the hot path: a tell allocates nothing and reads no clock, and a burst has one `try`.
  */
 export abstract class Runner extends Receiver implements Runnable {
   /** The callbacks queued in the system lane, apart from begin and halt. */
@@ -141,9 +141,9 @@ export abstract class Runner extends Receiver implements Runnable {
   }
 
   /**
-   * Runs the turn of one runner and then those of the runners queued after it. The whole path from queue to handler is in this function, so
-   * that V8 compiles it as one unit. Rare cases are in other functions, and the system lane is left to `run`, because V8 limits the inlined
-   * bytecode.
+   * Runs the burst of one runner and then those of the runners queued after it. The whole path from queue to handler is in this
+   * function, so that V8 compiles it as one unit. Rare cases are in other functions, and the system lane is left to `run`, because V8
+   * limits the inlined bytecode.
    */
   private static takeTurns(first: Runner, budget: number): number {
     const { dispatcher } = first;
@@ -181,12 +181,12 @@ export abstract class Runner extends Receiver implements Runnable {
     return budget - left;
   }
 
-  /** Whether its turn begins with the message in its slot. */
+  /** Whether its burst begins with the message in its slot. */
   private get isPlain(): boolean {
     return (this.flags & BEFORE_TURN) === IN_SLOT;
   }
 
-  /** Does any other work at the start of a turn. Returns whether the slot then has a message. */
+  /** Does any other work at the start of a burst. Returns whether the slot then has a message. */
   private prepare(budget = 0): boolean {
     if ((this.flags & BUSY) !== 0) {
       this.flags &= ~SCHEDULED;
@@ -201,7 +201,7 @@ export abstract class Runner extends Receiver implements Runnable {
         return false;
       }
       if (budget === 1) {
-        // End the turn so that this work is timed separately. Otherwise the next message would be blamed for a slow timer.
+        // End the burst so that this work is timed separately. Otherwise the next message would be blamed for a slow timer.
         this.endTurn(true);
         return false;
       }
@@ -216,8 +216,8 @@ export abstract class Runner extends Receiver implements Runnable {
   }
 
   /**
-   * Takes the turn's next message from the overflow queue, unless other work has priority. A turn ends with the ring and with each block of
-   * the overflow queue, so that other actors get their turns however long the queue is.
+   * Takes the burst's next message from the overflow queue, unless other work has priority. A burst ends with the ring and with
+   * each block of the overflow queue, so that other actors get their bursts however long the queue is.
    */
   private nextOfFlood(): boolean {
     return (this.flags & (BEFORE_NEXT | FLOODED)) === FLOODED && this.flood?.isAtBlock === false && this.takeFromFlood();
@@ -236,13 +236,13 @@ export abstract class Runner extends Receiver implements Runnable {
     this.threw(error);
   }
 
-  /** Begins an incarnation in the next turn. */
+  /** Begins an incarnation in the next burst. */
   protected beginNext(): void {
     this.flags &= ~BUSY;
     this.demand(BEGIN);
   }
 
-  /** Calls `halted` as soon as no handler is running: in the next turn, or after the current handler. */
+  /** Calls `halted` as soon as no handler is running: in the next burst, or after the current handler. */
   protected haltNext(): void {
     this.demand(HALT);
   }
@@ -333,7 +333,7 @@ export abstract class Runner extends Receiver implements Runnable {
     return undefined;
   }
 
-  /** Ends the turn, which may be unfinished (`isInterrupted`), and queues the actor again if it has more work. */
+  /** Ends the burst, which may be unfinished (`isInterrupted`), and queues the actor again if it has more work. */
   private endTurn(isInterrupted: boolean): void {
     if (this.isInHand) this.slotBody = undefined;
     const isOver = !isInterrupted || (this.flags & SENT_TO_ITSELF) !== 0;
@@ -347,13 +347,13 @@ export abstract class Runner extends Receiver implements Runnable {
   }
 
   /**
-   * Halts at once because the last message stopped the actor. Most short-lived actors end this way in their first turn, while they are
-   * still in the CPU cache.
+   * Halts at once because the last message stopped the actor. Most short-lived actors end this way in their first burst, while they
+   * are still in the CPU cache.
    */
   private haltNow(): void {
     const { slotCode } = this;
     this.prepare();
-    // If this turn was slow, the message is to blame.
+    // If this burst was slow, the message is to blame.
     this.kernel.inLane.cell = null;
     if ((this.flags & IN_SLOT) === 0) this.slotCode = slotCode;
   }
@@ -373,7 +373,7 @@ export abstract class Runner extends Receiver implements Runnable {
     this.dispatcher.ready(this);
   }
 
-  /** Returns whether the turn continues. */
+  /** Returns whether the burst continues. */
   private runSystemLane(): boolean {
     const { inLane } = this.kernel;
     inLane.cell = this;

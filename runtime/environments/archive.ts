@@ -17,7 +17,8 @@ import {
 } from './manifest.ts';
 
 /**
- * Reads the archive of an environment (docs/environment-format.md). Its author may be hostile, so every size is checked before it is used.
+ * Reads the archive of an environment (docs/reference/file-formats.md). Its author may be hostile, so every size is checked before it is
+ * used.
  *
  *   header     the magic, the size of the compressed manifest, the number of packs, and the size of the lock
  *   manifest   one zstd frame

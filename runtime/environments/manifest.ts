@@ -8,8 +8,8 @@ import { canonicalJson } from '../identity/canonical.ts';
 import { sha256Hex } from '../identity/digest.ts';
 
 /**
- * The manifest of an environment (docs/environment-format.md): lines of canonical JSON, first the description and then the entries in the
- * order of their paths. Its SHA-256 is the environment's id, so the encoding must never change.
+ * The manifest of an environment (docs/reference/file-formats.md): lines of canonical JSON, first the description and then the entries in
+ * the order of their paths. Its SHA-256 is the environment's id, so the encoding must never change.
  */
 
 export const MAX_ENTRIES = 500_000;

@@ -135,8 +135,8 @@ export function otelTracing(tracer: Tracer = trace.getTracer('corpgrid')): OtelT
 }
 
 /**
- * Returns the tracing for a process in which an operator has started an OpenTelemetry SDK (docs/tracing.md). Otherwise it returns
- * undefined, and tracing costs nothing.
+ * Returns the tracing for a process in which an operator has started an OpenTelemetry SDK (docs/operate/monitoring.md#tracing). Otherwise
+ * it returns undefined, and tracing costs nothing.
  *
  * @throws {GridError} BAD_CONFIGURATION if that SDK has registered its own context manager
  */

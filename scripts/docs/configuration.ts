@@ -15,7 +15,7 @@ interface Variable {
 /** Every environment variable that configures the product, by the process that reads it. `checkVariables` compares it with the source. */
 const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = {
   'All processes': {
-    HTTP_PROXY: { meaning: 'The [proxy](../operations.md#behind-an-http-proxy) for `http:` and `ws:`' },
+    HTTP_PROXY: { meaning: 'The [proxy](../operate/coordinators.md#behind-an-http-proxy) for `http:` and `ws:`' },
     HTTPS_PROXY: { meaning: 'The proxy for `https:` and `wss:`. Unset: that of `HTTP_PROXY`' },
     NO_PROXY: { meaning: 'Hosts that are reached directly, separated by commas' },
   },
@@ -30,10 +30,10 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_COMMAND: { meaning: 'How hints name the CLI, for a wrapper or an alias', default: 'as it was started' },
     CORPGRID_CREDENTIALS: {
       meaning:
-        'The file of [stored credentials](../login.md#stored-credentials), which `corpgrid up` writes too. `none`: no file is read or written',
+        'The file of [stored credentials](../start/login.md#stored-credentials), which `corpgrid up` writes too. `none`: no file is read or written',
       default: '~/.config/corpgrid/credentials.json',
     },
-    CORPGRID_PIN: { meaning: "The [pin](../security.md#tls) of the grid's TLS certificate. Agents read it too", flag: '--pin' },
+    CORPGRID_PIN: { meaning: "The [pin](../operate/security.md#tls) of the grid's TLS certificate. Agents read it too", flag: '--pin' },
   },
   Coordinator: {
     DATABASE_URL: {
@@ -41,7 +41,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     },
     REDIS_URL: {
       meaning:
-        'A Redis in which several coordinators track which devices are connected. It holds nothing that must be durable. It may name [Sentinels](../operations.md#postgresql-redis-and-s3)',
+        'A Redis in which several coordinators track which devices are connected. It holds nothing that must be durable. It may name [Sentinels](../operate/coordinators.md#postgresql-redis-and-s3)',
     },
     S3_ENDPOINT: { meaning: 'An S3 service for objects, instead of the data folder. Agents and clients must be able to reach it' },
     S3_BUCKET: { meaning: 'The bucket. It must be the same for all coordinators' },
@@ -49,11 +49,15 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     S3_ACCESS_KEY_ID: { meaning: "The access key. Unset: the AWS SDK's credential chain. Agents and clients receive only signed URLs" },
     S3_SECRET_ACCESS_KEY: { meaning: 'The secret of the access key' },
     S3_SESSION_TOKEN: { meaning: 'The session token, if the access key is temporary' },
-    CORPGRID_TLS: { meaning: '`auto` serves [TLS](../security.md#tls) with an automatic certificate', default: 'off', flag: '--tls' },
+    CORPGRID_TLS: {
+      meaning: '`auto` serves [TLS](../operate/security.md#tls) with an automatic certificate',
+      default: 'off',
+      flag: '--tls',
+    },
     CORPGRID_TLS_CERT: { meaning: 'The file of a PEM certificate chain', flag: '--tls-cert' },
     CORPGRID_TLS_KEY: { meaning: 'The file of its private key', flag: '--tls-key' },
     CORPGRID_OIDC_ISSUER: {
-      meaning: 'The issuer URL of the [OpenID provider](../login.md#single-sign-on) for the web UI and `login --sso`',
+      meaning: 'The issuer URL of the [OpenID provider](../operate/users.md#single-sign-on) for the web UI and `login --sso`',
     },
     CORPGRID_OIDC_CLIENT_ID: { meaning: 'The client id at that provider' },
     CORPGRID_OIDC_CLIENT_SECRET: { meaning: 'The client secret. Unset: a public client' },
@@ -67,23 +71,29 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_OIDC_CLAIM: { meaning: 'The claim whose values those rules name', default: 'groups' },
     CORPGRID_OIDC_SCOPES: { meaning: 'The scopes to request besides `openid`', default: 'email profile' },
     CORPGRID_TRUST_PROXY: {
-      meaning: 'The [reverse proxies](../operations.md#behind-nginx) whose `X-Forwarded-For` is believed',
+      meaning: 'The [reverse proxies](../operate/coordinators.md#behind-nginx) whose `X-Forwarded-For` is believed',
       flag: '--trust-proxy',
     },
     CORPGRID_KEEP_EVENTS: {
-      meaning: 'Days for which the [audit log](../security.md#audit-log) keeps an entry',
+      meaning: 'Days for which the [audit log](../operate/security.md#audit-log) keeps an entry',
       default: '365',
       flag: '--keep-events',
     },
-    CORPGRID_KEEP_DAYS: { meaning: 'Days after which finished work is [deleted](../retention.md). Unset: never', flag: '--keep-days' },
+    CORPGRID_KEEP_DAYS: {
+      meaning: 'Days after which finished work is [deleted](../operate/retention.md). Unset: never',
+      flag: '--keep-days',
+    },
     CORPGRID_KEEP_ANSWERS: {
-      meaning: 'Minutes for which the Responses API [stores responses](../openai-api.md#stored-responses). Unset: none are stored',
+      meaning: 'Minutes for which the Responses API [stores responses](openai-api.md#stored-responses). Unset: none are stored',
       flag: '--keep-answers',
     },
-    CORPGRID_AUDIT_SHARE: { meaning: 'The share of completions that are [audited](../inference.md#audits), from 0 to 1', default: '0.05' },
+    CORPGRID_AUDIT_SHARE: {
+      meaning: 'The share of completions that are [audited](../internals/inference.md#audits), from 0 to 1',
+      default: '0.05',
+    },
     CORPGRID_SECRETS_KEY: {
       meaning:
-        'Comma-separated keys that [encrypt secrets](../job-access.md#the-key), the same on every coordinator. The first one encrypts',
+        'Comma-separated keys that [encrypt secrets](../operate/security.md#the-key-of-secrets), the same on every coordinator. The first one encrypts',
       default: '`keys/secrets.key` in the data folder',
     },
     HF_TOKEN: { meaning: 'The access token for gated and private repositories. It is sent only to the origin of `HF_ENDPOINT`' },
@@ -95,11 +105,11 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_UPSTREAM_KEY: { meaning: 'The API key for the servers given with `--upstream`' },
     CORPGRID_BUILD_HOSTS: {
       meaning:
-        'On a builder, further `HOST:PORT` patterns that [builds](../environments.md#package-sources) may reach, separated by commas',
+        'On a builder, further `HOST:PORT` patterns that [builds](../operate/builders.md#package-sources) may reach, separated by commas',
     },
     CORPGRID_BUILD_REGISTRIES: {
       meaning:
-        'On a builder, the [registries](../environments.md#container-images) that images may come from. Unset: any with a public address',
+        'On a builder, the [registries](../operate/builders.md#container-images) that images may come from. Unset: any with a public address',
     },
     SSL_CERT_DIR: {
       meaning: 'The folder with the certificate authorities that a joined Linux machine trusts besides the public ones',
@@ -109,14 +119,16 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     GGML_VK_VISIBLE_DEVICES: { meaning: 'The GPUs that Vulkan may use for models' },
     VK_DRIVER_FILES: { meaning: 'The Vulkan drivers, passed on to engines and kernels' },
     LD_LIBRARY_PATH: {
-      meaning: 'On Linux, further folders with NVIDIA’s driver libraries or NVRTC, for [GPU jobs](../gpus.md#gpu-programs)',
+      meaning: 'On Linux, further folders with NVIDIA’s driver libraries or NVRTC, for [GPU jobs](../operate/gpus.md#gpu-programs)',
     },
-    CUDA_PATH: { meaning: 'On Windows, the CUDA toolkit whose NVRTC compiles [kernels](../gpus.md#kernels)' },
-    CORPGRID_SOFTWARE_GPU: { meaning: 'For tests: `1` lets kernels run on a [software driver](../gpus.md#testing-without-a-gpu)' },
+    CUDA_PATH: { meaning: 'On Windows, the CUDA toolkit whose NVRTC compiles [kernels](../operate/gpus.md#kernels)' },
+    CORPGRID_SOFTWARE_GPU: {
+      meaning: 'For tests: `1` lets kernels run on a [software driver](../internals/testing.md#testing-without-a-gpu)',
+    },
     CORPGRID_SYSTEM_ROOT: { meaning: "For tests: the folder that stands for `/` when the agent reads the machine's sensors and sessions" },
   },
   'Debian package': {
-    CORPGRID_OPTIONS: { meaning: 'Options of `corpgrid agent`, in the [configuration file](../roll-out.md#settings)' },
+    CORPGRID_OPTIONS: { meaning: 'Options of `corpgrid agent`, in the [configuration file](../operate/roll-out.md#settings)' },
     CORPGRID_LIMIT_CORES: { meaning: 'The admin’s limit on cores, which the machine’s user cannot raise' },
     CORPGRID_LIMIT_MEMORY: { meaning: 'The same for main memory, such as `8G`' },
     CORPGRID_LIMIT_DISK: { meaning: 'The same for the caches' },
@@ -126,7 +138,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
   Launcher: {
     CORPGRID_CACHE_DIR: {
       meaning:
-        "Where the installed package keeps Node, PostgreSQL and engines. Unset: the user's [cache](../install.md#folders). A clone ignores it",
+        "Where the installed package keeps Node, PostgreSQL and engines. Unset: the user's [cache](../start/install.md#folders). A clone ignores it",
     },
     NODE_COMPILE_CACHE: {
       meaning: 'Where Node keeps compiled code between commands. Unset: in the cache, or in `node_modules` of a clone',
@@ -142,7 +154,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
 /** Variables of the operating system and of npm, which the product reads but which are not settings. */
 const NOT_SETTINGS =
   /^(PATH|PYTHONPATH|HOME|APPDATA|USER|TERM|TZ|SSH_CONNECTION|(WAYLAND_)?DISPLAY|DBUS_SYSTEM_BUS_ADDRESS|TMPDIR|INIT_CWD|NODE_ENV|LOCALAPPDATA|USERDOMAIN|PROCESSOR_\w+|XDG_\w+)$/;
-/** The settings of package managers, which a builder follows (docs/environments.md). */
+/** The settings of package managers, which a builder follows (docs/operate/builders.md). */
 const OF_PACKAGE_MANAGERS = /^((UV|PIP)_\w+|CONDARC|MAMBARC|MAMBA_ROOT_PREFIX|NETRC|DOCKER_CONFIG|REGISTRY_AUTH_FILE)$/;
 const READ = /\b(?:env|environment)(?:\['([A-Z][A-Z0-9_]+)'\]|\.([A-Z][A-Z0-9_]+)\b)(?! =[^=])|\bvariable: '([A-Z][A-Z0-9_]+)'/g;
 const DESTRUCTURED = /\{([A-Z0-9_, ]+)\} = (?:process\.)?env/g;

@@ -12,7 +12,7 @@ export async function databasePage(): Promise<readonly string[]> {
   return [
     '# Database schema',
     'The PostgreSQL schema after all migrations. It is internal and may change with any release: use the API to read and change a grid. ' +
-      'Times are milliseconds since 1970. `store/entities/` describes the columns, and the [glossary](../concepts.md#released-names) ' +
+      'Times are milliseconds since 1970. `store/entities/` describes the columns, and the [glossary](glossary.md#released-names) ' +
       'explains non-standard names.',
     ...[...tables.keys()].sort().flatMap((name) => [`## ${name}`, ['```sql', ...(tables.get(name) ?? []).map(format), '```'].join('\n')]),
   ];

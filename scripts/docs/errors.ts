@@ -7,7 +7,7 @@ export function errorsPage(): readonly string[] {
   return [
     '# Errors',
     'The CLI, the REST API and socket.io report every failure with one of these codes. `message` says what happened, `path` names the field ' +
-      'at fault, and `fix` says what to do. The OpenAI API has [its own error format](openai-api.md#errors).',
+      'at fault, and `fix` says what to do. The OpenAI API has [its own error format](reference/openai-api.md#errors).',
     table(['code', 'HTTP', 'meaning'], rows),
   ];
 }

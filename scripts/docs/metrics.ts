@@ -25,7 +25,7 @@ export function metricsPage(): readonly string[] {
   visit(source);
   return [
     '# Metrics',
-    "`GET /metrics` returns these metrics in Prometheus' text format ([monitoring](../monitoring.md)). Unless a metric is about " +
+    "`GET /metrics` returns these metrics in Prometheus' text format ([monitoring](../operate/monitoring.md)). Unless a metric is about " +
       '"this coordinator", every coordinator reports the same value for the whole grid: aggregate it with `max`, not `sum`.',
     table(['metric', 'type', 'label', 'meaning'], rows),
   ];

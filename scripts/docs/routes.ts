@@ -5,7 +5,7 @@ import { table } from './markdown.ts';
 export function routesPage(): readonly string[] {
   return [
     '# HTTP routes',
-    '`GET /api/openapi.json` has the parameters and schemas of these routes. The [HTTP API](../http-api.md) guide shows how to use them.',
+    '`GET /api/openapi.json` has the parameters and schemas of these routes. The [HTTP API](http-api.md) guide shows how to use them.',
     ...[...Map.groupBy(describedRoutes(), ({ tag }) => tag)].flatMap(([tag, routes]) => [
       `## ${tag}`,
       table(

@@ -53,7 +53,7 @@ export interface PackedJob {
 }
 
 export const MAX_JOB_FILE_BYTES = MIB;
-const SEE = 'docs/job-spec.md describes each field';
+const SEE = 'docs/reference/job-spec.md describes each field';
 
 /**
  * Reads a job file, checks its modules, packs its files, and returns what to upload and submit. Files are never held in memory, and the

@@ -11,7 +11,7 @@ import type { Protocol } from '#runtime/actor/protocol.ts';
 
 import type { WorkersOptions } from '../workers/workers.ts';
 
-/** The public types of deployments (docs/actors.md). */
+/** The public types of deployments (docs/programs/durable-actors.md). */
 
 /** The module, and the fields of a job that apply to its workers. `limits.timeoutSeconds` is the limit of a turn, 60 by default. */
 export interface DeployOptions extends Omit<WorkersOptions, 'name' | 'jobName' | 'workerData' | 'output'> {

@@ -30,8 +30,8 @@ interface Unfinished {
 }
 
 /**
- * The client's side of one open job (docs/open-jobs.md). It repeats requests through restarts of the coordinator, and delivers each outcome
- * once. Without unfinished shards it does not keep the process alive.
+ * The client's side of one open job (docs/reference/open-jobs.md). It repeats requests through restarts of the coordinator, and delivers
+ * each outcome once. Without unfinished shards it does not keep the process alive.
  */
 export class ShardStream {
   readonly id: string;

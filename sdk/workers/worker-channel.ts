@@ -3,7 +3,9 @@ import { pathToFileURL } from 'node:url';
 import { inspect, promisify } from 'node:util';
 import { runInNewContext } from 'node:vm';
 
-/** The worker's side of the worker protocol (docs/workers.md). This file runs in the sandbox, so it imports nothing of CorpGrid. */
+/**
+ * The worker's side of the worker protocol (docs/reference/workers.md). This file runs in the sandbox, so it imports nothing of CorpGrid.
+ */
 
 const [REQUESTS, REPLIES] = [3, 4];
 const readSome = promisify(read);

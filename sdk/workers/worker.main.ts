@@ -4,7 +4,9 @@ import { pathToFileURL } from 'node:url';
 import { type Batch, type BatchReply, decode, describeThrown, encode } from './values.ts';
 import { failToStart, flushOutput, nextInput, send } from './worker-channel.ts';
 
-/** The program of `grid.workers` in the sandbox: it imports the user's module, and speaks the worker protocol (docs/workers.md). */
+/**
+ * The program of `grid.workers` in the sandbox: it imports the user's module, and speaks the worker protocol (docs/reference/workers.md).
+ */
 
 type UserFunction = (value: unknown, context: object) => unknown;
 

@@ -1,6 +1,6 @@
 import type { JobDefinition } from '../job-definition.ts';
 
-/** The public types of `grid.workers` (docs/functions.md). */
+/** The public types of `grid.workers` (docs/programs/functions.md). */
 
 /** The type of a module whose exports are not known. */
 export type UntypedModule = Readonly<Record<string, (value: unknown) => unknown>>;

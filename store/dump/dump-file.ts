@@ -12,7 +12,7 @@ import { PublicKey, Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**
- * The file format of `corpgrid db export` (docs/export.md): gzipped text in which each line is a letter, a space and JSON.
+ * The file format of `corpgrid db export` (docs/reference/file-formats.md): gzipped text in which each line is a letter, a space and JSON.
  *
  * - H: the header, which names the format and the grid; always the first line
  * - K: the grid's private key as PEM

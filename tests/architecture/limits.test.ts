@@ -138,9 +138,9 @@ const LIMITS = {
 };
 const UNITS = ['', 'KiB', 'MiB', 'GiB', 'TiB'];
 
-it('docs/limits.md states the limits that the code has', () => {
-  const page = readFileSync(path.join(import.meta.dirname, '../../docs/limits.md'), 'utf8');
-  const rows = [...page.matchAll(/^\| \w+ \| (.+?) \| (\d[\d,]*) ?(\w*) \|/gm)];
+it('docs/reference/limits.md states the limits that the code has', () => {
+  const page = readFileSync(path.join(import.meta.dirname, '../../docs/reference/limits.md'), 'utf8');
+  const rows = [...page.matchAll(/^\| (.+?) \| (\d[\d,]*) ?(\w*) \|/gm)];
   const stated = rows.map(([, what, number = '', unit = '']) => [what, Number(number.replaceAll(',', '')) * 1024 ** UNITS.indexOf(unit)]);
   expect(Object.fromEntries(stated)).toEqual(LIMITS);
 });

@@ -53,12 +53,24 @@ it('every relative link in a Markdown file leads to an existing file and heading
   expect(broken).toEqual([]);
 });
 
-it('every page that the product names in a message or a comment exists', () => {
-  const named = filesOf('*.ts', '*.js', '*.svelte', '*.py', ':!tests', ':!sdk/python/tests').flatMap(
-    (file) => readFileSync(path.join(ROOT, file), 'utf8').match(/(?<![\w/])docs\/[\w/-]+\.md(?:#[\w-]+)?/g) ?? [],
+/** Paths of the manual in a text, also behind `../`, but not as a part of a URL or of another path. */
+function namedPages(text: string): string[] {
+  return text.match(/(?<=(?:^|[^\w/.-])(?:\.\.\/)*)docs\/[\w/-]+\.md(?:#[\w-]+)?/g) ?? [];
+}
+
+it('every page and heading of the manual that any file names exists', () => {
+  const named = filesOf().flatMap((file) => namedPages(readFileSync(path.join(ROOT, file), 'latin1')).map((target) => ({ file, target })));
+  expect(named).toContainEqual({ file: 'deploy/nginx.conf', target: 'docs/operate/coordinators.md' });
+  expect(named.filter(({ target }) => !resolves(path.join(ROOT, 'README.md'), target))).toEqual([]);
+});
+
+it('the manual has fewer than 70,000 words, without the decisions and the generated references', () => {
+  const pages = filesOf('docs/*.md').filter(
+    (page) => !/^docs\/(decisions\/|reference\/(cli|configuration|database|metrics|routes)\.md)/.test(page),
   );
-  expect(named).toContain('docs/gpus.md');
-  expect(named.filter((target) => !resolves(path.join(ROOT, 'README.md'), target))).toEqual([]);
+  const words = pages.flatMap((page) => readFileSync(path.join(ROOT, page), 'utf8').match(/\S+/g) ?? []);
+  expect(pages).toContain('docs/start/tutorial.md');
+  expect(words.length).toBeLessThan(70_000);
 });
 
 it('every page under docs/ is listed in the manual’s index, or in that of the decisions', () => {
@@ -72,4 +84,9 @@ it('the link check finds links outside code, and notices a missing file or headi
   expect(relativeLinks('[a](a.md#b) `[c](c.md)` [d](https://example.com)\n```\n[e](e.md)\n```\n[f]: f.md')).toEqual(['a.md#b', 'f.md']);
   const page = path.join(ROOT, 'GUARANTEES.md');
   expect(['#guarantees', '#missing', 'missing.md'].map((target) => resolves(page, target))).toEqual([true, false, false]);
+});
+
+it('the check of named pages finds paths in prose and in code, but not in URLs', () => {
+  const text = "see docs/errors.md. read('../../docs/README.md#reference') https://example.com/docs/gguf.md";
+  expect(namedPages(text)).toEqual(['docs/errors.md', 'docs/README.md#reference']);
 });

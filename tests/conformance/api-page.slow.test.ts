@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { RECITER, SAYING, startConformanceGrid, type ConformanceGrid } from './conformance-grid.ts';
 
 const ROOT = path.join(import.meta.dirname, '../..');
-const page = readFileSync(path.join(ROOT, 'docs/openai-api.md'), 'utf8');
+const page = readFileSync(path.join(ROOT, 'docs/reference/openai-api.md'), 'utf8');
 const programs = [...page.matchAll(/```js\n([^]*?)```/g)].map(([, program = '']) => program);
 
 let under: ConformanceGrid;
@@ -17,7 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => under.end());
 
-it('the examples of docs/openai-api.md run unchanged', async () => {
+it('the examples of docs/reference/openai-api.md run unchanged', async () => {
   expect(programs).toHaveLength(2);
   const env = { ...process.env, CORPGRID_URL: under.baseURL.replace(/\/v1$/, ''), CORPGRID_KEY: under.key };
   for (const program of programs) {

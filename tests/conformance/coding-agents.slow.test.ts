@@ -16,7 +16,7 @@ import { type Asked, type ScriptedAgent, startScriptedAgent } from '#tests/suppo
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-/** The real Codex and opencode programs, with the settings that docs/clients.md prints, against a grid with a scripted model. */
+/** The real Codex and opencode programs, with the settings that docs/models/clients.md prints, against a grid with a scripted model. */
 
 const MODEL = 'my-model';
 const DONE = 'The greeting is changed.';
@@ -28,7 +28,7 @@ const CALLS = [
   { name: 'edit', arguments: { filePath: 'note.txt', oldString: 'Hello', newString: 'Grüß dich' } },
 ];
 const TURN_MS = 120_000;
-const page = readFileSync(path.join(import.meta.dirname, '../../docs/clients.md'), 'utf8');
+const page = readFileSync(path.join(import.meta.dirname, '../../docs/models/clients.md'), 'utf8');
 
 let grid: Grid;
 let scripted: ScriptedAgent;

@@ -120,7 +120,7 @@ it('the commands of the README print what it shows', async () => {
 });
 
 it('the commands of the tutorial print what it shows', async () => {
-  expect(await replay('docs/tutorial.md', await temporaryFolder('tutorial'))).toContain('corpgrid uninstall');
+  expect(await replay('docs/start/tutorial.md', await temporaryFolder('tutorial'))).toContain('corpgrid uninstall');
 });
 
 it('the comparison accepts other ids and further lines, and notices a changed, missing or reordered line', () => {

@@ -20,7 +20,7 @@ import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { startS3 } from '#tests/support/s3-server.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-/** Runs the nginx configuration of deploy/ and the commands of docs/operations.md as they are written. */
+/** Runs the nginx configuration of deploy/ and the commands of docs/operate/backup.md as they are written. */
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const quiet = { info() {}, warn() {}, error() {} };
@@ -94,7 +94,7 @@ it('two coordinators behind nginx record the client’s address, and work goes o
 it('the documented backup restores jobs, secrets, devices and the pin into an empty folder', async () => {
   const grid = await startTestGrid({ more: ['--tls', 'auto'] });
   const [data, restored, backup] = ['data', 'restored', 'backup'].map((name) => path.join(grid.folder, name));
-  const manual = await readFile(path.join(ROOT, 'docs/operations.md'), 'utf8');
+  const manual = await readFile(path.join(ROOT, 'docs/operate/backup.md'), 'utf8');
   const [save, restore] = Array.from(manual.split('## Backup and restore')[1]?.matchAll(/```sh\n(.*?)```/gs) ?? [], ([, script]) => script);
   const env = { ...process.env, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, CORPGRID_PIN: grid.pin, BACKUP: backup };
   const shell = async (script = '', more = {}): Promise<string> => {

@@ -34,17 +34,17 @@ async function run(command: string, args: string[], key = grid.adminKey): Promis
 }
 
 it.skipIf(missing.has('curl') || missing.has('jq'))(
-  'the walk-through of docs/http-api.md submits a job and fetches its results',
+  'the walk-through of docs/reference/http-api.md submits a job and fetches its results',
   async () => {
-    const script = Array.from(read('docs/http-api.md').matchAll(/```sh\n(.*?)```/gs), ([, block]) => block).join('');
+    const script = Array.from(read('docs/reference/http-api.md').matchAll(/```sh\n(.*?)```/gs), ([, block]) => block).join('');
     const { stdout, folder } = await run('bash', ['-euo', 'pipefail', '-c', script]);
     expect(stdout).toBe('words\ndone\n3\n');
     expect(JSON.parse(readFileSync(path.join(folder, 'receipts.json'), 'utf8'))).toHaveLength(1);
   },
 );
 
-it('the program in docs/socketio.md submits a job and prints its output', async () => {
-  const program = /```js\n(.*?)```/s.exec(read('docs/socketio.md'))?.[1] ?? '';
+it('the program in docs/reference/socketio.md submits a job and prints its output', async () => {
+  const program = /```js\n(.*?)```/s.exec(read('docs/reference/socketio.md'))?.[1] ?? '';
   const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
   const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program], { cwd: ROOT, env });
   expect(stdout).toBe('hello\n');

@@ -17,7 +17,7 @@ export interface Keycloak {
   end(): Promise<void>;
 }
 
-/** The realm of docs/login.md: a confidential client with PKCE and a group membership mapper. */
+/** The realm of docs/operate/users.md: a confidential client with PKCE and a group membership mapper. */
 function realmOf(redirectUrl: string, groups: Readonly<Record<string, readonly string[]>>): object {
   const config = { 'claim.name': 'groups', 'full.path': 'false', 'id.token.claim': 'true', 'userinfo.token.claim': 'true' };
   const client = {

@@ -142,7 +142,7 @@ function pageOf(pages: readonly Page[], index: number): Page | undefined {
 function badTable(problem: string): GridError {
   return new GridError('BAD_SPEC', `the shard table is invalid: ${problem}`, {
     path: 'shards.table.object',
-    fix: 'docs/job-spec.md describes its rows',
+    fix: 'docs/reference/job-spec.md describes its rows',
   });
 }
 

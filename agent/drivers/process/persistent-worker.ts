@@ -21,7 +21,7 @@ import { FrameDecoder, type FramePart, WorkerProtocolError } from './worker-fram
 import { type WorkerCause, WorkerShard } from './worker-shard.ts';
 
 /**
- * A command that serves the shards of its job one at a time (docs/workers.md).
+ * A command that serves the shards of its job one at a time (docs/reference/workers.md).
  *
  *   starting ──ready──▶ idle ──request──▶ busy ──result or error──▶ idle
  *   any state ──its exit, an exceeded limit, a broken protocol, a stopped attempt, or `close`──▶ ended

@@ -14,8 +14,8 @@ import { runProgram } from './run-program.ts';
 import { createSandboxPool } from './sandbox-pool.ts';
 
 /**
- * Runs commands and native programs, each attempt as a tree of processes in the operating system's sandbox (docs/sandbox.md). The sandboxes
- * keep their files in `context.trialFolder`, which must be on the same file system as the attempts' outputs.
+ * Runs commands and native programs, each attempt as a tree of processes in the operating system's sandbox (docs/reference/sandbox.md). The
+ * sandboxes keep their files in `context.trialFolder`, which must be on the same file system as the attempts' outputs.
  */
 export function createProcessDriver(context: DriverContext): Required<Driver> {
   const pool = createSandboxPool(context);

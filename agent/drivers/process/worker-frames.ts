@@ -1,6 +1,6 @@
 import { FromWorker, MAX_WORKER_HEADER_BYTES } from '#contract/jobs/worker.ts';
 
-/** The framing of the messages between the agent and a persistent worker (docs/workers.md). */
+/** The framing of the messages between the agent and a persistent worker (docs/reference/workers.md). */
 
 const SIZES_BYTES = 8;
 

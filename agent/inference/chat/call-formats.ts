@@ -1,6 +1,6 @@
 /**
- * How each model family writes tool calls. One entry drives the parser, the grammar and the fallback prompt; docs/model-families.md explains
- * how to add one.
+ * How each model family writes tool calls. One entry drives the parser, the grammar and the fallback prompt; docs/internals/extending.md
+ * explains how to add one.
  *
  * In a pattern, `$name` is the tool's name, `$arguments` its arguments and `$id` an identifier that is ignored. Whitespace is optional. The
  * trigger, which tells a call from text, runs up to the `^`, or else up to the first whitespace or placeholder.

@@ -8,7 +8,7 @@ import { openContainers } from './containers.ts';
 import { LAUNCHER } from './launch.ts';
 
 const name = 'an AppContainer';
-const fix = 'run the agent in WSL 2 (docs/wsl.md), and report the output of `corpgrid doctor --self-test`';
+const fix = 'run the agent in WSL 2 (docs/operate/wsl.md), and report the output of `corpgrid doctor --self-test`';
 
 /** @throws if koffi does not load */
 export async function findAppContainer(): Promise<FoundSandbox> {

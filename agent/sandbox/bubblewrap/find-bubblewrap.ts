@@ -32,7 +32,7 @@ const INSTALL = 'run `sudo apt-get install bubblewrap`, or on Fedora `sudo dnf i
 const NOT_AS_ROOT = 'if AppArmor confines bubblewrap, as on Ubuntu 25.04 and later, run the agent as another user than root';
 const INSTALL_PERL = 'run `sudo apt-get install perl-base`, or on Fedora `sudo dnf install perl-interpreter`';
 const UPGRADE = 'install bubblewrap 0.12.0 or newer, from your distribution or from conda-forge, first on the PATH of the agent';
-const DELEGATE = 'run the agent as a service of its own with Delegate=yes, as docs/sandbox.md describes';
+const DELEGATE = 'run the agent as a service of its own with Delegate=yes, as docs/reference/sandbox.md describes';
 
 /** Tries every bubblewrap on the PATH, because a security policy may cover one of them and not another. */
 export async function findBubblewrap(

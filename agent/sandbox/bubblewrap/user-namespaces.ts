@@ -26,7 +26,7 @@ export function userNamespaceFix(read = readSetting, hasProfile = existsSync(PRO
     return { obstacle: 'forbidden', fix: `allow user namespaces: \`${command}\`` };
   }
   if (read('kernel.apparmor_restrict_unprivileged_userns') !== '1')
-    return { obstacle: 'selfTest', fix: 'allow bubblewrap to create user namespaces, as docs/sandbox.md describes' };
+    return { obstacle: 'selfTest', fix: 'allow bubblewrap to create user namespaces, as docs/operate/troubleshooting.md describes' };
   const install = hasProfile
     ? 'sudo apt-get install -y bubblewrap'
     : `sudo apt-get install -y bubblewrap apparmor-profiles && sudo install -m 644 ${SHIPPED_PROFILE} ${PROFILE}`;

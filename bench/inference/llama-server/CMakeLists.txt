@@ -1,5 +1,5 @@
 # Builds llama-server as a baseline, from node-llama-cpp's source bundle and linked against node-llama-cpp's prebuilt libraries. Both sides
-# of a benchmark then compute with the same code. docs/performance.md has the commands.
+# of a benchmark then compute with the same code. docs/internals/testing.md has the commands.
 cmake_minimum_required(VERSION 3.19)
 project(llama-server-baseline C CXX)
 

@@ -14,7 +14,7 @@ import { CACHE_FOLDER, ownsSystemFolder } from '#runtime/programs/locations.js';
 import { doctorCommand } from '../doctor-command.ts';
 import { leftOutCommands } from '../left-out-commands.ts';
 
-/** The CLI of the Debian package (deploy/debian, docs/roll-out.md). */
+/** The CLI of the Debian package (deploy/debian, docs/operate/roll-out.md). */
 
 const { 'Run a grid:': LOCAL = [], ...OTHERS } = COMMANDS;
 const FOR_USERS: CommandTable = {

@@ -19,7 +19,7 @@ import { type AudioForm, MAX_FIELD_BYTES, missingParameter, parseAudioForm } fro
 import { openAiError, refuse } from './errors.ts';
 import { readText, streamMultipart } from './multipart.ts';
 
-/** `/v1/audio/transcriptions` and `/v1/audio/translations` (docs/transcription.md). */
+/** `/v1/audio/transcriptions` and `/v1/audio/translations` (docs/models/transcription.md). */
 
 /** Their bodies are streamed to the object store, and never held in memory. */
 export const AUDIO_ROUTES = ['/v1/audio/transcriptions', '/v1/audio/translations'];

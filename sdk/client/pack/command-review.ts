@@ -162,8 +162,8 @@ function habitWarnings(job: FileWork, text: string): string[] {
   const placeholders = templates.flatMap(placeholdersIn).filter((name) => /^\p{L}[^.]*$/u.test(name));
   const readsVariables = text.includes('CORPGRID_');
   const variable = TASK_VARIABLE.exec(text)?.[1];
-  const isSweepWithoutValues = !('count' in shards || 'jsonl' in shards) && placeholders.length === 0 && !readsVariables;
-  const other = isSweepWithoutValues ? OTHER_PLACEHOLDER.exec(templates.join(' '))?.[0] : undefined;
+  const usesNoShardValue = !('count' in shards || 'jsonl' in shards) && placeholders.length === 0 && !readsVariables;
+  const other = usesNoShardValue ? OTHER_PLACEHOLDER.exec(templates.join(' '))?.[0] : undefined;
   const names = 'grid' in shards && !readsVariables ? Object.keys(shards.grid) : [];
   const used = new Set(templates.flatMap(placeholdersIn).map(resolverOf(names)));
   const unused = names.filter((name) => !used.has(name));

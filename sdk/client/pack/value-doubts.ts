@@ -1,4 +1,4 @@
-/** Recognises values of a sweep that probably do not reach the program as the user meant them. They are sent unchanged all the same. */
+/** Recognises parameter values that probably do not reach the program as the user meant them. They are sent unchanged all the same. */
 
 export const NUMBER = /^[-+]?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?$/i;
 

@@ -13,7 +13,7 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 /**
  * Tests GPUs from the driver's report to a completion. Two kinds of doubles stand in for cards: a program that imitates NVIDIA's tool and,
  * if CORPGRID_VULKAN names the manifest of a Vulkan driver (Mesa's lavapipe), that driver twice. With the latter the engine really computes
- * on two GPUs. docs/gpus.md explains how to run it.
+ * on two GPUs. docs/internals/testing.md explains how to run it.
  */
 const VULKAN = process.env['CORPGRID_VULKAN'] ?? '';
 const MIB = 1024 ** 2;

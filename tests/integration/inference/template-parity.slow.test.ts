@@ -33,7 +33,7 @@ const CONVERSATIONS: Record<string, { messages: ChatMessage[]; tools: boolean }>
   },
 };
 
-/** The conversations whose prompts differ. docs/model-families.md explains each. */
+/** The conversations whose prompts differ. docs/internals/inference.md explains each. */
 const DIFFERENCES: Record<string, string[]> = {
   // The template lists no tools, or its call format is unknown: the system message lists them.
   ...Object.fromEntries(

@@ -10,7 +10,7 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 import { PYTHON_CLIENT } from '../../../scripts/python.ts';
 
-/** The ways of docs/python-environment.md to install the Python client into a clean virtual environment. They need PyPI. */
+/** The ways of docs/programs/python.md to install the Python client into a clean virtual environment. They need PyPI. */
 
 const WHEEL = 'corpgrid-0.1.0-py3-none-any.whl';
 const PROGRAM = `

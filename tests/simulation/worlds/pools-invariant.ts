@@ -49,7 +49,7 @@ export class PoolHistory {
     return isConfirmed;
   }
 
-  /** The rule of docs/pools.md on a copy of the tables, written without the product's function. */
+  /** The rule of docs/operate/pools.md on a copy of the tables, written without the product's function. */
   #stored(): Allows {
     const { pools, poolBindings, devices, modelSettings } = this.#tables;
     const [admitted, bound, models] = [new Map(pools), new Map(poolBindings), new Map(modelSettings)];

@@ -11,7 +11,7 @@ import { ROOT } from '#runtime/programs/locations.js';
 const run = promisify(execFile);
 const HERE = import.meta.dirname;
 
-/** The prefix of conda-forge's CUDA packages (docs/testing.md). */
+/** The prefix of conda-forge's CUDA packages (docs/internals/testing.md). */
 const TOOLKIT = process.env['CORPGRID_CUDA_TOOLKIT'] ?? '/usr/local/cuda';
 const TARGET = path.join(TOOLKIT, 'targets', process.arch === 'x64' ? 'x86_64-linux' : 'sbsa-linux');
 export const PTXAS = path.join(TOOLKIT, 'bin', 'ptxas');

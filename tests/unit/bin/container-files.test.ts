@@ -24,5 +24,5 @@ it('the image and the Compose file set only variables that CorpGrid reads', () =
 });
 
 it('the documented .env file has exactly the variables that the Compose file requires', () => {
-  expect(new Set(read('docs/containers.md').match(/^\w+(?==)/gm))).toEqual(new Set(compose.match(/(?<=\$\{)\w+/g)));
+  expect(new Set(read('docs/operate/containers.md').match(/^\w+(?==)/gm))).toEqual(new Set(compose.match(/(?<=\$\{)\w+/g)));
 });

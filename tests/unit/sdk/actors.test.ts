@@ -157,7 +157,7 @@ it('the example prints what the guide shows', () => {
     encoding: 'utf8',
   });
   expect(printed).toContain('cart 1 expired');
-  expect(readFileSync(path.join(ROOT, 'docs/actors.md'), 'utf8')).toContain(`\`\`\`\n${printed}\`\`\``);
+  expect(readFileSync(path.join(ROOT, 'docs/programs/local-actors.md'), 'utf8')).toContain(`\`\`\`\n${printed}\`\`\``);
 });
 
 it('the example of tickets passes its own test in virtual time', () => {

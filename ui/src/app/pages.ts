@@ -2,7 +2,7 @@ import type { Page } from './routes.ts';
 
 /**
  * The route table. The navigation, the shortcuts, the command palette and the accessibility test are derived from it. `/` shows the first
- * entry. See "Adding a page" in docs/web-ui.md.
+ * entry. See "Adding a page" in docs/internals/extending.md.
  */
 // prettier-ignore
 export const PAGES: readonly Page[] = [

@@ -1,4 +1,4 @@
-/** The reason of a failed kernel attempt starts with one of these codes. docs/job-spec.md describes them. */
+/** The reason of a failed kernel attempt starts with one of these codes. docs/reference/job-spec.md describes them. */
 export type KernelErrorCode =
   | 'KERNEL_SOURCE'
   | 'KERNEL_LAUNCH'

@@ -22,7 +22,7 @@ interface Rounding {
 
 /**
  * The tolerances by weight type, because activations are rounded to that type before they are multiplied with the weights. They also
- * cover engines on which the noise cannot be measured. See "Tolerances" in docs/inference.md.
+ * cover engines on which the noise cannot be measured. See "Tolerances" in docs/internals/inference.md.
  */
 const ROUNDING: ReadonlyMap<GgmlType | undefined, Rounding> = new Map([
   [GgmlType.F32, { place: 0, likelihoods: 0 }],
@@ -31,7 +31,7 @@ const ROUNDING: ReadonlyMap<GgmlType | undefined, Rounding> = new Map([
 ]);
 /** The tolerance for all other weight types, whose activations are rounded to eight bits. */
 const TO_EIGHT_BITS: Rounding = { place: 0.2, likelihoods: 0.3 };
-/** A quantized cache turns the smallest difference in a key or value into a whole quantization step. See docs/inference.md. */
+/** A quantized cache turns the smallest difference in a key or value into a whole quantization step. See docs/internals/inference.md. */
 const CACHE_ROUNDING: Readonly<Record<KvCacheType, Rounding>> = {
   f16: { place: 0, likelihoods: 0 },
   q8_0: { place: 0.1, likelihoods: 0.2 },

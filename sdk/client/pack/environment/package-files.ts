@@ -79,7 +79,7 @@ export function besides(from: string, name: string): string {
   return path.isAbsolute(name) ? name : path.join(path.dirname(from), name);
 }
 
-const SEE = 'docs/environments.md describes what is supported';
+const SEE = 'docs/jobs/environments.md describes what is supported';
 
 /** @param where what the value is, such as `line 3 of requirements.txt` */
 export function parsed<T>(schema: z.ZodType<T>, value: unknown, where: string): T {

@@ -1,4 +1,4 @@
-"""The errors of the grid and of this client. The codes are those of docs/errors.md and docs/python.md."""
+"""The errors of the grid and of this client. The codes are those of docs/errors.md and docs/programs/python.md."""
 
 from __future__ import annotations
 

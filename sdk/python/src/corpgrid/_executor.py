@@ -32,7 +32,7 @@ _dispatchers: weakref.WeakSet[Dispatcher] = weakref.WeakSet()
 
 
 class Executor(concurrent.futures.Executor):
-    """Runs calls on the grid, in sandboxed Python processes that each serve many calls (docs/python.md).
+    """Runs calls on the grid, in sandboxed Python processes that each serve many calls (docs/programs/python.md).
 
     The first call connects, and gives the workers this program's Python version, packages and own modules. A call may run more than once if
     a machine is lost, but its result is delivered once.

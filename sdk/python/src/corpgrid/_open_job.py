@@ -1,4 +1,4 @@
-"""The requests of one open job (docs/open-jobs.md). Each of them can be repeated, and is repeated through an outage."""
+"""The requests of one open job (docs/reference/open-jobs.md). Each of them can be repeated, and is repeated through an outage."""
 
 from __future__ import annotations
 

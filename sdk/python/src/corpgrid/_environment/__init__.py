@@ -1,4 +1,4 @@
-"""Describes the client's Python, packages and own modules as fields of a job spec (docs/python-environment.md)."""
+"""Describes the client's Python, packages and own modules as fields of a job spec (docs/programs/python-environment.md)."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ def make_plan(pip: list[str], conda: list[str]) -> Plan:
         if package.is_pure:
             fix = f'Name it: Executor(pip=["{package.name}"])'
         elif selector.may_be_private(package):
-            fix = "A stranger may own its name on PyPI; see docs/python-environment.md"
+            fix = "A stranger may own its name on PyPI; see docs/programs/python-environment.md"
         else:
             fix = f'Name it: Executor(pip=["{pip_pin(package)}"])'
         note = f"{package.name} was not sent to the workers: {why}. {fix}."

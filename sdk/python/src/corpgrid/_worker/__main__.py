@@ -1,4 +1,4 @@
-"""Serves shards as a persistent worker (docs/workers.md). Arguments: the limit of a result in bytes, and `pickle` or `data`."""
+"""Serves shards as a persistent worker (docs/reference/workers.md). Arguments: the limit of a result in bytes, and `pickle` or `data`."""
 
 from __future__ import annotations
 

@@ -122,7 +122,7 @@ it('a raw string is streamed before it has ended', () => {
 });
 
 it("the manual's table names every format", () => {
-  const rows = readFileSync(new URL('../../../../../docs/model-families.md', import.meta.url), 'utf8').matchAll(
+  const rows = readFileSync(new URL('../../../../../docs/reference/model-behaviour.md', import.meta.url), 'utf8').matchAll(
     /^\| (.+?) \|.*\| (yes|no) \|$/gm,
   );
   const listed = Array.from(rows).flatMap(([, names = '', several]) => names.split(', ').map((name) => `${name} ${several}`));

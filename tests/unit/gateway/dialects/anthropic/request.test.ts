@@ -174,7 +174,7 @@ describe('a request of the Messages API', () => {
   });
 
   it('has only fields that its page describes', () => {
-    const page = readFileSync(new URL('../../../../../docs/anthropic-api.md', import.meta.url), 'utf8');
+    const page = readFileSync(new URL('../../../../../docs/reference/anthropic-api.md', import.meta.url), 'utf8');
     const described = page.split('\n').flatMap((line) => /^\| (`[^|]*) \|/.exec(line)?.[1]?.match(/(?<=`)\w+/g) ?? []);
     expect(described).toEqual(expect.arrayContaining(Object.keys(MessageBody.shape)));
   });

@@ -12,11 +12,11 @@ import { Body as Chat } from '#gateway/dialects/openai/schema.ts';
 import { DetokenizeBody, TokenizeBody } from '#gateway/dialects/openai/tokenizer.ts';
 import { ERRORS } from '#runtime/errors.ts';
 
-/** Checks that docs/openai-api.md and the gateway agree. */
+/** Checks that docs/reference/openai-api.md and the gateway agree. */
 
 const ROOT = path.join(import.meta.dirname, '../../../../..');
 const GATEWAY = path.join(ROOT, 'gateway');
-const page = readFileSync(path.join(ROOT, 'docs/openai-api.md'), 'utf8');
+const page = readFileSync(path.join(ROOT, 'docs/reference/openai-api.md'), 'utf8');
 const sources = ['dialects/openai', 'inference']
   .flatMap((folder) =>
     readdirSync(path.join(GATEWAY, folder), { recursive: true, encoding: 'utf8' }).map((name) => path.join(folder, name)),
@@ -29,7 +29,7 @@ const sources = ['dialects/openai', 'inference']
 /** The code spans in the first column of the table under a heading. */
 function rowsUnder(heading: string): string[] {
   const from = page.indexOf(`\n${heading}\n`);
-  if (from < 0) throw new Error(`docs/openai-api.md has no heading "${heading}"`);
+  if (from < 0) throw new Error(`docs/reference/openai-api.md has no heading "${heading}"`);
   const [section = ''] = page.slice(from + heading.length + 2).split(/^#/m);
   const first = section.split('\n').flatMap((line) => /^\| (`[^|]*) \|/.exec(line)?.[1] ?? []);
   return first.flatMap((cell) => [...cell.matchAll(/`([^`]+)`/g)].map(([, name = '']) => name)).sort();
