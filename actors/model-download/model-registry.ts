@@ -6,7 +6,7 @@ import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
-import type { AddModel, PullModel } from '#contract/inference/models.ts';
+import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -149,6 +149,46 @@ export class ModelRegistry {
     return this.add({ ...wanted, file: stored }, UPLOADED);
   }
 
+  /** Joins the uploaded parts, and deletes them once the whole file is stored. After a failure, the sweep deletes them. */
+  async addParts(
+    { parts, tenant, ...wanted }: JoinModel & Uploader,
+    signal: AbortSignal,
+    update: (change: Partial<PullReport>) => void,
+  ): Promise<StoredModelRow> {
+    const { store, objects } = this.#services;
+    const { file } = wanted;
+    const claimed = await claimObjects(this.#services, { tenant }, parts, this.#clock.wall());
+    for (const part of parts) if (!claimed.has(part.sha256)) throw noPart(part);
+    // A part that someone else claims after this time is not deleted.
+    const wantedAt = this.#clock.wall();
+    await store.recordObjects([file], this.#clock.wall());
+    async function* whole(): AsyncGenerator<Uint8Array> {
+      let received = 0;
+      for (const part of parts) {
+        const opened = await objects.open(part.sha256);
+        if (opened === null) throw noPart(part);
+        for await (const chunk of opened.stream as AsyncIterable<Uint8Array>) {
+          signal.throwIfAborted();
+          yield chunk;
+          update({ received: (received += chunk.length) });
+        }
+      }
+    }
+    await objects.put(whole(), file);
+    update({ state: 'checking' });
+    const row = await this.add(wanted, UPLOADED, signal);
+    await this.deleteUnused(
+      parts.map(({ sha256 }) => sha256),
+      wantedAt,
+    );
+    return row;
+  }
+
+  readonly storeObject = async (bytes: AsyncIterable<Uint8Array>, ref: ObjectRef): Promise<void> => {
+    await this.#services.store.recordObjects([ref], this.#clock.wall());
+    await this.#services.objects.put(bytes, ref);
+  };
+
   /** An upload of the tenant, or the file of a stored model, which may get a second name. Null for any other object. */
   async #uploadedFile(tenant: string, file: ObjectRef): Promise<ObjectRef | null> {
     const claimed = (await claimObjects(this.#services, { tenant }, [file], this.#clock.wall())).get(file.sha256);
@@ -196,4 +236,8 @@ function noBase(name: string): GridError {
     path: 'base',
     fix: 'add it first with `corpgrid models pull SOURCE`; `corpgrid models` lists the models',
   });
+}
+
+function noPart({ sha256 }: ObjectRef): GridError {
+  return new GridError('OBJECT_MISSING', `part ${sha256} of the file is not in the store`, { path: 'parts', fix: 'upload it again' });
 }

@@ -1,0 +1,101 @@
+import type { PullModel, PullReport } from '#contract/inference/models.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { ObjectRef } from '#runtime/objects/objects.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
+import type { StoredModelRow } from '#store/stored-models.ts';
+
+import { downloadModel, type ModelDownload, storeFile } from './download-model.ts';
+import type { HttpSession } from './http-session.ts';
+import { type RemoteFile, resolveSource } from './hub-repository.ts';
+import { checkContext, type ModelRegistry } from './model-registry.ts';
+import type { ModelSource } from './model-source.ts';
+import { deletePartialFiles } from './partial-files.ts';
+import { cancelled } from './pulls.ts';
+import { type ConversionPlace, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
+
+/** What one pull works with, and how it reports its progress. */
+export interface RunningPull {
+  readonly session: HttpSession;
+  readonly registry: ModelRegistry;
+  /** The folder for partial downloads. */
+  readonly folder: string;
+  readonly place: Omit<ConversionPlace, 'onStep'>;
+  readonly update: (change: Partial<PullReport>) => void;
+  readonly progress: Pick<ModelDownload, 'missingSpace' | 'onProgress'>;
+}
+
+type NamedPull = PullModel & { name: string };
+
+/** Downloads, converts if necessary, and registers a model and its projector. */
+export async function fetchModel(pull: RunningPull, wanted: NamedPull, source: ModelSource): Promise<StoredModelRow> {
+  const { session, update } = pull;
+  const found = await resolveSource(session, source, wanted.asProjector);
+  if ('files' in found) return register(pull, wanted, fetchConverted(pull, wanted, found));
+  const { projector, ...remote } = found;
+  const row = await fetchFile(pull, wanted, remote);
+  if (projector === undefined || wanted.withProjector === false || wanted.base !== undefined) return row;
+  try {
+    return await fetchFile(pull, { source: wanted.source, name: row.name, asProjector: true }, projector);
+  } catch (error) {
+    if (session.signal.aborted) throw cancelled(`${row.name} is stored without its projector`);
+    if (!(error instanceof GridError)) throw error;
+    const reason = `${row.name} is stored without its projector ${projector.file}: ${error.message}`;
+    // The projector may be unsupported, for example one for audio. The model still serves text.
+    if (error.code === 'BAD_MODEL') update({ reason });
+    else throw new GridError(error.code, reason, { fix: `pull it again with --projector ${wanted.source}`, cause: error });
+    return row;
+  }
+}
+
+async function fetchFile(pull: RunningPull, wanted: NamedPull, { url, file: chosen }: RemoteFile): Promise<StoredModelRow> {
+  const { session, place, progress, registry, update } = pull;
+  const { sha256, base } = wanted;
+  update({ state: 'downloading', received: 0, size: null, ...(chosen !== undefined && { file: chosen }) });
+  const stored = downloadModel(session, {
+    url,
+    sha256,
+    kind: wanted.asProjector === true ? 'projector' : base === undefined ? 'model' : 'adapter',
+    partOf: place.partOf,
+    ...progress,
+    onChecking: () => update({ state: 'checking' }),
+    store: registry.storeObject,
+  });
+  return register(pull, wanted, stored);
+}
+
+async function fetchConverted(
+  pull: RunningPull,
+  { sha256, base, contextSize }: NamedPull,
+  repository: SafetensorsRepository,
+): Promise<ObjectRef> {
+  const { session, progress, registry, update } = pull;
+  if (base !== undefined) throw new GridError('BAD_REQUEST', `${repository.repository} holds a model, not an adapter`, { path: 'base' });
+  const place = { ...pull.place, onStep: (step: string) => update({ state: 'checking', step }) };
+  try {
+    const model = await inspectSafetensors(session, repository, place);
+    checkContext(model.header, contextSize ?? null);
+    update({ state: 'downloading', step: undefined, workBytes: model.workBytes });
+    const file = await model.convert(progress);
+    update({ step: undefined });
+    return await storeFile(session, { sha256, store: registry.storeObject }, file);
+  } finally {
+    // A retry uses only the downloads.
+    await removeTree(place.workFolder);
+  }
+}
+
+/** Registers a file once it is stored. Partial files remain only if a retry could use them. */
+async function register(
+  { session, registry, folder }: RunningPull,
+  wanted: NamedPull,
+  stored: Promise<ObjectRef>,
+): Promise<StoredModelRow> {
+  try {
+    const row = await registry.add({ ...wanted, file: await stored }, wanted.source, session.signal);
+    await deletePartialFiles(folder, wanted.name);
+    return row;
+  } catch (error) {
+    if (error instanceof GridError && error.code === 'BAD_MODEL') await deletePartialFiles(folder, wanted.name);
+    throw error;
+  }
+}
