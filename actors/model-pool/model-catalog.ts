@@ -1,0 +1,253 @@
+import { ASK } from '#actors/ask-deadlines.ts';
+import type { Services } from '#actors/services.ts';
+import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
+import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
+import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
+import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
+import type { ModelRow } from '#store/rows.ts';
+import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
+
+import { childId } from './child-id.ts';
+import { imageInputOf } from './image-support.ts';
+import { contextOf } from './model-need.ts';
+import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';
+import type {
+  FoundModel,
+  ModelsProtocol,
+  ModelPoolProtocol,
+  ModelPoolRef,
+  ModelsRef,
+  OfferedModel,
+  ServingDevice,
+} from './model-pool.protocol.ts';
+
+export interface ModelsArgs {
+  readonly services: Services<
+    'listModelSettings' | 'listStoredModels' | 'modelsFirstSeen' | 'recordModels' | 'reputations' | 'updateStoredModel'
+  >;
+  readonly pool: ActorDefinition<typeof ModelPoolProtocol, ModelPoolArgs>;
+  /** The models of all coordinators. Default: this actor. */
+  readonly allModels?: () => ModelsRef;
+}
+
+type Offer = Parameters<ModelsRef['offered']>[0];
+
+interface Entry {
+  readonly model: ModelRow;
+  readonly ref: ModelPoolRef;
+  createdAt: number;
+  /** The file that the grid stores, or null. */
+  stored: StoredModelRow | null;
+  /** What devices have reported about the file, including those that have disconnected since. */
+  kind?: ModelKind | undefined;
+  /** The devices that offered it with images, including those that have disconnected since. */
+  readonly offering: Set<string>;
+  /** No device had it at the last check. */
+  missed: boolean;
+}
+
+/**
+ * The pool and the settings of each model name.
+ *
+ * A name refers to one file: the one that the grid stores, or else the one that a connected device offered first. Another file offered
+ * under the same name gets a hash prefix appended, and takes the name once no device has the first file.
+ */
+export class ModelCatalog {
+  readonly #context: Context<typeof ModelsProtocol>;
+  readonly #args: ModelsArgs;
+  readonly #serving: ReadonlyMap<string, ServingDevice>;
+  readonly #pools = new Map<string, Entry>();
+  /** The model files that each connected device offers. */
+  readonly #offers = new Map<string, Offer>();
+  /** By model name, also of models that nobody offers now. */
+  readonly #settings = new Map<string, ModelSettings>();
+  #opened = 0;
+
+  constructor(context: Context<typeof ModelsProtocol>, args: ModelsArgs, serving: ReadonlyMap<string, ServingDevice>) {
+    this.#context = context;
+    this.#args = args;
+    this.#serving = serving;
+  }
+
+  get pools(): ReadonlyMap<string, Pick<Entry, 'model' | 'ref'>> {
+    return this.#pools;
+  }
+
+  settingsOf(name: string): ModelSettings {
+    return this.#settings.get(name) ?? DEFAULT_SETTINGS;
+  }
+
+  find(name: string): FoundModel | null {
+    // A model's own name takes precedence over another model's alias.
+    const found =
+      this.#pools.get(name) ?? [...this.#pools.values()].find(({ model }) => this.settingsOf(model.name).aliases.includes(name));
+    return found === undefined ? null : this.#foundOf(found);
+  }
+
+  all(): FoundModel[] {
+    return Array.from(this.#pools.values(), (entry) => this.#foundOf(entry));
+  }
+
+  offered(offer: Offer): void {
+    const { device, ref } = offer;
+    this.#offers.set(device, offer);
+    this.#context.watch(ref, () => {
+      // A newer session of the device may have replaced it already.
+      if (this.#offers.get(device)?.ref === ref) this.#offers.delete(device);
+    });
+    this.#forwardOffer(offer);
+  }
+
+  /** Sets the creation time of an offered model. A stored model keeps that of its row. */
+  firstSeen(model: ModelRow, at: number): void {
+    for (const entry of this.#pools.values()) if (entry.stored === null && isSame(model, entry.model)) entry.createdAt = at;
+  }
+
+  stored(row: StoredModelRow): void {
+    const { name, size, createdAt } = row;
+    const sha256 = modelIdentityOf(row.sha256, row.adapter, sha256Of);
+    const contextSize = contextOf(row);
+    const entry = this.#entryOf({ name, sha256, size, contextSize }, row);
+    entry.stored = row;
+    entry.createdAt = createdAt;
+    entry.ref.stored(row);
+  }
+
+  configured({ name, settings: next }: ModelSettingsRow): void {
+    const before = this.settingsOf(name);
+    if (next === DEFAULT_SETTINGS) this.#settings.delete(name);
+    else this.#settings.set(name, next);
+    const entry = this.#pools.get(name);
+    if (entry === undefined) return;
+    const isSameLoad = before.sequences === next.sequences && before.kvCache === next.kvCache && before.split === next.split;
+    if (entry.stored !== null && !isSameLoad) this.#entryOf(entry.model, entry.stored, true).createdAt = entry.createdAt;
+    // New limits also apply to the completions that a replaced pool is finishing.
+    entry.ref.configured(next);
+  }
+
+  removed(name: string): void {
+    const entry = this.#pools.get(name);
+    if (entry === undefined) return;
+    entry.ref.stored(null);
+    entry.stored = null;
+    this.configured({ name, settings: DEFAULT_SETTINGS });
+    // A device that offers its own copy of the file keeps the model available. Otherwise only running completions go on.
+    if (!this.#isHeld(entry)) this.#close(name);
+  }
+
+  /** Makes the stored models and the settings equal to these rows. */
+  replaceStored(models: readonly StoredModelRow[], rows: readonly ModelSettingsRow[]): void {
+    const kept = new Set(models.map(({ name }) => name));
+    for (const [name, entry] of this.#pools) if (entry.stored !== null && !kept.has(name)) this.removed(name);
+    for (const name of this.#settings.keys())
+      if (!rows.some((row) => row.name === name)) this.configured({ name, settings: DEFAULT_SETTINGS });
+    for (const row of rows) this.configured(row);
+    for (const row of models) this.stored(row);
+  }
+
+  /** Removes the models that no device has, if that was also the case at the previous check. */
+  review(): void {
+    for (const entry of this.#pools.values()) this.#review(entry);
+  }
+
+  #review(entry: Entry): void {
+    if (this.#isHeld(entry)) return void (entry.missed = false);
+    this.#context.pipe(entry.ref.report(undefined, ASK), (result) => {
+      const { name } = entry.model;
+      if (!result.ok || this.#isHeld(entry) || this.#pools.get(name) !== entry) return;
+      const isMissed = result.value.replicas.length === 0;
+      if (isMissed && entry.missed) this.#close(name);
+      entry.missed = isMissed;
+    });
+  }
+
+  #isHeld({ stored, model }: Entry): boolean {
+    return stored !== null || [...this.#offers.values()].some(({ models }) => models.some((offered) => isSame(offered, model)));
+  }
+
+  #entryOf(wanted: ModelRow, stored: StoredModelRow | null = null, needsReload = false): Entry {
+    const { name, sha256 } = wanted;
+    const first = this.#pools.get(name);
+    // Devices reload it when its context size, sequences, cache type or projector change.
+    const isChanged = needsReload || ((stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize);
+    const hasOtherProjector = stored !== null && first?.stored?.projector?.sha256 !== stored.projector?.sha256;
+    if (first?.model.sha256 === sha256 && !isChanged && !hasOtherProjector) return first;
+    const second = secondName(name, sha256);
+    if (first !== undefined && stored === null && this.#isHeld(first))
+      return this.#pools.get(second) ?? this.#open({ ...wanted, name: second }, null);
+    const former = [this.#pools.get(name), this.#pools.get(second)];
+    this.#pools.delete(second);
+    const entry = this.#open(wanted, stored);
+    for (const one of former) one?.ref.close({ successor: entry.ref, isReload: one.model.sha256 === sha256 });
+    // Models that had either name are assigned their names again.
+    for (const offer of this.#offers.values())
+      this.#forwardOffer({ ...offer, models: offer.models.filter((offered) => offered.name === name) });
+    return entry;
+  }
+
+  #open(model: ModelRow, stored: StoredModelRow | null): Entry {
+    // The id must be new, because an earlier pool of this name may still be finishing completions.
+    const id = childId(++this.#opened, model.name);
+    const known = (): KnownModel => ({ stored: entry.stored, offers: this.#offersOf(model), settings: this.settingsOf(model.name) });
+    const { services, pool, allModels = () => this.#context.self } = this.#args;
+    const args = { services, model, known, serving: this.#serving, allModels };
+    const ref = this.#context.spawn({ id, actor: pool, restart: 'transient', args });
+    const entry: Entry = { model, ref, createdAt: this.#context.clock.wall(), stored, offering: new Set(), missed: false };
+    this.#pools.set(model.name, entry);
+    return entry;
+  }
+
+  #close(name: string): void {
+    this.#pools.get(name)?.ref.close({ successor: null });
+    this.#pools.delete(name);
+  }
+
+  #forwardOffer(offer: Offer): void {
+    for (const offered of offer.models) {
+      const { sequences: _sequences, needsBytes: _needsBytes, layers: _layers, images, kind, ...model } = offered;
+      const entry = this.#entryOf(model);
+      entry.kind ??= kind;
+      if (images === true) entry.offering.add(offer.device);
+      else entry.offering.delete(offer.device);
+      entry.ref.offered(offerOf(offer, offered));
+    }
+  }
+
+  /** The offers of all devices that have the model's file. */
+  #offersOf(model: ModelRow): KnownModel['offers'] {
+    return [...this.#offers.values()].flatMap((offer) => {
+      const offered = offer.models.find((one) => isSame(one, model));
+      return offered === undefined ? [] : [offerOf(offer, offered)];
+    });
+  }
+
+  #foundOf({ ref, model, createdAt, stored: row, kind, offering }: Entry): FoundModel {
+    const traits = {
+      kind: row === null ? kind : kindOf(row.header),
+      images: imageInputOf({ stored: row, serving: this.#serving, offering }),
+    };
+    return { pool: ref, model, createdAt, settings: this.settingsOf(model.name), ...traits };
+  }
+}
+
+function offerOf({ device, ref }: Offer, offered: OfferedModel): KnownModel['offers'][number] {
+  const { sequences: capacity = Number.POSITIVE_INFINITY, needsBytes, layers, images } = offered;
+  return {
+    device,
+    ref,
+    capacity,
+    ...(images === true && { images }),
+    ...(needsBytes === undefined ? {} : { need: { needsBytes, layers } }),
+  };
+}
+
+/** Whether a pool serves the offered file, under its first or its second name. */
+function isSame({ name, sha256 }: ModelRow, pool: ModelRow): boolean {
+  return pool.sha256 === sha256 && (pool.name === name || pool.name === secondName(name, sha256));
+}
+
+/** The name of a file whose own name already refers to another file. */
+function secondName(name: string, sha256: string): string {
+  return `${name}@${sha256.slice(0, 8)}`;
+}
