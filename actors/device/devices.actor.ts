@@ -1,10 +1,5 @@
 import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
-import type { FeedRef } from '#actors/feed/feed.protocol.ts';
-import type { Revive } from '#actors/generation/revive.ts';
-import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
-import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { ERASURE, MAX_ERASE_ORDERS } from '#contract/agent/erasure-link.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
@@ -32,14 +27,9 @@ const ERASURES_MS = 3_000;
 
 type ErasureMethods = 'openErasures' | 'confirmErasures' | 'orderScopeErasure';
 
-export interface DevicesArgs {
+export interface DevicesArgs extends Pick<DeviceArgs, 'jobs' | 'placement' | 'models' | 'feed' | 'revive'> {
   readonly services: Services<'openSession' | 'leasedAttempts' | 'poolSnapshot' | 'findJob' | RecordMethods | ErasureMethods>;
   readonly device: ActorDefinition<typeof DeviceProtocol, DeviceArgs>;
-  readonly jobs: () => JobRoutes;
-  readonly placement: () => PlacementRef;
-  readonly models: () => ModelsRef;
-  readonly feed: FeedRef;
-  readonly revive: Revive;
 }
 
 export const devicesActor = defineActor({

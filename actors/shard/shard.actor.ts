@@ -6,9 +6,8 @@ import type { Fence } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { Lease } from '#store/claims.ts';
 import { NOT_NEEDED } from '#store/history.ts';
-import { isStaleEpoch } from '#store/stale-epoch.ts';
 
-import { MAX_REFUSALS, type CheckpointRegistry, type CheckpointServices } from './checkpoint-registry.ts';
+import type { CheckpointServices } from './checkpoint-registry.ts';
 import { createEndCommitter, type EndArgs } from './end-committer.ts';
 import { failedFilesPermits, type FailedFilesServices } from './failed-files.ts';
 import { LiveAttempts } from './live-attempts.ts';
@@ -27,7 +26,6 @@ export const shardActor = defineActor({
   mailbox: { capacity: 65_536 },
   start(context, args: ShardArgs) {
     const { services, job, epoch } = args;
-    const checkpoints = new ShardCheckpoints(args, context.clock);
     const commitEnd = createEndCommitter(context, args, closeShard);
     const attempts = new LiveAttempts(
       {
@@ -41,6 +39,7 @@ export const shardActor = defineActor({
         else end(attempt, 'suspect', 'no result within the time limit');
       },
     );
+    const checkpoints = new ShardCheckpoints(context, args, attempts);
     const permitFailedFiles = failedFilesPermits(services, job);
     context.showState(() => ({
       attempts: attempts.all().map(({ index, fence, state }) => ({ index, fence, state })),
@@ -61,19 +60,13 @@ export const shardActor = defineActor({
       commitEnd({ index, fence, state, reason, damagedObject, seconds, failure });
     }
 
-    function registryOf(fence: Fence): CheckpointRegistry | undefined {
-      const attempt = attempts.get(fence);
-      return attempt && checkpoints.of(attempt);
-    }
-
     function keep(device: DeviceRef, leases: readonly { readonly index: number; readonly fence: Fence }[]): void {
       attempts.begin(device, leases);
       checkpoints.open(leases);
     }
 
     function forget(fence: Fence): void {
-      const attempt = attempts.get(fence);
-      if (attempt !== undefined) checkpoints.forget(attempt);
+      checkpoints.forget(fence);
       attempts.forget(fence);
     }
 
@@ -90,7 +83,7 @@ export const shardActor = defineActor({
         }
         // Some attempts may have ended while the URLs of their objects were signed.
         const live = result.value.filter(({ fence }) => attempts.get(fence) !== undefined);
-        for (const { fence, checkpoint } of live) registryOf(fence)?.given(checkpoint?.from?.sha256 ?? null);
+        for (const { fence, checkpoint } of live) checkpoints.of(fence)?.given(checkpoint?.from?.sha256 ?? null);
         if (live.length > 0 && device.run(live) !== 'accepted') release(leases, 'the device could not take the command');
       });
     }
@@ -125,28 +118,13 @@ export const shardActor = defineActor({
         // deployment, though, and only one of its attempts can commit.
         if (event === 'suspect' && hasEffects(job.spec) && job.spec.deployment === undefined) return;
         // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
-        const kept = event === 'released' ? registryOf(fence)?.idle() : undefined;
+        const kept = event === 'released' ? checkpoints.of(fence)?.idle() : undefined;
         if (kept === undefined) end({ index, fence }, event, reason, reported);
         else context.pipe(kept, () => end({ index, fence }, event, reason, reported));
       },
       checkpoint(event) {
-        const { index, message } = event;
-        const { fence } = message;
-        const registry = registryOf(fence);
-        if (registry === undefined) return;
-        context.pipe(registry.take(event, context.clock.wall()), (result) => {
-          if (!result.ok) {
-            if (isStaleEpoch(result.error)) return context.stop();
-            // The attempt continues, and will send another checkpoint.
-            return services.log.warn({ job: job.id, shard: index, error: result.error }, 'a checkpoint could not be stored');
-          }
-          if (result.value === null || attempts.get(fence) === undefined) return;
-          services.log.warn({ job: job.id, shard: index, device: event.device, reason: result.value }, 'a checkpoint was refused');
-          if (registry.refusals < MAX_REFUSALS) return;
-          event.from.stopAttempt({ partition: job.partition, epoch, fence, reason: 'superseded', failed: true });
-          const reason = `its agent sent ${registry.refusals} checkpoints that were refused, the last one because ${result.value}`;
-          end({ index, fence }, 'failed', reason, { failure: { cause: 'other', message: reason } });
-        });
+        const attempt = { index: event.index, fence: event.message.fence };
+        checkpoints.take(event, (reason) => end(attempt, 'failed', reason, { failure: { cause: 'other', message: reason } }));
       },
       failedFiles(event) {
         const attempt = attempts.get(event.message.fence);
