@@ -1,4 +1,5 @@
 import type { InstallForSandbox } from '#agent/sandbox/bubblewrap/find-bubblewrap.ts';
+import type { SandboxProblem } from '#agent/sandbox/sandbox-problem.ts';
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { OwnerAccess } from '#agent/access/job-access.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -76,8 +77,8 @@ export interface AgentOptions {
   /** The clock and scheduler; default: the real ones. */
   readonly host?: Host;
   readonly installForSandbox?: InstallForSandbox;
-  /** The parent process tells the user if commands cannot run, so the log has no warning about it. */
-  readonly isSandboxReported?: boolean;
+  /** Called in place of the log's warning if the machine has no sandbox for commands. */
+  readonly onCommandsOff?: ((problem: SandboxProblem | undefined) => void) | undefined;
   /** The root of /sys; tests pass a fake tree. */
   readonly systemRoot?: string | undefined;
   /** `onRefused`: the grid refused this device permanently. `onState`: the link opened or was lost. */

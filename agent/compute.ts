@@ -36,8 +36,8 @@ export async function planCompute(options: AgentOptions, found: GpusFound, confi
   });
   const usableGpus = gpuCapabilities(plan, memoryBytes());
   const confinement = await confining;
-  if (confinement !== undefined && (confinement.sandbox.takesPrograms || options.isSandboxReported !== true))
-    logSandbox(confinement, options.log);
+  if (confinement?.sandbox.takesPrograms === false && options.onCommandsOff !== undefined) options.onCommandsOff(confinement.problem);
+  else if (confinement !== undefined) logSandbox(confinement, options.log);
   return { found, plan, usableGpus, confinement };
 }
 

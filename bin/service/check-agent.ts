@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 
 import { GridError } from '#runtime/errors.ts';
@@ -16,30 +17,46 @@ export interface AgentCheck {
   readonly token?: string | undefined;
   readonly timeoutMs: number;
   readonly signal?: AbortSignal;
+  /** Receives the lines with which the agent reports that it installs its sandbox. */
+  readonly onInstalling?: (line: string) => void;
 }
 
+const INSTALLING = /^(Installing | {2}still )/;
+
 /**
- * Runs `corpgrid agent --check` in a process of its own, which enrols the machine if necessary. Returns the line that it printed.
+ * Runs `corpgrid agent --check` in a process of its own, which enrols the machine if necessary. Returns the line that it printed, and
+ * below that its warning if it runs no commands. The time limit starts again at each report of an installation.
  *
  * @throws GridError UNREACHABLE, BAD_CONFIGURATION or CONFLICT with the agent's reason, by its exit code
  */
-export async function checkAgent({ entry, args, token, timeoutMs, signal }: AgentCheck): Promise<string> {
+export async function checkAgent({ entry, args, token, timeoutMs, signal, onInstalling }: AgentCheck): Promise<string> {
   const command = ['agent', ...args, '--check', '--tied', '--log', 'warn'];
   const child = spawn(process.execPath, [...nodeFlags(command), entry, ...command], {
     env: { ...process.env, ...(token !== undefined && { CORPGRID_TOKEN: token }) },
     windowsHide: true,
   });
-  const timeout = AbortSignal.timeout(timeoutMs);
+  const timer = new AbortController();
+  const timeout = timer.signal;
+  const limit = setTimeout(() => timer.abort(), timeoutMs);
+  let stderr = '';
+  createInterface({ input: child.stderr }).on('line', (line) => {
+    stderr += `${line}\n`;
+    if (!INSTALLING.test(line)) return;
+    limit.refresh();
+    onInstalling?.(line);
+  });
   const kill = (): void => void child.kill('SIGKILL');
   const ending = AbortSignal.any([timeout, ...(signal === undefined ? [] : [signal])]);
   ending.addEventListener('abort', kill);
   if (ending.aborted) kill();
-  const [stdout, stderr, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'exit')]).finally(() => {
+  const [stdout, [code]] = await Promise.all([text(child.stdout), once(child, 'exit'), once(child.stderr, 'close')]).finally(() => {
+    clearTimeout(limit);
     ending.removeEventListener('abort', kill);
     child.stdin.destroy();
   });
-  const passed = stdout.split('\n').find((line) => line.endsWith(CHECK_PASSED));
-  if (code === 0 && passed !== undefined) return passed;
+  const lines = stdout.split('\n').filter(Boolean);
+  const passed = lines.find((line) => line.endsWith(CHECK_PASSED));
+  if (code === 0 && passed !== undefined) return [passed, ...lines.filter((line) => line !== passed)].join('\n');
   if (timeout.aborted) throw new GridError('UNREACHABLE', `the agent did not connect within ${timeoutMs / 1_000} s${lastWarning(stderr)}`);
   const message =
     /^corpgrid: (.*)$/m.exec(stderr)?.[1] ?? /^\w*Error\b.*$/m.exec(stderr)?.[0] ?? `the agent exited (${code}) without connecting`;

@@ -1,7 +1,7 @@
 import { Argument, type Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { EXIT, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { EXIT, note, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { CONNECT_SECONDS } from '#contract/agent/agent-update.ts';
 
 import { checkAgent } from './check-agent.ts';
@@ -44,7 +44,7 @@ interface Flags {
 /** Enrols the machine, and checks the options, before they go into a service. */
 export function checkAgentOptions(entry: string, given: GivenOptions, signal?: AbortSignal): Promise<string> {
   const [args, token] = [argumentsExcept(given, '--token'), textOption(given, '--token')];
-  return checkAgent({ entry, args, token, timeoutMs: CONNECT_SECONDS.default * 1_000, ...(signal && { signal }) });
+  return checkAgent({ entry, args, token, timeoutMs: CONNECT_SECONDS.default * 1_000, onInstalling: note, ...(signal && { signal }) });
 }
 
 async function install(role: ServiceRole, setup: ServiceSetup, args: readonly string[], flags: Flags): Promise<void> {
@@ -59,7 +59,7 @@ async function install(role: ServiceRole, setup: ServiceSetup, args: readonly st
   await manager.check();
   await refuseForeignService(manager, role, setup.folder);
   const replace = async (): Promise<string[]> => {
-    if (role === 'agent') await checkAgentOptions(setup.entry, given);
+    if (role === 'agent') for (const line of (await checkAgentOptions(setup.entry, given)).split('\n').slice(1)) note(line);
     await setup.save?.(options);
     return installService(manager, service);
   };

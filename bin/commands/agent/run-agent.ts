@@ -5,6 +5,7 @@ import { z } from 'zod';
 import { startAgent } from '#agent/agent.ts';
 import type { GpuSelection } from '#agent/inference/gpu-plan.ts';
 import { CHECK_PASSED } from '#bin/service/check-agent.ts';
+import { commandsOffText } from '#bin/terminal/commands-off.ts';
 import { EXIT, print } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
@@ -112,6 +113,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
   if (options.tied === true) process.stdin.resume().once('end', () => stopping.stop());
   const stateFolder = path.resolve(options.state);
   const checkOnly = options.check === true;
+  const isOfUp = options.tied === true && process.platform === 'linux';
   let wasConnected = false;
   const updater =
     MACHINE_FOLDER === null || checkOnly || stateFolder !== STATE_FOLDER
@@ -145,7 +147,8 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     sequences: options.sequences === undefined ? undefined : parseWhole(options.sequences, '--sequences', 1, 64),
     threads: options.threads === undefined ? undefined : parseWhole(options.threads, '--threads', 1, 1_024),
     installForSandbox,
-    isSandboxReported: options.tied === true && process.platform === 'linux',
+    // `up`, which starts a tied agent, has told the user already.
+    onCommandsOff: checkOnly ? (problem) => print(commandsOffText(problem, 'the agent')) : isOfUp ? () => {} : undefined,
     systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
     version: version(),
     newKey: options.newKey === true,

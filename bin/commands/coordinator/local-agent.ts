@@ -3,6 +3,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { commandsOffText } from '#bin/terminal/commands-off.ts';
 import { note } from '#bin/terminal/print.ts';
 import type { Coordinator } from '#coordinator/coordinator.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
@@ -41,10 +42,7 @@ export async function warnIfCommandsAreOff(): Promise<void> {
   // Elsewhere the agent's log reports it: a self-test on Windows changes access lists.
   if (process.platform !== 'linux') return;
   const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true });
-  if (sandbox.takesPrograms) return;
-  note(`Commands and functions are off on this machine, because they run only in a sandbox: ${problem?.reason}`);
-  if (problem?.fix !== undefined)
-    note(`  fix: ${problem.fix}\n  Then start CorpGrid again. Models and WebAssembly jobs work without that.`);
+  if (!sandbox.takesPrograms) note(commandsOffText(problem, 'CorpGrid'));
 }
 
 /**

@@ -65,7 +65,7 @@
     <Notice tone={status === 'unplaceable' ? 'warn' : 'note'} role="status">
       <p>{#if ahead}Waiting behind <a href={jobHref(ahead.id)}>{ahead.name}</a>.{:else}<Sentence {text} />{/if}</p>
       {#if lacks}<DeviceLacks {lacks} />{/if}
-      {#if status === 'unplaceable'}<p>The job starts when a suitable device joins. Otherwise cancel it and ask for less.</p>{/if}
+      {#if status === 'unplaceable'}<p>The job starts when a suitable device joins.{lacks ? '' : ' Otherwise cancel it and ask for less.'}</p>{/if}
     </Notice>
   {/if}
   {#if summary.warning}<Notice tone="warn"><p><Sentence text={summary.warning} /></p></Notice>{/if}
