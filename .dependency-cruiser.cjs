@@ -111,7 +111,7 @@ const rules = [
       path: '^runtime/',
       pathNot: [
         '^runtime/(actor|environments|files|link|identity|net|observe|os|programs|release)/',
-        '^runtime/(host|errors|evict-oldest|map-bounded)\\.ts$',
+        '^runtime/(host|errors|evict-oldest|map-bounded|one-at-a-time)\\.ts$',
       ],
     },
   },

@@ -1,5 +1,6 @@
 import { MAX_MAILBOX } from '#contract/deployments/limits.ts';
 import type { EntityKind, Outcome, Progress, Request, Turn } from '#contract/deployments/turns.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import { storableText } from '#store/rules/storable-text.ts';
@@ -24,11 +25,7 @@ const bytesOf = (messages: readonly { readonly payload: string }[]): number =>
   messages.reduce((sum, { payload }) => sum + payload.length, 0);
 
 function isJson(text: string): boolean {
-  try {
-    return text === '' || JSON.parse(text) !== undefined;
-  } catch {
-    return false;
-  }
+  return text === '' || parseJson(text) !== undefined;
 }
 
 /** Why no worker of this version can have made this report about the entity; null if one can. */

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { MAX_NOTE, type GenerationRequest } from '#contract/inference/generation.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { Sha256, Signature } from '#contract/primitives.ts';
 import { canonicalBytes } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -82,18 +83,10 @@ export interface ReturnedNote {
 
 /** Null unless this grid signed the note for this attempt and this request. */
 export function openNote(publicKey: string, { generation, model, request, note }: ReturnedNote): GenerationNote | null {
-  const sealed = Note.safeParse(parsed(note));
+  const sealed = Note.safeParse(parseJson(note));
   if (!sealed.success || !verify(sealed.data.signature, bytesOf(sealed.data.body), publicKey)) return null;
-  const body = NoteBody.safeParse(parsed(sealed.data.body));
+  const body = NoteBody.safeParse(parseJson(sealed.data.body));
   if (!body.success) return null;
   const fits = body.data.attempt === generation && body.data.model === model && body.data.request === hashOf(request);
   return fits ? body.data : null;
-}
-
-function parsed(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null;
-  }
 }

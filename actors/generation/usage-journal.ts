@@ -3,6 +3,8 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
+import { parseJson } from '#contract/json-value.ts';
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import type { UsageRow } from '#store/usage.ts';
 
 /** Holds usage on the coordinator's disk while the database does not take it. Calls must not overlap. */
@@ -36,10 +38,7 @@ export function openUsageJournal(folder: string, run: string): UsageJournal {
   const files = new Set<string>();
   return {
     async read() {
-      const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
-        if (error.code === 'ENOENT') return [];
-        throw error;
-      });
+      const names = (await readdir(folder).catch(nullIfMissing)) ?? [];
       const found = names.map((name) => path.join(folder, name));
       const texts = await Promise.all(found.map((file) => readFile(file, 'utf8')));
       for (const file of found) files.add(file);
@@ -59,10 +58,6 @@ export function openUsageJournal(folder: string, run: string): UsageJournal {
 }
 
 function entriesOf(line: string): UsageRow[] {
-  try {
-    return Entries.parse(JSON.parse(line));
-  } catch {
-    // An empty line, or one that a crash or a full disk cut off.
-    return [];
-  }
+  // A line may be empty, or cut off by a crash or a full disk.
+  return Entries.safeParse(parseJson(line)).data ?? [];
 }

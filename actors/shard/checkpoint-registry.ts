@@ -3,6 +3,7 @@ import type { Services } from '#actors/services.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
 import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
 import { type Fence, fenceText, type ObjectRef } from '#contract/primitives.ts';
+import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import type { JobRow } from '#store/rows.ts';
 
 /** The lifetime of a checkpoint's upload URL. */
@@ -62,7 +63,7 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
   let leaves = 0;
   let waiting = 0;
   let refusals = 0;
-  let last: Promise<unknown> = Promise.resolve();
+  const inTurn = oneAtATime();
 
   /** Moves the attempt's upload into the store. False if there is none of this size. */
   async function promote({ sha256, size }: Placed): Promise<boolean> {
@@ -140,17 +141,15 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
         return 'the agent sent too many checkpoint messages without waiting for the replies';
       }
       waiting += 1;
-      const work = last.then(() => handleEvent(event, at));
-      last = work.catch(() => {});
       try {
-        const refusal = await work;
+        const refusal = await inTurn(() => handleEvent(event, at));
         if (refusal !== null) refusals += 1;
         return refusal;
       } finally {
         waiting -= 1;
       }
     },
-    idle: async () => void (await last),
+    idle: () => inTurn(() => Promise.resolve()),
     get refusals() {
       return refusals;
     },

@@ -1,5 +1,6 @@
 import { mibWords } from '#contract/agent/machine-limits.ts';
 import { MIB } from '#contract/primitives.ts';
+import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import type { Disk } from '#runtime/os/disk-space.ts';
 
 import { NoRoomError, reserveOf } from './disk-room.ts';
@@ -53,7 +54,7 @@ export class Caches {
   readonly #options: CachesOptions;
   readonly #caches = new Map<CacheName, SharedCache>();
   /** Evictions run one at a time. */
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   constructor(options: CachesOptions) {
     this.#options = options;
@@ -102,11 +103,9 @@ export class Caches {
 
   async #evict(fits: () => Promise<boolean>, mayGo: (entry: CacheEntry) => boolean = () => true): Promise<boolean> {
     if (await fits()) return true;
-    const done = this.#last.then(async () => {
+    return this.#inTurn(async () => {
       const entries = (await Promise.all(Array.from(this.#caches.values(), (cache) => cache.entries()))).flat();
       return evictUntilFits({ idle: () => entries.filter(mayGo), fits, evict: (entry) => entry.evict() });
     });
-    this.#last = done.catch(() => undefined);
-    return done;
   }
 }

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
+import { parseJson } from '#contract/json-value.ts';
 
 import { exceeded } from './limit-reasons.ts';
 import { MAX_REASON, oneLine } from './one-line.ts';
@@ -31,11 +32,7 @@ export function parseVerdict(text: string): Verdict | null {
 }
 
 export function parseLine<T>(schema: z.ZodType<T>, line: string): T | null {
-  try {
-    return schema.safeParse(JSON.parse(line)).data ?? null;
-  } catch {
-    return null;
-  }
+  return schema.safeParse(parseJson(line)).data ?? null;
 }
 
 /** The facts that belong to `verdictOfExit`. */

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { DataTerms, DEFAULT_CACHE_SECONDS, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
+import { oneAtATime } from '#runtime/one-at-a-time.ts';
 
 export const UNKNOWN_TERMS: DataTerms = { scope: UNKNOWN_SCOPE, cacheSeconds: DEFAULT_CACHE_SECONDS };
 
@@ -52,7 +53,7 @@ export class Holdings {
   #idle = new Set<string>();
   readonly #unsaved = new Set<Holding>();
   /** Files are written and removed one at a time. */
-  #last: Promise<void> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   /** @param now wall clock, ms */
   constructor(folder: string, now: () => number) {
@@ -157,11 +158,5 @@ export class Holdings {
     holding.usedAt = this.#now();
     this.#unsaved.add(holding);
     return holding;
-  }
-
-  #inTurn(work: () => Promise<void>): Promise<void> {
-    const done = this.#last.then(work);
-    this.#last = done.catch(() => undefined);
-    return done;
   }
 }

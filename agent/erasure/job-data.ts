@@ -1,6 +1,7 @@
 import type { CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import type { Journal } from '#agent/session/journal.ts';
 import { type DataScope, type EraseOrder, scopeText } from '#contract/agent/erasure-link.ts';
+import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
 import { ENVIRONMENT, type Holding, Holdings, UNKNOWN_TERMS } from './holdings.ts';
@@ -38,7 +39,7 @@ export class JobData {
   readonly holdings: Holdings;
   readonly #options: JobDataOptions;
   /** Removals run one at a time. */
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   private constructor(options: JobDataOptions) {
     this.#options = options;
@@ -107,8 +108,7 @@ export class JobData {
 
   /** Resolves when nothing is being written or removed. Never rejects. */
   async close(): Promise<void> {
-    await this.#last;
-    await this.holdings.save();
+    await this.#inTurn(() => this.holdings.save());
   }
 
   #chosenBy(orders: readonly EraseOrder[]): Holding[] {
@@ -136,11 +136,5 @@ export class JobData {
       (await one.entries().catch(noneIfFull)).map((entry) => ({ ...entry, name: `${cache}/${entry.name ?? ''}` })),
     );
     return (await Promise.all(lists)).flat();
-  }
-
-  #inTurn(work: () => Promise<void>): Promise<void> {
-    const done = this.#last.then(work);
-    this.#last = done.catch(() => undefined);
-    return done;
   }
 }

@@ -3,11 +3,12 @@ import path from 'node:path';
 
 import { downloadTo } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import { syncFile, syncFolder } from '#agent/session/durable-file.ts';
+import { syncFile } from '#agent/session/durable-file.ts';
 import { MAX_AGENT_PACKAGE_BYTES } from '#contract/agent/agent-update.ts';
 import type { Body } from '#contract/primitives.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { rename } from '#runtime/os/rename.ts';
+import { syncFolder } from '#runtime/os/sync-folder.ts';
 import { PackageError, type VerifiedPackage, verifyPackage } from '#runtime/release/open-package.ts';
 
 import { type Machine, releaseFolder } from './machine-file.ts';

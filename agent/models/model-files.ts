@@ -12,7 +12,9 @@ import { writeDurably } from '#agent/session/durable-file.ts';
 import type { AdapterDelivery, FileDelivery, ModelDelivery, ProjectorDelivery } from '#contract/agent/agent-link.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { Label, Sha256 } from '#contract/primitives.ts';
+import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { fetchChunkList, fetchRanges, sizeOf } from './fetch-ranges.ts';
@@ -56,7 +58,7 @@ export class ModelFiles implements SharedCache {
   /** The final sizes of the downloads in progress, by hash. */
   readonly #reserved = new Map<string, number>();
   /** Serializes the reservations of disk space. */
-  #lastRoom: Promise<void> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   constructor(options: ModelFilesOptions) {
     this.#options = options;
@@ -222,13 +224,11 @@ export class ModelFiles implements SharedCache {
   }
 
   #reserve(sha256: string, size: number, keep: readonly string[]): Promise<void> {
-    const room = this.#lastRoom.then(async () => {
+    return this.#inTurn(async () => {
       await this.#makeRoom(sha256, size, keep);
       await this.#options.admit?.(size - (await sizeOf(`${this.#placeOf(sha256)}.part`)));
       this.#reserved.set(sha256, size);
     });
-    this.#lastRoom = room.catch(() => {});
-    return room;
   }
 
   /** The whole and partial files, without the downloads in progress. */
@@ -301,12 +301,4 @@ function shared<T>(inFlight: Map<string, Promise<T>>, key: string, make: () => P
   const made = make().finally(() => inFlight.delete(key));
   inFlight.set(key, made);
   return made;
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null;
-  }
 }

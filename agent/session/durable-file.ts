@@ -2,6 +2,7 @@ import { open, rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { rename } from '#runtime/os/rename.ts';
+import { syncFolder } from '#runtime/os/sync-folder.ts';
 
 /** The suffix of a temporary file, which a crash may leave behind. */
 const UNFINISHED = '.new';
@@ -37,17 +38,6 @@ export async function replaceFile(file: string, content: string | Uint8Array): P
 /** Flushes a file that another process wrote to disk. */
 export async function syncFile(file: string): Promise<void> {
   const handle = await open(file, 'r+');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-}
-
-/** Makes the names in a folder durable. Windows cannot open folders and needs no such call. */
-export async function syncFolder(folder: string): Promise<void> {
-  if (process.platform === 'win32') return;
-  const handle = await open(folder, 'r');
   try {
     await handle.sync();
   } finally {

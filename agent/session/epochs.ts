@@ -1,7 +1,8 @@
-import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { z } from 'zod';
+
+import { readIfPresent } from '#runtime/os/missing-file.ts';
 
 import { writeDurably } from './durable-file.ts';
 
@@ -16,10 +17,7 @@ export interface Epochs {
 
 export async function openEpochs(folder: string): Promise<Epochs> {
   const file = path.join(folder, 'epochs.json');
-  const text = await readFile(file, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return '{}';
-    throw error;
-  });
+  const text = (await readIfPresent(file)) ?? '{}';
   const highest = new Map(Object.entries(Stored.parse(JSON.parse(text))));
   let writing = Promise.resolve();
   /** Whether `highest` has changes that no write has picked up yet. */

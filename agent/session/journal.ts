@@ -6,8 +6,9 @@ import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { rename } from '#runtime/os/rename.ts';
+import { syncFolder } from '#runtime/os/sync-folder.ts';
 
-import { syncFile, syncFolder } from './durable-file.ts';
+import { syncFile } from './durable-file.ts';
 import { readVoteFiles, removeVoteFiles } from './legacy/vote-files.ts';
 import { type FoundVote, type LoggedVote, VoteLog } from './vote-log.ts';
 

@@ -1,5 +1,6 @@
 import { statSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+
+import { readIfPresent } from '#runtime/os/missing-file.ts';
 
 /**
  * The text of a file that the agent polls and that usually does not exist; null in that case. The synchronous check costs an idle agent less
@@ -10,8 +11,5 @@ import { readFile } from 'node:fs/promises';
  */
 export async function readPolledFile(file: string): Promise<string | null> {
   if (statSync(file, { throwIfNoEntry: false }) === undefined) return null;
-  return readFile(file, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return null;
-    throw error;
-  });
+  return readIfPresent(file);
 }

@@ -10,8 +10,11 @@ import { z } from 'zod';
 import { VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, MIB } from '#contract/primitives.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import { oneAtATime } from '#runtime/one-at-a-time.ts';
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
+import { syncFolder } from '#runtime/os/sync-folder.ts';
 
-import { replaceFile, syncFolder } from './durable-file.ts';
+import { replaceFile } from './durable-file.ts';
 
 /**
  * The append-only file of an agent's votes. Each record is
@@ -64,7 +67,7 @@ export class VoteLog {
   /** False until a write has succeeded: the file may be missing, or have an incomplete record at its end. */
   #isClean = false;
   #group: { readonly bodies: (LoggedVote | Mark)[]; readonly written: Promise<void> } | null = null;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   private constructor(file: string, log: Log) {
     this.#file = file;
@@ -74,10 +77,7 @@ export class VoteLog {
   /** Reads all complete records. It writes nothing, so it works on a full disk. */
   static async open(file: string, log: Log): Promise<{ votes: VoteLog; found: FoundVote[] }> {
     const votes = new VoteLog(file, log);
-    const bytes = await readFile(file).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return Buffer.alloc(0);
-      throw error;
-    });
+    const bytes = (await readFile(file).catch(nullIfMissing)) ?? Buffer.alloc(0);
     const entries = new Map<string, LoggedVote>();
     while (votes.#end + HEAD_BYTES < bytes.length) {
       const size = HEAD_BYTES + bytes.readUInt32LE(votes.#end);
@@ -141,12 +141,6 @@ export class VoteLog {
       await syncFolder(path.dirname(this.#file));
       return keys;
     });
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#last.then(work);
-    this.#last = result.catch(() => undefined);
-    return result;
   }
 
   #append(body: LoggedVote | Mark): Promise<void> {

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Clock } from '#runtime/actor/host.ts';
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
 import { holdReading } from './held-reading.ts';
@@ -94,10 +95,7 @@ export async function describeSessions(
 }
 
 async function listSessions(root: string): Promise<string[] | null> {
-  const names = await readdir(path.join(root, 'run/systemd/sessions')).catch((error: unknown) => {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null;
-    throw error;
-  });
+  const names = await readdir(path.join(root, 'run/systemd/sessions')).catch(nullIfMissing);
   // A session may also have a pipe in this folder, which is skipped.
   return names?.filter((name) => /^[0-9a-z]+$/i.test(name)) ?? null;
 }

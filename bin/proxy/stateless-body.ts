@@ -1,11 +1,10 @@
 import type { IncomingMessage } from 'node:http';
 
 import { isTooDeep } from '#contract/json-depth.ts';
+import { isRecord, parseJson } from '#contract/json-value.ts';
 import { MIB } from '#contract/primitives.ts';
 import { MAX_JSON_BYTES, tooDeep } from '#gateway/http/limits.ts';
 import { GridError } from '#runtime/errors.ts';
-
-const isRecord = (value: unknown): value is Record<string, unknown> => typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /**
  * Reads a request of the Responses API, and returns a body that neither stores a response nor refers to one. All users of the proxy share
@@ -33,12 +32,7 @@ async function readJson(incoming: IncomingMessage): Promise<Record<string, unkno
       throw new GridError('TOO_LARGE', `The request body is larger than the limit of ${MAX_JSON_BYTES / MIB} MiB.`);
     chunks.push(chunk);
   }
-  let body: unknown;
-  try {
-    body = JSON.parse(Buffer.concat(chunks).toString());
-  } catch {
-    // Refused below.
-  }
+  const body = parseJson(Buffer.concat(chunks).toString());
   if (!isRecord(body)) throw new GridError('BAD_REQUEST', 'The request body is not a JSON object.');
   if (isTooDeep(body)) throw tooDeep();
   return body;

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { parseJson } from '../json-value.ts';
 import { MIB } from '../primitives.ts';
 
 /**
@@ -82,9 +83,5 @@ export function readSources(bytes: Uint8Array, languages: readonly KernelLanguag
 }
 
 function parseSourceSet(text: string): z.infer<typeof SourceSet> {
-  try {
-    return SourceSet.parse(JSON.parse(text));
-  } catch {
-    return {};
-  }
+  return SourceSet.safeParse(parseJson(text)).data ?? {};
 }

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { isRecord } from '../json-value.ts';
 import { ObjectRef } from '../primitives.ts';
 
 /** The fields that only `kind: process` has. Job files and job specs share them. */
@@ -81,10 +82,6 @@ export const OnFailure = z.enum(['stop', 'continue']);
 
 const RUN_DEFAULTS = { kind: 'process', quorum: 1, maxFailures: 1 };
 const RUN_LIMITS = { memoryMiB: 2048, timeoutSeconds: 24 * 3600, outputMiB: 4096 };
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
 
 function withDefaults(given: Record<string, unknown>, defaults: Record<string, unknown>): Record<string, unknown> {
   return { ...defaults, ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) };

@@ -11,12 +11,8 @@ const FIX = `Set DATABASE_URL to something like ${EXAMPLE}, or leave it out to u
  * @throws GridError BAD_CONFIGURATION, with path `DATABASE_URL`. The message never contains the password.
  */
 export function checkDatabaseUrl(text: string): URL {
-  let url: URL;
-  try {
-    url = new URL(text);
-  } catch {
-    throw wrong('is not a URL');
-  }
+  const url = URL.parse(text);
+  if (url === null) throw wrong('is not a URL');
   if (url.protocol !== 'postgres:' && url.protocol !== 'postgresql:') {
     throw wrong(`starts with "${url.protocol}//", but only postgres:// and postgresql:// are supported`);
   }

@@ -1,5 +1,4 @@
 import { createHash, randomUUID } from 'node:crypto';
-import { constants } from 'node:fs';
 import { link, mkdir, open, readdir, rm, stat, statfs } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { dirname, join } from 'node:path';
@@ -9,9 +8,11 @@ import { GridError } from '#runtime/errors.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
 import { objectReserve } from '#runtime/os/disk-space.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
+import { isMissing, nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
+import { syncFolder } from '#runtime/os/sync-folder.ts';
 
-import { diskReader, isMissing, nullIfMissing, objectFile, openToRead, quarantineFile } from './disk-reader.ts';
+import { diskReader, objectFile, openToRead, quarantineFile } from './disk-reader.ts';
 import { checkedName, checkExpectation, checkReceived, tooLarge } from './validation.ts';
 import { createObjectHandler, type MayRead } from './object-handler.ts';
 import { isSha256, type ObjectRef, type Objects } from './objects.ts';
@@ -264,17 +265,6 @@ async function linkOnce(from: string, to: string): Promise<boolean> {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
     throw error;
-  }
-}
-
-/** Makes new and removed names durable. Windows cannot sync a folder and does not need to. */
-async function syncFolder(path: string): Promise<void> {
-  if (process.platform === 'win32') return;
-  const folder = await open(path, constants.O_RDONLY);
-  try {
-    await folder.sync();
-  } finally {
-    await folder.close();
   }
 }
 

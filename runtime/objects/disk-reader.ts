@@ -2,6 +2,8 @@ import { constants } from 'node:fs';
 import { type FileHandle, open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
+
 import { boundsOf, checkedName } from './validation.ts';
 import type { ObjectReader } from './objects.ts';
 
@@ -38,32 +40,13 @@ export function diskReader(folder: string): ObjectReader {
     },
 
     async head(sha256) {
-      try {
-        const { size } = await stat(objectFile(folder, sha256));
-        return { sha256, size };
-      } catch (error) {
-        if (isMissing(error)) return null;
-        throw error;
-      }
+      const found = await stat(objectFile(folder, sha256)).catch(nullIfMissing);
+      return found && { sha256, size: found.size };
     },
   };
 }
 
 /** Returns null if the file does not exist. */
 export async function openToRead(path: string): Promise<FileHandle | null> {
-  try {
-    return await open(path, constants.O_RDONLY);
-  } catch (error) {
-    if (isMissing(error)) return null;
-    throw error;
-  }
-}
-
-export function nullIfMissing(error: unknown): null {
-  if (isMissing(error)) return null;
-  throw error;
-}
-
-export function isMissing(error: unknown): boolean {
-  return (error as NodeJS.ErrnoException).code === 'ENOENT';
+  return open(path, constants.O_RDONLY).catch(nullIfMissing);
 }

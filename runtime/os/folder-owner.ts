@@ -1,7 +1,8 @@
-import { link, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { link, rename, rm, writeFile } from 'node:fs/promises';
 
 import { z } from 'zod';
 
+import { nullIfMissing, readIfPresent } from './missing-file.ts';
 import { isAlive, startedAt } from './processes.ts';
 
 const OwnerSchema = z.union([
@@ -58,9 +59,7 @@ async function linked(draft: string, file: string): Promise<boolean> {
 
 /** Removes a dead owner's lock file. It is moved aside first, and put back if a live process has replaced it in the meantime. */
 async function isRemoved(file: string, found: string, aside: string): Promise<boolean> {
-  await rename(file, aside).catch((error: unknown) => {
-    if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw error;
-  });
+  await rename(file, aside).catch(nullIfMissing);
   const taken = await textOf(aside);
   const isDead = taken === found || taken === '';
   if (!isDead) await linked(aside, file);
@@ -70,10 +69,7 @@ async function isRemoved(file: string, found: string, aside: string): Promise<bo
 
 /** Returns an empty string if the file does not exist. */
 async function textOf(file: string): Promise<string> {
-  return readFile(file, 'utf8').catch((error: unknown) => {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return '';
-    throw error;
-  });
+  return (await readIfPresent(file)) ?? '';
 }
 
 function livingOwner(text: string): number | null {

@@ -12,12 +12,8 @@ const SENTINEL_PORT = '26379';
  * @throws GridError BAD_CONFIGURATION, with path `REDIS_URL`. The message never contains the password.
  */
 export function checkRedisUrl(text: string): URL {
-  let url: URL;
-  try {
-    url = new URL(text);
-  } catch {
-    throw wrong('is not a URL');
-  }
+  const url = URL.parse(text);
+  if (url === null) throw wrong('is not a URL');
   if (!/^rediss?(\+sentinel)?:$/.test(url.protocol)) {
     throw wrong(`starts with "${url.protocol}//", but only redis:// and rediss://, and both with +sentinel, are supported`);
   }

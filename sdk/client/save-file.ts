@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 /**
@@ -14,10 +15,7 @@ import { rename } from '#runtime/os/rename.ts';
 export async function saveFile(file: string, content: string | AsyncIterable<Uint8Array>, option: string): Promise<void> {
   try {
     await mkdir(path.dirname(file), { recursive: true });
-    const found = await stat(file).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return null;
-      throw error;
-    });
+    const found = await stat(file).catch(nullIfMissing);
     if (found === null) await replace(file, content);
     else if (found.isFile()) await replace(await realpath(file), content);
     else await writeFile(file, content);

@@ -1,15 +1,17 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createReadStream, createWriteStream } from 'node:fs';
-import { link, open, rm } from 'node:fs/promises';
+import { link, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 
 import { z } from 'zod';
 
+import { parseJson } from '#contract/json-value.ts';
 import { PublicKey, Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { syncFolder } from '#runtime/os/sync-folder.ts';
 
 /**
  * The file format of `corpgrid db export` (docs/reference/file-formats.md): gzipped text in which each line is a letter, a space and JSON.
@@ -93,16 +95,6 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
   };
 }
 
-async function syncFolder(folder: string): Promise<void> {
-  if (process.platform === 'win32') return;
-  const handle = await open(folder);
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-}
-
 export interface DumpLine {
   readonly kind: Kind;
   readonly json: string;
@@ -110,7 +102,7 @@ export interface DumpLine {
 
 /** Parses the JSON of a line. @throws GridError BAD_EXPORT */
 export function parseLine<T extends z.ZodType>(schema: T, json: string): z.output<T> {
-  const parsed = schema.safeParse(jsonOf(json));
+  const parsed = schema.safeParse(parseJson(json));
   if (parsed.success) return parsed.data;
   throw new GridError('BAD_EXPORT', 'the export has a malformed line', { fix: 'take another export' });
 }
@@ -125,7 +117,7 @@ export async function checkDump(file: string, signal?: AbortSignal): Promise<Dum
     if (header === null) header = headerOf(file, text);
     if (end !== null) throw damaged(file, 'it has data after its end');
     if (text.startsWith('E ')) {
-      end = End.safeParse(jsonOf(text.slice(2))).data ?? null;
+      end = End.safeParse(parseJson(text.slice(2))).data ?? null;
       if (end === null || end.lines !== lines || end.sha256 !== hash.copy().digest('hex')) throw damaged(file, 'it was altered');
     }
     hash.update(`${text}\n`);
@@ -179,7 +171,7 @@ async function* linesOf(file: string, signal?: AbortSignal): AsyncGenerator<stri
 }
 
 function headerOf(file: string, text: string): DumpHeader {
-  const json = text.startsWith('H ') ? jsonOf(text.slice(2)) : null;
+  const json = text.startsWith('H ') ? parseJson(text.slice(2)) : null;
   const { data } = DumpHeader.safeParse(json);
   if (data !== undefined) return data;
   const version = z.object({ format: z.literal('corpgrid export'), version: z.number() }).safeParse(json).data?.version;
@@ -187,14 +179,6 @@ function headerOf(file: string, text: string): DumpHeader {
   throw new GridError('BAD_EXPORT', `${file} is an export of version ${version}; this CorpGrid reads version 1`, {
     fix: 'import it with the CorpGrid that wrote it, or a newer one',
   });
-}
-
-function jsonOf(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null;
-  }
 }
 
 function foreign(file: string): GridError {

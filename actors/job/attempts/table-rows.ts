@@ -3,6 +3,7 @@ import { buffer } from 'node:stream/consumers';
 
 import { explainIssues } from '#contract/explain.ts';
 import { MAX_ROW_BYTES, rowProblem, type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { GridError } from '#runtime/errors.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -148,12 +149,8 @@ function badTable(problem: string): GridError {
 
 function lineProblem(table: ShardTable, line: Buffer, problemOf: RowCheck): string | null {
   if (line.length > MAX_ROW_BYTES) return TOO_LONG;
-  let value: unknown;
-  try {
-    value = JSON.parse(line.toString('utf8'));
-  } catch {
-    return 'it is not JSON';
-  }
+  const value = parseJson(line.toString('utf8'));
+  if (value === undefined) return 'it is not JSON';
   const row = TableRow.safeParse(value);
   if (row.success) return rowProblem(table, row.data) ?? problemOf(row.data);
   const { path, message } = explainIssues(row.error);

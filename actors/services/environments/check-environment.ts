@@ -1,5 +1,6 @@
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import { parseJson } from '#contract/json-value.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { type ArchiveSource, readManifest } from '#runtime/environments/archive.ts';
 import { EnvironmentError } from '#runtime/environments/manifest.ts';
@@ -24,11 +25,7 @@ export function storedArchive(objects: Pick<ObjectReader, 'open'>, { sha256, siz
 /** Null if it has no valid one: a submitter may have made the archive, so its lock can be any text. */
 export async function storedLock(objects: Pick<ObjectReader, 'open'>, { archive }: BuiltEnvironment): Promise<EnvironmentLock | null> {
   const { lock = '' } = await readManifest(storedArchive(objects, archive));
-  try {
-    return EnvironmentLock.parse(JSON.parse(lock));
-  } catch {
-    return null;
-  }
+  return EnvironmentLock.safeParse(parseJson(lock)).data ?? null;
 }
 
 /**

@@ -1,4 +1,5 @@
 import type { ToolCall } from '#contract/inference/generation.ts';
+import { isRecord, parseJson } from '#contract/json-value.ts';
 
 import type { ArgumentSyntax, CallFormat } from './call-formats.ts';
 
@@ -118,10 +119,7 @@ function writeArguments(syntax: ArgumentSyntax | undefined, json: string): strin
 /** Clients send back calls that were cut off. Such text is kept as the value of one parameter, because templates need a mapping. */
 export function argumentsOf(json: string): Record<string, unknown> {
   if (json.trim() === '') return {};
-  try {
-    const value: unknown = JSON.parse(json);
-    return typeof value === 'object' && value !== null && !Array.isArray(value) ? { ...value } : { arguments: value };
-  } catch {
-    return { arguments: json };
-  }
+  const value = parseJson(json);
+  if (value === undefined) return { arguments: json };
+  return isRecord(value) ? value : { arguments: value };
 }

@@ -2,6 +2,7 @@ import { createParser } from 'eventsource-parser';
 import { z } from 'zod';
 
 import type { GenerationFailure } from '#contract/inference/generation.ts';
+import { parseJson } from '#contract/json-value.ts';
 
 /** The maximum number of characters in one event or in a non-streamed response. */
 const LARGEST_ANSWER = 8 * 1024 * 1024;
@@ -131,13 +132,9 @@ export function parse<T>(schema: z.ZodType<T>, text: string): T {
 }
 
 function errorOf(response: Response, text: string): ServedError {
-  let reason = text.slice(0, 500);
-  try {
-    const { error } = ErrorBody.parse(JSON.parse(text));
-    reason = typeof error === 'string' ? error : error.message;
-  } catch {
-    // Keep the raw text, which may be a proxy's error page.
-  }
+  const error = ErrorBody.safeParse(parseJson(text)).data?.error;
+  // Any other text may be a proxy's error page.
+  const reason = typeof error === 'string' ? error : (error?.message ?? text.slice(0, 500));
   const seconds = Number(response.headers.get('retry-after'));
   const wait = Number.isFinite(seconds) && seconds > 0 ? { retryAfterMs: Math.min(seconds, 3600) * 1000 } : {};
   return new ServedError(codeOf(response.status, reason), `${response.status}: ${reason}`, { ...wait, status: response.status });

@@ -1,5 +1,6 @@
 import { run } from '#agent/telemetry/run.ts';
 import type { Clock } from '#runtime/actor/host.ts';
+import { isMissing } from '#runtime/os/missing-file.ts';
 
 import { type FoundGpu, type GpuReading, UNREAD } from './found-gpu.ts';
 import { findNvidiaGpus, NvidiaReadings } from './nvidia-smi.ts';
@@ -46,10 +47,6 @@ export async function findGpus({ platform, root = '/', withinMs = WITHIN_MS }: G
   if (!isMissing(nvidia)) problems.push(`nvidia-smi ${describeFailure(nvidia, withinMs)}`);
   else if (hasNvidia) problems.push('an NVIDIA GPU was found, but no nvidia-smi: install the NVIDIA driver');
   return { gpus: others, problems };
-}
-
-function isMissing(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && error.code === 'ENOENT';
 }
 
 function describeFailure(error: unknown, withinMs: number): string {

@@ -7,6 +7,7 @@ import { agentIn } from '#agent/session/state-folder.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import type { Pause } from '#contract/agent/vitals.ts';
 import { GridError } from '#runtime/errors.ts';
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 
@@ -83,10 +84,7 @@ export async function meansSystemAgent({ state }: LocalOptions): Promise<boolean
 }
 
 async function ownerOf(folder: string): Promise<'we' | 'another' | null> {
-  const found = await stat(folder).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return null;
-    throw error;
-  });
+  const found = await stat(folder).catch(nullIfMissing);
   if (found === null) return null;
   // Windows has no user ids. There the folder's access control list decides who may write to it.
   return process.getuid === undefined || found.uid === process.getuid() ? 'we' : 'another';

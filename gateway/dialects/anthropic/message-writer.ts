@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { isRecord, parseJson } from '#contract/json-value.ts';
 import { AnswerReader } from '#gateway/inference/answer-reader.ts';
 import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
@@ -45,12 +46,8 @@ function usageOf({ promptTokens, completionTokens, cachedTokens, reasoningTokens
 
 /** Null if the arguments were cut off, or come from an upstream server that did not enforce JSON. */
 function inputOf(json: string): object | null {
-  try {
-    const value: unknown = JSON.parse(json);
-    return typeof value === 'object' && !Array.isArray(value) ? value : null;
-  } catch {
-    return null;
-  }
+  const value = parseJson(json);
+  return isRecord(value) ? value : null;
 }
 
 /**

@@ -1,4 +1,5 @@
 import type { TokenLogprob } from '#contract/inference/generation.ts';
+import { isRecord, parseJson } from '#contract/json-value.ts';
 import { type AnswerKinds, AnswerReader } from '#gateway/inference/answer-reader.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
@@ -29,12 +30,8 @@ function likelihoodOf({ bytes, logprob }: Pick<TokenLogprob, 'bytes' | 'logprob'
 
 /** Undefined if the arguments were cut off, or come from an upstream server that did not enforce JSON. */
 function argumentsOf(json: string): object | undefined {
-  try {
-    const value: unknown = JSON.parse(json);
-    return typeof value === 'object' && value !== null && !Array.isArray(value) ? value : undefined;
-  } catch {
-    return undefined;
-  }
+  const value = parseJson(json);
+  return isRecord(value) ? value : undefined;
 }
 
 /**

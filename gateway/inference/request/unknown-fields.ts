@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { isRecord } from '#contract/json-value.ts';
+
 /** Removes from a JSON value the fields that a schema's strict objects do not have, so that they are ignored instead of refused. */
 
 type Path = readonly (string | number)[];
@@ -7,8 +9,6 @@ type Path = readonly (string | number)[];
 export type OnUnknown = (path: Path, value: unknown) => void;
 type Filter = (value: unknown, path: (string | number)[], onUnknown: OnUnknown) => unknown;
 type Schema = z.core.$ZodType;
-
-const isRecord = (value: unknown): value is Record<string, unknown> => typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /** The returned function leaves its argument unchanged and copies only the parts that lose a field. It validates nothing. */
 export function unknownFieldFilter(schema: Schema): (value: unknown, onUnknown: OnUnknown) => unknown {

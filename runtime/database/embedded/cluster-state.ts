@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { readFile, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { GridError } from '#runtime/errors.ts';
+import { readIfPresent } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 const StateSchema = z.object({
@@ -40,14 +41,4 @@ export async function readClusterState(file: string): Promise<ClusterState | nul
 export async function writeClusterState(file: string, state: ClusterState): Promise<void> {
   await writeFile(`${file}.new`, `${JSON.stringify(state)}\n`, { mode: 0o600, flush: true });
   await rename(`${file}.new`, file);
-}
-
-/** The text of a file, or null if it does not exist. */
-export async function readIfPresent(file: string): Promise<string | null> {
-  try {
-    return await readFile(file, 'utf8');
-  } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null;
-    throw error;
-  }
 }

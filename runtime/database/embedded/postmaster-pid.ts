@@ -1,5 +1,6 @@
+import { readIfPresent } from '#runtime/os/missing-file.ts';
+
 import path from 'node:path';
-import { readIfPresent } from './cluster-state.ts';
 
 /** The contents of a running server's `postmaster.pid`. */
 export interface PostmasterPid {

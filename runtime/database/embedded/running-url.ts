@@ -1,5 +1,7 @@
+import { readIfPresent } from '#runtime/os/missing-file.ts';
+
 import { clusterFolder } from './cluster-folder.ts';
-import { readIfPresent, readClusterState } from './cluster-state.ts';
+import { readClusterState } from './cluster-state.ts';
 import { connectToOwn, serverUrl } from './identity.ts';
 import { readPostmasterPid } from './postmaster-pid.ts';
 import { mayBeRunning } from './processes.ts';

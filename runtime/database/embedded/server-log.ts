@@ -1,5 +1,6 @@
 import { open, rename, stat } from 'node:fs/promises';
-import { readIfPresent } from './cluster-state.ts';
+
+import { readIfPresent } from '#runtime/os/missing-file.ts';
 
 const MAX_LOG_BYTES = 4 * 1024 * 1024;
 

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 import type { BatchRow } from '#store/rows.ts';
 
@@ -111,10 +112,8 @@ export async function readLines(
       addError(index, 'request_too_large', `A line has at most ${MAX_BATCH_LINE_BYTES / 1024 / 1024} MiB.`);
       continue;
     }
-    let value: unknown;
-    try {
-      value = JSON.parse(line);
-    } catch {
+    const value = parseJson(line);
+    if (value === undefined) {
       addError(index, 'invalid_json_line', 'This line is not parseable as valid JSON.');
       continue;
     }

@@ -1,6 +1,8 @@
 import { createParser } from 'eventsource-parser';
 import { z } from 'zod';
 
+import { parseJson } from '#contract/json-value.ts';
+
 import type { GridHttp } from '../../live/grid-http.ts';
 import { asProblem, GridProblem, unsupportedFormat } from '../../live/problem.ts';
 import type { ApiRequest, Reply } from './conversation.ts';
@@ -71,12 +73,7 @@ export async function streamCompletion({ path, body }: ApiRequest, { http, now, 
 }
 
 function chunkOf(data: string): z.infer<typeof Chunk> {
-  let event: unknown = null;
-  try {
-    event = JSON.parse(data);
-  } catch {
-    // Reported below as an unsupported format.
-  }
+  const event = parseJson(data);
   const chunk = Chunk.safeParse(event);
   if (chunk.success) return chunk.data;
   throw new GridProblem(asProblem(event, unsupportedFormat('The reply arrived')));

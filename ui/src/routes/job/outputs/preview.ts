@@ -1,5 +1,6 @@
 import { parse } from 'csv-parse/sync';
 
+import { parseJson } from '#contract/json-value.ts';
 import { layoutOf } from '#sdk/client/pack/csv-layout.ts';
 
 /** How an output is shown. Only raster images are rendered; HTML and SVG are shown as their source. */
@@ -30,11 +31,7 @@ export function imageTypeOf(head: Uint8Array): string | undefined {
 
 /** Indents JSON without changing its numbers, which `JSON.stringify` would round. Null if the text is not a JSON object or array. */
 function indentedJson(text: string): string | null {
-  try {
-    if (typeof JSON.parse(text) !== 'object') return null;
-  } catch {
-    return null;
-  }
+  if (typeof parseJson(text) !== 'object') return null;
   let depth = 0;
   const lineBreak = (change: number): string => `\n${'  '.repeat(Math.min(MAX_INDENT, (depth += change)))}`;
   return text.replaceAll(/"(?:[^"\\]|\\.)*"|\[\s*\]|\{\s*\}|[[\]{},:]|\s+/g, (token) => {
