@@ -24,12 +24,12 @@ export interface ReputationUpdates {
 }
 
 /** A change that the owner of a job commits. Each change is atomic, and many changes share one transaction. */
-export type Change =
+export type Change = Operation & { readonly partition: number; readonly epoch: number };
+
+type Operation =
   /** A vote and the decision that it causes. Applied only if its attempt may still vote and its shard is open. */
   | {
       readonly type: 'vote';
-      readonly partition: number;
-      readonly epoch: number;
       readonly vote: VoteRow;
       /** `core` requests one more attempt, on a trusted device. */
       readonly decision: 'none' | 'accept' | 'another' | 'core';
@@ -46,8 +46,6 @@ export type Change =
   /** Reopens a provisional shard for one more attempt, on a trusted device if `core` is set. */
   | {
       readonly type: 'reopen';
-      readonly partition: number;
-      readonly epoch: number;
       readonly job: string;
       readonly shardId: number;
       readonly core: 'audit' | 'dispute' | null;
@@ -56,8 +54,6 @@ export type Change =
   /** Accepts an open shard with the votes that it already has, because the device that it waited for is gone. */
   | {
       readonly type: 'accept';
-      readonly partition: number;
-      readonly epoch: number;
       readonly job: string;
       readonly shardId: number;
       readonly output: ObjectRef;
@@ -67,8 +63,6 @@ export type Change =
   /** A refused vote. It is stored but never counted, and it ends its attempt as `refused` if that is still open. */
   | {
       readonly type: 'refuse';
-      readonly partition: number;
-      readonly epoch: number;
       readonly vote: VoteRow;
       /** The vote was refused because its shard is closed. If the stored shard is still open, nothing is written. */
       readonly isLate?: boolean;
@@ -78,8 +72,6 @@ export type Change =
    */
   | {
       readonly type: 'end';
-      readonly partition: number;
-      readonly epoch: number;
       readonly fence: Fence;
       readonly state: 'suspect' | 'expired' | 'failed' | 'released';
       readonly reason: string;

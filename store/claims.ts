@@ -1,6 +1,6 @@
 import type { ClassBy, MachineClasses } from '#contract/jobs/machine-class.ts';
-import type { Fence } from '#contract/primitives.ts';
 
+import type { AttemptKey } from './rows.ts';
 import type { RemainingQuota } from './rules/quota.ts';
 
 /** The request and the result of a claim, with which placement leases shards. */
@@ -37,13 +37,8 @@ export interface Assignment {
   readonly queued?: true;
 }
 
-export interface Lease {
-  readonly fence: Fence;
-  readonly job: string;
+export interface Lease extends AttemptKey {
   readonly partition: number;
-  readonly shardId: number;
-  readonly index: number;
-  readonly device: string;
   /** Set only if the job binds shards to a machine class. */
   readonly machineClass?: string;
 }

@@ -1,5 +1,5 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
-import type { KeySummary } from '#contract/api/access.ts';
+import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
@@ -48,12 +48,16 @@ export interface Decided {
   readonly belief: number | null;
 }
 
-export interface AttemptRow {
+/** Names an attempt, its shard and its device. */
+export interface AttemptKey {
   readonly fence: Fence;
   readonly job: string;
   readonly shardId: number;
   readonly index: number;
   readonly device: string;
+}
+
+export interface AttemptRow extends AttemptKey {
   readonly state: AttemptState;
   readonly leasedAt: number;
   readonly endedAt: number | null;
@@ -65,12 +69,7 @@ export interface AttemptRow {
 }
 
 /** A stored vote, either counted or refused. */
-export interface VoteRow {
-  readonly fence: Fence;
-  readonly job: string;
-  readonly shardId: number;
-  readonly index: number;
-  readonly device: string;
+export interface VoteRow extends AttemptKey {
   readonly output: ObjectRef;
   /** The output itself, if it was inline in the vote. */
   readonly bytes: Uint8Array | null;
@@ -133,17 +132,8 @@ export interface AuditRow {
 export type ApiKeyRow = KeySummary;
 
 /** A token with which machines enrol. */
-export interface EnrolmentTokenRow {
+export interface EnrolmentTokenRow extends Omit<TokenSummary, 'id'> {
   readonly hash: string;
-  readonly name: string;
-  readonly usesLeft: number;
-  readonly createdAt: number;
-  readonly expiresAt: number;
-  /** The principal of the devices that enrol with this token. */
-  readonly principal: string;
-  readonly trusted: boolean;
-  /** The pools of those devices; absent if there are none. */
-  readonly pools?: readonly string[];
 }
 
 export interface ManifestRow {

@@ -20,14 +20,7 @@ export interface UsageQuery {
   readonly to: number;
 }
 
-export interface UsageSum {
-  readonly tenant: string;
-  readonly apiKey: string;
-  readonly model: string;
-  readonly requests: number;
-  readonly promptTokens: number;
-  readonly completionTokens: number;
-}
+export type UsageSum = Omit<UsageRow, 'id' | 'device' | 'outcome' | 'at'>;
 
 /** The token usage of completions, by tenant and key. */
 export interface UsageMethods {

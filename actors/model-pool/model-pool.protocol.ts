@@ -7,7 +7,7 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
-import type { StageReport } from '#contract/inference/split-plan.ts';
+import type { ModelReplica } from '#contract/inference/models.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import type { Membership, PoolRules, WorkScope } from '#contract/pools/pool-rules.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
@@ -86,23 +86,8 @@ export interface DeviceSample extends SpeedSample {
   readonly device: string;
 }
 
-export interface ReplicaReport {
-  readonly device: string;
+export interface ReplicaReport extends ModelReplica {
   readonly state: 'offered' | 'downloading' | 'loading' | 'ready' | 'failed';
-  readonly memoryBytes: number;
-  /** The GPU engine that runs it. Null if it runs on the CPU or is not loaded. */
-  readonly engine: ModelEngine | null;
-  readonly active: number;
-  /** For a ready replica, if its agent reports them: its parallel sequences, and the main memory that it uses besides its GPUs. */
-  readonly sequences?: number | undefined;
-  readonly cpuBytes?: number | undefined;
-  /** While it is downloading or loading: the finished share of that step, from 0 to 1, if the agent reports it. */
-  readonly progress?: number;
-  /** Why it failed. */
-  readonly reason?: string;
-  /** For a split replica, whose `device` is its head. */
-  readonly stages?: readonly StageReport[];
-  readonly expectedTokensPerSecond?: number;
 }
 
 /** A generation's request for a replica. `key` is the API key to charge; `exclude` lists devices that must not serve it. */

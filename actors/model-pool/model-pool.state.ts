@@ -3,6 +3,7 @@ import type { PromptChain } from '#actors/generation/prompt-chain.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 import type { FairQueue } from './fair-queue.ts';
+import type { ServingDevice } from './model-pool.protocol.ts';
 import type { WarmPrompts } from './warm-prompts.ts';
 
 /**
@@ -95,15 +96,7 @@ export function retryAt(replica: Replica): number {
 }
 
 /** A device that could be given the file. */
-export interface Candidate {
-  readonly device: string;
-  readonly memoryBytes: number;
-  /** The total memory of its GPUs. */
-  readonly gpuBytes: number;
-  readonly offloadBytes?: number;
-  readonly draining: boolean;
-  readonly avoided: boolean;
-}
+export type Candidate = Pick<ServingDevice, 'device' | 'memoryBytes' | 'gpuBytes' | 'offloadBytes' | 'draining' | 'avoided'>;
 
 /**
  * Prefers a device whose GPUs hold the model, then one whose GPUs hold a part, then one whose main memory does. Within a group, the most

@@ -1,6 +1,6 @@
 import { groupsOf, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
-import type { AttemptRow, ShardRow, VoteRow } from '#store/rows.ts';
+import type { ActiveJob, VoteRow } from '#store/rows.ts';
 
 import { OpenShards, type OpenShard } from './open-shards.ts';
 import { classOf, type BallotVote, type ShardBallot } from './quorum.state.ts';
@@ -8,14 +8,7 @@ import type { AppTrust } from './trust-registry.ts';
 import type { KnownLease } from './vote-checks.ts';
 
 /** The stored rows from which a job's ballots are built at its activation. */
-export interface Rows {
-  /** Each shard's state, as an index into SHARD_STATES. */
-  readonly states: Uint8Array;
-  /** Open shards that need a different number of attempts than a new shard, or a trusted device. */
-  readonly touched: readonly ShardRow[];
-  readonly attempts: readonly AttemptRow[];
-  readonly votes: readonly VoteRow[];
-}
+export type Rows = Pick<ActiveJob, 'states' | 'touched' | 'attempts' | 'votes'>;
 
 /** The job's comparator, and the outputs of the votes on open shards as it reads them, by digest. */
 export interface Comparing {

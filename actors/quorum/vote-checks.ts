@@ -1,19 +1,14 @@
 import type { VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
-import { INLINE_LIMIT, type Fence, type ObjectRef } from '#contract/primitives.ts';
+import { INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { signedBytes, wholeBatch } from '#contract/receipts/vote-batch.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
+import type { Lease } from '#store/claims.ts';
 
 /** A lease as the quorum knows it: who may vote under this fence, and on what. */
-export interface KnownLease {
-  readonly fence: Fence;
-  readonly shardId: number;
-  readonly index: number;
-  readonly device: string;
-  readonly machineClass?: string;
-}
+export type KnownLease = Omit<Lease, 'job' | 'partition'>;
 
 /** The facts about a vote that are available before its hash and signature are checked. */
 export interface VoteContext {

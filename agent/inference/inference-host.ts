@@ -1,4 +1,3 @@
-import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { type ComputeDevice, PROCESSOR } from './compute-device.ts';
@@ -6,7 +5,7 @@ import type { StartEngine } from './engine.ts';
 import { EngineSession, type GenerationHandle } from './engine-session.ts';
 import { hostEnvironment } from './host-environment.ts';
 import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } from './host-options.ts';
-import { shortReason, type ToHost } from './host-protocol.ts';
+import { type ComputeCommand, type GenerateCommand, shortReason, type ToHost } from './host-protocol.ts';
 import { forkHost, SERIAL_POOL } from './llama-cpp/forked-host.ts';
 import { type CheckedFile, fileIdentity, inspectModelFile, inspectUnchanged } from './model-file.ts';
 import type { Offload } from './offload.ts';
@@ -25,21 +24,14 @@ import { type GenerationSink, RunningGenerations } from './running-generations.t
  * crash or hang (`failCause`). Only `absent` and `ready` are stable states. Nothing is persisted.
  */
 
-export interface GenerateRequest {
+export interface GenerateRequest extends Omit<GenerateCommand, 'id' | 'credit'> {
   /** A UUID that no other running generation has. */
   readonly generation: string;
-  readonly request: GenerationRequest;
-  /** The owner of the prompt. Cached prompt prefixes are reused only within a tenant. */
-  readonly tenant?: string | undefined;
-  /** Whether the proof includes the likelihoods after the last token, which costs one more token of computation. */
-  readonly likelihoods?: boolean | undefined;
 }
 
-export interface ComputeRequest {
+export interface ComputeRequest extends Omit<ComputeCommand, 'id'> {
   /** A UUID that no other running generation or task has. */
   readonly generation: string;
-  readonly task: ModelTask;
-  readonly tenant?: string | undefined;
 }
 
 export interface InferenceHost {

@@ -25,16 +25,20 @@ export const PolicyChange = z.strictObject({
 });
 export type PolicyChange = z.input<typeof PolicyChange>;
 
-/** One tenant in the response of `GET /api/tenants`. A limit of null is unlimited. */
+/** One tenant in the response of `GET /api/tenants`. */
 export interface TenantSummary {
   readonly name: string;
+  /** A tenant with weight 2 gets twice as much as one with weight 1, while both have work waiting. */
   readonly weight: number;
+  /** The maximum number of concurrent attempts; null for no limit. */
   readonly maxRunning: number | null;
+  /** The maximum number of GPUs in use; null for no limit. */
   readonly maxGpus: number | null;
-  /** Absent for the default, one day. */
+  /** How long machines keep the data of its jobs after its last use; absent for the default, one day. */
   readonly cacheSeconds?: number;
+  /** The end of each of its jobs orders an erasure. */
   readonly eraseAfterJob?: true;
-  /** Absent if there are none. */
+  /** The patterns of hosts that its jobs may ask for; absent if there are none. */
   readonly allowHosts?: readonly string[];
   /** Its work runs only in these pools. Absent if it is not bound. */
   readonly pools?: readonly string[];

@@ -172,24 +172,26 @@ export interface ModelReport {
   /** Requests that wait for a slot or for a load. */
   readonly queued: number;
   readonly speed: ModelSpeed;
-  readonly replicas: readonly {
-    readonly device: string;
-    readonly state: string;
-    readonly memoryBytes: number;
-    /** The GPU engine that runs it. Null if it runs on the CPU or is not loaded. */
-    readonly engine: ModelEngine | null;
-    readonly active: number;
-    /** For a ready replica, if its agent reports them: its parallel sequences, and the main memory that it uses besides its GPUs. */
-    readonly sequences?: number | undefined;
-    readonly cpuBytes?: number | undefined;
-    /** While it is downloading or loading: the finished share of that step, from 0 to 1, if the agent reports it. */
-    readonly progress?: number;
-    /** Why it failed. */
-    readonly reason?: string;
-    /** For a split replica: its stages in the order of their layers. `device` is the last one, and `memoryBytes` their sum. */
-    readonly stages?: readonly StageReport[];
-    /** For a split replica: the planner's estimate for one completion. */
-    readonly expectedTokensPerSecond?: number;
-    readonly speed: ModelSpeed;
-  }[];
+  readonly replicas: readonly (ModelReplica & { readonly speed: ModelSpeed })[];
+}
+
+/** A model on one device, or split over several. */
+export interface ModelReplica {
+  readonly device: string;
+  readonly state: string;
+  readonly memoryBytes: number;
+  /** The GPU engine that runs it. Null if it runs on the CPU or is not loaded. */
+  readonly engine: ModelEngine | null;
+  readonly active: number;
+  /** For a ready replica, if its agent reports them: its parallel sequences, and the main memory that it uses besides its GPUs. */
+  readonly sequences?: number | undefined;
+  readonly cpuBytes?: number | undefined;
+  /** While it is downloading or loading: the finished share of that step, from 0 to 1, if the agent reports it. */
+  readonly progress?: number;
+  /** Why it failed. */
+  readonly reason?: string;
+  /** For a split replica: its stages in the order of their layers. `device` is the last one, and `memoryBytes` their sum. */
+  readonly stages?: readonly StageReport[];
+  /** For a split replica: the planner's estimate for one completion. */
+  readonly expectedTokensPerSecond?: number;
 }

@@ -26,29 +26,18 @@ export function tenantMethods(db: Database): TenantMethods {
     },
     async tenantPolicies() {
       const { rows } = await sql<PolicyRecord>`select * from tenants order by name collate "C"`.execute(db);
-      return new Map(
-        rows.map(
-          ({
-            name,
-            weight,
-            max_running: maxRunning,
-            max_gpus: maxGpus,
-            allow_hosts: allowHosts,
-            cache_seconds: cacheSeconds,
-            erase_after_job: eraseAfterJob,
-          }): [string, TenantPolicy] => [
-            name,
-            {
-              weight,
-              maxRunning,
-              maxGpus,
-              ...(allowHosts && { allowHosts }),
-              ...(cacheSeconds !== null && { cacheSeconds }),
-              ...(eraseAfterJob && { eraseAfterJob }),
-            },
-          ],
-        ),
-      );
+      return new Map(rows.map((row) => [row.name, policyOf(row)]));
     },
+  };
+}
+
+function policyOf(r: PolicyRecord): TenantPolicy {
+  return {
+    weight: r.weight,
+    maxRunning: r.max_running,
+    maxGpus: r.max_gpus,
+    ...(r.allow_hosts && { allowHosts: r.allow_hosts }),
+    ...(r.cache_seconds !== null && { cacheSeconds: r.cache_seconds }),
+    ...(r.erase_after_job && { eraseAfterJob: true }),
   };
 }

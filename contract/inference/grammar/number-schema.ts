@@ -1,6 +1,6 @@
 import type { Schema } from './combined-schema.ts';
 import { GREATEST, integersBetween } from './integer-range.ts';
-import { numbersBetween } from './number-range.ts';
+import { type NumberBounds, numbersBetween } from './number-range.ts';
 
 /** The most multiples, or endings of multiples, that are listed one by one. */
 const MAX_LISTED = 200;
@@ -15,12 +15,7 @@ const FORMATS: ReadonlyMap<unknown, readonly [min: number, max: number]> = new M
   ...['int', 'int64', 'float', 'double', 'decimal'].map((name) => [name, [-Infinity, Infinity]] as const),
 ]);
 
-interface Bounds {
-  readonly from: number;
-  readonly to: number;
-  readonly above: boolean;
-  readonly below: boolean;
-}
+type Bounds = Omit<NumberBounds, 'places'>;
 
 /** OpenAPI's older schemas write `exclusiveMinimum: true` beside a `minimum`. */
 function boundsOf(schema: Schema, wrong: (key: string, why: string) => Error): Bounds {

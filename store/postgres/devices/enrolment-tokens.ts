@@ -5,20 +5,9 @@ import { poolsField } from '../../pools.ts';
 import { principalOf } from '../../principal.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import type { EnrolmentTokenRow } from '../../rows.ts';
+import type { Store } from '../../store.ts';
 
-export interface NewEnrolmentToken {
-  readonly hash: string;
-  readonly name: string;
-  readonly uses: number;
-  readonly expiresAt: number;
-  readonly createdAt: number;
-  readonly owner?: string;
-  readonly trusted?: boolean;
-  readonly builder?: boolean;
-  readonly pools?: readonly string[] | undefined;
-}
-
-export async function createEnrolmentToken(orm: MikroORM, token: NewEnrolmentToken): Promise<void> {
+export async function createEnrolmentToken(orm: MikroORM, token: Parameters<Store['createEnrolmentToken']>[0]): Promise<void> {
   const { hash, name, uses, expiresAt, createdAt, owner, trusted = false, builder = false } = token;
   const principal = principalOf(hash, owner);
   const pools = token.pools === undefined ? null : [...token.pools];

@@ -9,14 +9,7 @@ import type { Database, Tx } from '../transaction.ts';
 
 const COLUMNS = sql`r.app, r.device, r.a, r.b, r.results, r.strikes, r.quarantine, r.updated_at`;
 
-interface ReputationRecord {
-  app: string;
-  device: string;
-  a: number;
-  b: number;
-  results: number;
-  strikes: number;
-  quarantine: string | null;
+interface ReputationRecord extends Omit<ReputationRow, 'updatedAt'> {
   updated_at: number;
 }
 

@@ -6,7 +6,7 @@ import type { ShardRange, VoteRow } from '../../rows.ts';
 import { byShardAndTime } from '../../rules/vote-order.ts';
 import { chunkedAttempts, chunkedIn } from './chunks.ts';
 import { inRange } from '../in-range.ts';
-import { isJobId } from '../rows.ts';
+import { type AttemptRecord, isJobId } from '../rows.ts';
 import type { Queryable } from '../transaction.ts';
 
 /** Includes refused votes. */
@@ -20,20 +20,13 @@ export async function votesOf(db: Queryable, job: string, range: ShardRange): Pr
   return [...counted, ...refused].sort(byShardAndTime);
 }
 
-interface VoteRecord {
-  epoch: number;
-  seq: number;
-  job_id: string;
-  shard_id: number;
-  shard_index: number;
-  device: string;
+interface VoteRecord extends Pick<AttemptRecord, 'epoch' | 'seq' | 'job_id' | 'shard_id' | 'shard_index' | 'device' | 'machine_class'> {
   sha256: string;
   size: number;
   bytes: Uint8Array | null;
   at: number;
   signature_seq: number;
   place: number | null;
-  machine_class: string | null;
 }
 
 const VOTE_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.device, a.sha256, a.size, a.bytes, a.ended_at as at,

@@ -1,6 +1,6 @@
 import { sql } from 'kysely';
 
-import type { AttemptState, JobState } from '#contract/jobs/job-states.ts';
+import type { JobState } from '#contract/jobs/job-states.ts';
 
 import { fencesOf } from '../../rules/fences-of.ts';
 import type { AttemptUnderChange, WorkingSet, ShardUnderChange } from '../../rules/shard-rules.ts';
@@ -9,7 +9,7 @@ import type { VoteRow } from '../../rows.ts';
 import type { Change } from '../../changes.ts';
 import { numbers, words } from '../arrays.ts';
 import { type ChunkUnderChange, lockChunks } from './lock-chunks.ts';
-import { shardColumns, type ShardRecord, shardRow } from '../rows.ts';
+import { type AttemptRecord, shardColumns, type ShardRecord, shardRow } from '../rows.ts';
 import { type AuditChange, lockReputations } from '../devices/reputations.ts';
 import type { Tx } from '../transaction.ts';
 
@@ -136,15 +136,7 @@ async function markSealed(tx: Tx, shards: Map<number, ShardUnderChange>): Promis
   }
 }
 
-interface AttemptRecord {
-  epoch: number;
-  seq: number;
-  shard_id: number;
-  device: string;
-  state: AttemptState;
-  ended_at: number | null;
-  reason: string | null;
-  leased_at: number;
+interface CountedRecord extends Omit<AttemptRecord, 'job_id' | 'shard_index' | 'failure' | 'machine_class'> {
   queued: boolean;
   used_ms: number | null;
   lost_ms: number | null;
@@ -159,7 +151,7 @@ async function readAttempts(
   const voters = new Map(shardIds.map((id) => [id, new Set<string>()]));
   if (shardIds.length === 0) return voters;
   // The lateral join forces one index lookup per shard. With stale statistics the planner would scan the whole table.
-  const { rows } = await sql<AttemptRecord>`
+  const { rows } = await sql<CountedRecord>`
     select a.* from unnest(${numbers(shardIds)}::bigint[]) shard (id) cross join lateral (
       select epoch, seq, shard_id, device, state, ended_at, reason, leased_at, queued, used_ms, lost_ms
       from shard_attempts where shard_id = shard.id offset 0

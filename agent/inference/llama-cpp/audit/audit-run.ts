@@ -27,6 +27,7 @@ export interface AuditOptions extends ReplayOptions {
   readonly promptOf: (request: GenerationRequest) => Promise<PromptTokens>;
   readonly cancelled: AbortSignal;
   readonly rounds: Turns;
+  /** Adds to the number of input tokens. */
   readonly count: (tokens: number) => void;
   readonly values: (values: TaskValues) => void;
 }
