@@ -21,19 +21,11 @@ export class JobLifecycle {
   readonly #onEnded: () => void;
 
   constructor(parts: JobParts, onEnded: () => void) {
-    const { context, args, job, results, trust, quorum, commands } = parts;
-    const { services, epoch, placement, reports } = args;
+    const { context, args, job, results, trust, quorum } = parts;
+    const { services, epoch } = args;
     this.#parts = parts;
     this.#onEnded = onEnded;
-    this.advance = createJobSealing({
-      context,
-      services,
-      job,
-      epoch,
-      quorum,
-      placement,
-      commands,
-      reports,
+    this.advance = createJobSealing(parts, {
       onReopened(indexes) {
         for (const index of indexes) results.withdrawn(index);
         results.announce(quorum);

@@ -1,29 +1,16 @@
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
-import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
-import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 
 import { failureSummary } from './failure-reasons.ts';
-import type { JobContext, JobRecord } from './job-record.ts';
+import type { JobParts } from './job-parts.ts';
 import { isFinal, nextStep } from './job.state.ts';
-import type { JobServices } from './job.store.ts';
 import { makeManifest, type Sealed } from './evidence/manifest.ts';
-import type { ReportWriter } from './report-writer.ts';
 import { reviewPass } from './review-pass.ts';
-import type { ShardCommands } from './attempts/shard-commands.ts';
 
 /** After this many reviews of a job, a result that is still in doubt goes to a trusted device at once. */
 const MAX_REVIEWS = 8;
 
-export interface JobSealingOptions {
-  readonly context: JobContext;
-  readonly services: JobServices;
-  readonly job: JobRecord;
-  readonly epoch: number;
-  readonly quorum: QuorumRef;
-  readonly placement: GridPlacement;
-  readonly commands: ShardCommands;
-  readonly reports: Pick<ReportWriter, 'flush'>;
+interface SealingEvents {
   /** A review withdrew the results of these shards. */
   readonly onReopened: (shards: readonly number[]) => void;
   /** The job went from `sealing` back to `running`. */
@@ -35,8 +22,8 @@ export interface JobSealingOptions {
  * Returns a function that advances a job whose shards have results: it reviews them, then unblocks the merge shard or seals the job. One step
  * runs at a time, and steps follow each other until none is left.
  */
-export function createJobSealing(options: JobSealingOptions): () => void {
-  const { context, services, job, epoch, quorum, placement } = options;
+export function createJobSealing({ context, args, job, quorum, commands }: JobParts, events: SealingEvents): () => void {
+  const { services, epoch, placement, reports } = args;
   const { store, log } = services;
   const { id } = job.row;
   let isStepping = false;
@@ -51,7 +38,7 @@ export function createJobSealing(options: JobSealingOptions): () => void {
       isStepping = false;
       if (!result.ok) throw result.error;
       job.publish();
-      if (isFinal(job.state)) options.onEnded();
+      if (isFinal(job.state)) events.onEnded();
       else advance();
     });
   }
@@ -66,7 +53,7 @@ export function createJobSealing(options: JobSealingOptions): () => void {
       quorum,
       lastWord: reviews >= MAX_REVIEWS,
       isPartial: job.shards.count('failed') > 0,
-      onReopened: options.onReopened,
+      onReopened: events.onReopened,
     });
     reviews += 1;
     if (result.type === 'stands') return result;
@@ -75,7 +62,7 @@ export function createJobSealing(options: JobSealingOptions): () => void {
       await job.move(['running', 'paused', 'sealing'], 'failed', message, { shard: result.index, message });
       return null;
     }
-    if (job.state === 'sealing' && (await job.move(['sealing'], 'running'))) options.onResumed();
+    if (job.state === 'sealing' && (await job.move(['sealing'], 'running'))) events.onResumed();
     log.info({ job: id, shards: result.reopened.length }, 'shards reopened: their voters lost reputation');
     placement.wake(id);
     return null;
@@ -99,8 +86,8 @@ export function createJobSealing(options: JobSealingOptions): () => void {
     if (evidence.staleMerge)
       return void (await job.move(['sealing'], 'failed', 'a map result was corrected after the merge had run: submit the job again'));
     // A client that sees the job end must find its logs.
-    await options.reports.flush();
-    const failed = await failureSummary(store, job.row, job.shards, options.commands);
+    await reports.flush();
+    const failed = await failureSummary(store, job.row, job.shards, commands);
     if (failed !== undefined && job.shards.settled === 0)
       return void (await job.move(['sealing'], 'failed', failed.reason, failed.failure));
     const at = context.clock.wall();

@@ -155,18 +155,7 @@ export const quorumActor = defineActor({
           judge(result.value);
         });
       },
-      review: createReviewer({
-        services,
-        job,
-        epoch,
-        rule,
-        trust,
-        ballots,
-        leaves,
-        outputs,
-        registry: args.registry,
-        now: () => context.clock.wall(),
-      }),
+      review: createReviewer(scope, args.registry),
       async leaves() {
         await args.registry.refresh();
         return Array.from(leaves.voters).some((device) => trust.isRevoked(device)) ? null : leaves;

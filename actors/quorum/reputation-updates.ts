@@ -58,14 +58,8 @@ function truth(ballot: ShardBallot, { group }: Leading, others: readonly BallotV
 
 /** The votes for wrong results that more than one device gave. */
 function sharedWrong(right: string, votes: readonly BallotVote[]): BallotVote[][] {
-  const groups = new Map<string, BallotVote[]>();
-  for (const vote of votes) {
-    if (vote.group === right) continue;
-    const members = groups.get(vote.group) ?? [];
-    members.push(vote);
-    groups.set(vote.group, members);
-  }
-  return [...groups.values()].filter((members) => members.length > 1);
+  const wrong = votes.filter(({ group }) => group !== right);
+  return [...Map.groupBy(wrong, ({ group }) => group).values()].filter((members) => members.length > 1);
 }
 
 function collusionStrikes(ballot: ShardBallot, wrong: readonly BallotVote[], machines: Machines): readonly ReputationUpdate[] {

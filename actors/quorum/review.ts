@@ -38,14 +38,8 @@ export function review(
 
 /** Groups the counted votes by shard. */
 export function votesByShard(votes: readonly VoteRow[]): ReadonlyMap<number, VoteRow[]> {
-  const byIndex = new Map<number, VoteRow[]>();
-  for (const vote of votes) {
-    if (vote.refusal !== null) continue;
-    const list = byIndex.get(vote.index);
-    if (list === undefined) byIndex.set(vote.index, [vote]);
-    else list.push(vote);
-  }
-  return byIndex;
+  const counted = votes.filter(({ refusal }) => refusal === null);
+  return Map.groupBy(counted, ({ index }) => index);
 }
 
 /** Whether the votes' outputs differ in their bytes. Only then is the comparator needed. */

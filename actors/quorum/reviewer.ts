@@ -1,42 +1,28 @@
-import type { Services } from '#actors/services.ts';
 import { comparatorOf, mapShardCount, maxErrorOf } from '#contract/jobs/job-spec.ts';
-import type { JobRow, VoteRow } from '#store/rows.ts';
+import type { VoteRow } from '#store/rows.ts';
 
-import type { Ballots } from './ballots.ts';
 import type { OpenShard } from './open-shards.ts';
-import type { Outputs } from './outputs.ts';
+import type { QuorumScope } from './quorum-scope.ts';
 import type { ReviewAnswer, ReviewRequest } from './quorum.protocol.ts';
-import type { Rule, ShardBallot } from './quorum.state.ts';
+import type { ShardBallot } from './quorum.state.ts';
 import { countedVotes, isContested, review, votesByShard } from './review.ts';
-import type { SettledLeaves } from './settled-leaves.ts';
-import type { AppTrust, TrustRegistry } from './trust-registry.ts';
+import type { TrustRegistry } from './trust-registry.ts';
 import { reasonOf } from './unreachable.ts';
 
 /** The number of changes that a review submits at once, below the ledger's capacity. */
 const REVIEW_BATCH = 2_000;
 
-export interface ReviewerArgs {
-  readonly services: Pick<Services, 'ledger'>;
-  readonly job: JobRow;
-  readonly epoch: number;
-  readonly rule: Rule;
-  readonly trust: AppTrust;
-  readonly registry: Pick<TrustRegistry, 'refresh'>;
-  readonly ballots: Ballots;
-  readonly leaves: SettledLeaves;
-  readonly outputs: Outputs;
-  /** Wall clock, ms. */
-  readonly now: () => number;
-}
-
 /** Judges accepted results again with their voters' current reputation, and withdraws those that are no longer confirmed. */
-export function createReviewer(args: ReviewerArgs): (request: ReviewRequest) => Promise<ReviewAnswer> {
-  const { services, job, epoch, rule, trust, registry, ballots, leaves, outputs } = args;
+export function createReviewer(
+  scope: QuorumScope,
+  registry: Pick<TrustRegistry, 'refresh'>,
+): (request: ReviewRequest) => Promise<ReviewAnswer> {
+  const { context, services, job, epoch, rule, trust, ballots, leaves, outputs } = scope;
   const comparator = comparatorOf(job.spec);
 
   async function takeBack(shard: OpenShard, ballot: ShardBallot, core: 'dispute' | null): Promise<number | null> {
     const { partition, id } = job;
-    const change = { type: 'reopen', partition, epoch, job: id, shardId: shard.id, core, at: args.now() } as const;
+    const change = { type: 'reopen', partition, epoch, job: id, shardId: shard.id, core, at: context.clock.wall() } as const;
     const [outcome] = await services.ledger.submitOwed([change]);
     if (outcome?.applied !== true) return null;
     ballot.planned = ballot.votes.length + 1;

@@ -48,13 +48,8 @@ export function resultOf({ fence, output }: Pick<VoteRow, 'fence' | 'output'>, g
 /** One leaf per shard that has a result, in shard order. A function of rows that never change after sealing, so leaves need not be stored. */
 export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
   const { job, mapOutputs, shards, votes, groups } = evidence;
-  const byIndex = new Map<number, VoteRow[]>();
-  for (const vote of votes) {
-    if (vote.refusal !== null) continue;
-    const list = byIndex.get(vote.index) ?? [];
-    list.push(vote);
-    byIndex.set(vote.index, list);
-  }
+  const counted = votes.filter(({ refusal }) => refusal === null);
+  const byIndex = Map.groupBy(counted, ({ index }) => index);
   const ordered = shards.toSorted((a, b) => a.index - b.index);
   return ordered.flatMap((shard) => {
     const { output } = shard;

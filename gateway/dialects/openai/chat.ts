@@ -12,36 +12,14 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 export const chatDialect: Dialect = {
   formatError,
   parse(call, { created, newSeed, modelHash, images }) {
-    const {
-      model,
-      request,
-      n,
-      quorum,
-      stream,
-      calls,
-      customTools,
-      ignored,
-      logprobs,
-      includeUsage: withUsage,
-      tier: asked,
-    } = parseChatRequest(call.body, newSeed, images);
+    const parsed = parseChatRequest(call.body, newSeed, images);
+    const { model, request, n, quorum, stream, calls, customTools, ignored, logprobs, includeUsage: withUsage } = parsed;
     const id = `chatcmpl-${call.requestId}`;
-    const tier = tierFor(call, asked);
+    const tier = tierFor(call, parsed.tier);
     const fingerprint = modelHash === undefined ? undefined : `fp_${modelHash.slice(0, 10)}`;
+    const content = { calls, customTools, logprobs, thoughts: true } as const;
     const formatOf = (index: number): ChoiceFormat => {
-      return {
-        kind: 'chat',
-        id,
-        created,
-        tier,
-        fingerprint,
-        choice: { index, of: n, n },
-        withUsage,
-        calls,
-        customTools,
-        logprobs,
-        thoughts: true,
-      };
+      return { kind: 'chat', id, created, tier, fingerprint, choice: { index, of: n, n }, withUsage, ...content };
     };
     return {
       id,
@@ -53,7 +31,7 @@ export const chatDialect: Dialect = {
       stream,
       ignored,
       renderBody() {
-        const reading = readingOf(id, { calls, customTools, logprobs, thoughts: true });
+        const reading = readingOf(id, content);
         const choices = Array.from({ length: n }, (_, index) => new WholeChoice(index, reading(index)));
         return {
           text: (index, text, likelihoods) => choices[index]?.text(text, likelihoods),

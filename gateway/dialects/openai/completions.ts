@@ -13,21 +13,10 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 export const textDialect: Dialect = {
   formatError,
   parse(call, { created, newSeed }) {
-    const {
-      model,
-      requests,
-      n,
-      quorum,
-      stream,
-      logprobs,
-      echoes,
-      scoring,
-      ignored,
-      includeUsage: withUsage,
-      tier: asked,
-    } = parseCompletionRequest(call.body, newSeed);
+    const parsed = parseCompletionRequest(call.body, newSeed);
+    const { model, requests, n, quorum, stream, logprobs, echoes, scoring, ignored, includeUsage: withUsage } = parsed;
     const id = `cmpl-${call.requestId}`;
-    const tier = tierFor(call, asked);
+    const tier = tierFor(call, parsed.tier);
     const count = requests.length * n;
     const echoOf = (index: number): string => echoes[Math.floor(index / n)] ?? '';
     const formatOf = (index: number): ChoiceFormat => {

@@ -4,11 +4,11 @@ import { GenerationRequest } from '#contract/inference/generation.ts';
 import type { PromptScoring } from '#gateway/inference/dialect.ts';
 import { checkFinal } from '#gateway/inference/request/final-check.ts';
 import { controlTokensOf, ModelName, optional, SamplingFields, samplingOf, Text, Token } from '#gateway/inference/request/schema-parts.ts';
-import type { Tier } from '#gateway/inference/tier.ts';
 
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
+import type { ReplySettings } from './schema.ts';
 import { tierOf } from './service-tier.ts';
 
 /** The request of `/v1/completions`. */
@@ -32,17 +32,7 @@ export const CompletionBody = z.strictObject({
 });
 const parseCompletion = bodyParser(CompletionBody);
 
-export interface CompletionRequest {
-  readonly model: string;
-  /** The fields that have no effect. */
-  readonly ignored: readonly string[];
-  readonly stream: boolean;
-  readonly includeUsage: boolean;
-  readonly n: number;
-  readonly logprobs: boolean;
-  /** The number of devices that must agree on each choice. */
-  readonly quorum: number;
-  readonly tier: Tier;
+export interface CompletionRequest extends ReplySettings {
   /** One for each prompt; its choices come one after the other. */
   readonly requests: readonly GenerationRequest[];
   /** The prefix of each prompt's choices: the prompt itself with `echo`, unless it is scored. */

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import { type ChatMessage, type GenerationRequest, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import type { Completion } from '#gateway/inference/dialect.ts';
 import { type DraftMessage, type Part, type Reading, withAttachments } from '#gateway/inference/request/attachments.ts';
 import { BadChatRequest } from '#gateway/inference/request/bad-request.ts';
 import { type CallFields, withPairedCalls } from '#gateway/inference/request/call-history.ts';
@@ -14,7 +15,6 @@ import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
 import { templateArgumentsOf, ThinkingFields, thinkingOf, ReasoningFields, reasoningOf } from './schema-thinking.ts';
 import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
 import { BadImage } from '#gateway/inference/images.ts';
-import type { Tier } from '#gateway/inference/tier.ts';
 import { CallId, ModelName, optional, SamplingFields, samplingOf, Text, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
 import { tierOf } from './service-tier.ts';
 
@@ -68,24 +68,20 @@ export const Body = z.strictObject({
 type Body = z.infer<typeof Body>;
 const parseBody = bodyParser(Body);
 
-/** A chat request in the grid's own terms. */
-export interface ChatRequest {
-  readonly model: string;
-  readonly stream: boolean;
+/** What chat and text completion requests have in common, in the grid's own terms. */
+export interface ReplySettings extends Pick<Completion, 'model' | 'n' | 'quorum' | 'tier' | 'stream'> {
   readonly includeUsage: boolean;
-  /** The number of choices. */
-  readonly n: number;
   readonly logprobs: boolean;
-  /** The number of devices that must agree on each choice. */
-  readonly quorum: number;
-  readonly tier: Tier;
+  /** The fields that have no effect. */
+  readonly ignored: readonly string[];
+}
+
+export interface ChatRequest extends ReplySettings {
   /** Whether the completion may contain tool calls. */
   readonly calls: boolean;
   /** The names of the custom tools; absent if there are none. */
   readonly customTools?: string[];
   readonly request: GenerationRequest;
-  /** The fields that have no effect. */
-  readonly ignored: readonly string[];
 }
 
 function textOf(content: z.infer<typeof Content> | null | undefined): string {
