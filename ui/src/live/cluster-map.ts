@@ -12,7 +12,8 @@ import type { ProblemJson } from '#contract/api/live.ts';
 
 import type { GridSocket } from './grid-socket.ts';
 import { type LiveView, onDemand } from './on-demand.ts';
-import { asProblem, isTransient, RETRY_MS, UNREACHABLE, unsupportedFormat } from './problem.ts';
+import { asProblem, isTransient, UNREACHABLE, unsupportedFormat } from './problem.ts';
+import { Reloader } from './reloader.ts';
 import { createSource, type Source } from './source.ts';
 import type { Timing } from './timing.ts';
 
@@ -33,30 +34,27 @@ export function watchClusterMap(socket: GridSocket, timing: Timing): LiveView<Ma
   let position: Pick<MapSnapshot, 'epoch' | 'seq'> | null = null;
   /** The deltas that arrive while a snapshot is being loaded; null at other times. */
   let early: MapDelta[] | null = null;
-  let loads = 0;
-  let isConnected = false;
-  let cancelRetry = (): void => {};
+  const reloader = new Reloader(timing, load);
 
   async function load(): Promise<void> {
-    const turn = ++loads;
-    cancelRetry();
+    const isCurrent = reloader.begin();
     position = null;
     const buffered: MapDelta[] = (early = []);
     try {
       const { epoch, seq, totals, devices, cells } = (await socket.request('map')) as MapSnapshot;
-      if (turn !== loads) return;
+      if (!isCurrent()) return;
       // A browser receives an ArrayBuffer.
       const bytes = new Uint8Array(cells);
       [position, early] = [{ epoch, seq }, null];
       view.set({ isLoaded: true, problem: null, totals, devices, cells: devices.map((_, index) => readCell(bytes, index * CELL_BYTES)) });
       for (const delta of buffered) if (delta.epoch === epoch && delta.seq > seq) receive(delta);
     } catch (error) {
-      if (turn !== loads) return;
+      if (!isCurrent()) return;
       early = null;
       const problem = asProblem(error, unsupportedFormat('The coordinator sent the cluster map'));
       // The connection's banner reports an unreachable coordinator.
       if (problem.code !== UNREACHABLE.code) view.set({ ...view.get(), problem });
-      if (isTransient(problem)) cancelRetry = timing.after(RETRY_MS, () => void (isConnected && load()));
+      if (isTransient(problem)) reloader.retrySoon();
     }
   }
 
@@ -75,23 +73,15 @@ export function watchClusterMap(socket: GridSocket, timing: Timing): LiveView<Ma
     view.set({ isLoaded: true, problem: null, totals: delta.totals, devices, cells });
   }
 
-  function onConnection(): void {
-    const wasConnected = isConnected;
-    isConnected = socket.connection.get().phase === 'connected';
-    if (isConnected && !wasConnected) void load();
-  }
   const offDelta = socket.on('map', (delta) => receive(delta as MapDelta));
-  const offConnection = socket.connection.subscribe(onConnection);
-  onConnection();
+  reloader.follow(socket);
 
   return {
     view,
     close() {
-      loads += 1;
-      cancelRetry();
+      reloader.close();
       offDelta();
-      offConnection();
-      if (isConnected) socket.request('map:unwatch').catch(() => {});
+      if (reloader.isConnected) socket.request('map:unwatch').catch(() => {});
     },
   };
 }

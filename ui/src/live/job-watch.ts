@@ -2,7 +2,8 @@ import { JobDelta, JobSnapshot, JobSummary, type ProblemJson } from '#contract/a
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 
 import type { GridSocket } from './grid-socket.ts';
-import { RETRY_MS, asProblem, isTransient, unsupportedFormat, UNREACHABLE } from './problem.ts';
+import { asProblem, isTransient, unsupportedFormat, UNREACHABLE } from './problem.ts';
+import { Reloader } from './reloader.ts';
 import { createSource, type Source } from './source.ts';
 import type { Timing } from './timing.ts';
 
@@ -42,13 +43,10 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
   let incarnation: JobDelta['life'] = null;
   let seq = 0;
   let waiting: JobDelta[] | null = null;
-  let asking = 0;
-  let closed = false;
-  let connected = false;
-  let cancelRetry = (): void => {};
+  const reloader = new Reloader(timing, ask);
 
   function show(change: Partial<JobView>): void {
-    if (!closed) view.set({ ...view.get(), ...change, version: view.get().version + 1 });
+    if (!reloader.isClosed) view.set({ ...view.get(), ...change, version: view.get().version + 1 });
   }
 
   function apply(delta: JobDelta): void {
@@ -71,12 +69,11 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
   }
 
   async function ask(): Promise<void> {
-    const turn = ++asking;
+    const isCurrent = reloader.begin();
     waiting = [];
-    cancelRetry();
     try {
       const snapshot = JobSnapshot.parse(withBytes(await socket.request('watch', { job })));
-      if (turn !== asking || closed) return;
+      if (!isCurrent()) return;
       const early = waiting.sort((a, b) => a.seq - b.seq);
       waiting = null;
       ({ life: incarnation, seq } = snapshot);
@@ -84,14 +81,12 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
       show({ phase: 'live', summary: snapshot.summary, states: snapshot.states.slice(), problem: null });
       if (!early.every(follow)) behind();
     } catch (error) {
-      if (turn !== asking || closed) return;
+      if (!isCurrent()) return;
       const problem = asProblem(error, unsupportedFormat('The grid described this job'));
       if (!isTransient(problem)) return show({ phase: 'failed', problem });
       // The shell reports a lost connection.
       if (problem.code !== UNREACHABLE.code) show({ problem });
-      cancelRetry = timing.after(RETRY_MS, () => {
-        if (connected) void ask();
-      });
+      reloader.retrySoon();
     }
   }
 
@@ -121,26 +116,18 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
     if (Array.isArray(ids) && ids.includes(job)) void ask();
   });
 
-  function onConnection(): void {
-    const { phase } = socket.connection.get();
-    if ((phase === 'connected') === connected) return;
-    connected = phase === 'connected';
-    if (connected) void ask();
-    else if (view.get().phase === 'live') show({ phase: 'behind' });
-  }
-  const offConnection = socket.connection.subscribe(onConnection);
-  onConnection();
+  reloader.follow(socket, () => {
+    if (view.get().phase === 'live') show({ phase: 'behind' });
+  });
 
   return {
     view,
     close() {
-      closed = true;
-      cancelRetry();
+      reloader.close();
       offDelta();
       offWaiting();
       offGone();
-      offConnection();
-      if (connected) void socket.request('unwatch', { job }).catch(() => {});
+      if (reloader.isConnected) void socket.request('unwatch', { job }).catch(() => {});
     },
   };
 }

@@ -3,7 +3,8 @@ import { z } from 'zod';
 import type { ProblemJson } from '#contract/api/live.ts';
 
 import type { GridSocket } from './grid-socket.ts';
-import { RETRY_MS, asProblem, isTransient, unsupportedFormat, UNREACHABLE } from './problem.ts';
+import { asProblem, isTransient, unsupportedFormat, UNREACHABLE } from './problem.ts';
+import { Reloader } from './reloader.ts';
 import { createSource, type Source } from './source.ts';
 import type { Timing } from './timing.ts';
 
@@ -56,16 +57,13 @@ export function createKeyedList<T>(options: KeyedListOptions<T>): KeyedList<T> {
   const rows = new Map<string, T>();
   /** Rows that arrived during a reload; null outside one. */
   let early: T[] | null = null;
-  let latestReload = 0;
   let pages = 1;
   let hasMore = false;
   let frameDue = false;
-  let closed = false;
-  let connected = false;
-  let cancelRetry = (): void => {};
+  const reloader = new Reloader(timing, reload);
 
   function show(phase: ListView<T>['phase'], problem: ProblemJson | null = null): void {
-    if (closed) return;
+    if (reloader.isClosed) return;
     const sorted = [...rows.values()].sort(compare);
     // New rows evict the last ones, so that an open tab does not grow without bound.
     for (const row of sorted.splice(pages * (options.pages?.size ?? Number.POSITIVE_INFINITY))) {
@@ -88,19 +86,18 @@ export function createKeyedList<T>(options: KeyedListOptions<T>): KeyedList<T> {
   }
 
   async function reload(): Promise<void> {
-    const turn = ++latestReload;
+    const isCurrent = reloader.begin();
     early = [];
-    cancelRetry();
     try {
       const { list, isComplete } = await read();
-      if (turn !== latestReload || closed) return;
+      if (!isCurrent()) return;
       hasMore = !isComplete;
       rows.clear();
       for (const row of [...list, ...early]) rows.set(keyOf(row), row);
       early = null;
       show('live');
     } catch (error) {
-      if (turn !== latestReload || closed) return;
+      if (!isCurrent()) return;
       const problem = asProblem(error, unsupportedFormat(`The grid answered \`${options.request}\``));
       if (!isTransient(problem)) {
         early = null;
@@ -108,9 +105,7 @@ export function createKeyedList<T>(options: KeyedListOptions<T>): KeyedList<T> {
       }
       // The shell's banner reports a lost connection.
       if (problem.code !== UNREACHABLE.code) show(view.get().phase, problem);
-      cancelRetry = timing.after(RETRY_MS, () => {
-        if (connected) void reload();
-      });
+      reloader.retrySoon();
     }
   }
 
@@ -151,15 +146,9 @@ export function createKeyedList<T>(options: KeyedListOptions<T>): KeyedList<T> {
           const keys = z.array(z.string()).safeParse(payload);
           if (keys.success) drop(new Set(keys.data));
         });
-  function onConnection(): void {
-    const { phase } = socket.connection.get();
-    if ((phase === 'connected') === connected) return;
-    connected = phase === 'connected';
-    if (connected) void reload();
-    else if (view.get().phase === 'live') show('stale');
-  }
-  const offConnection = socket.connection.subscribe(onConnection);
-  onConnection();
+  reloader.follow(socket, () => {
+    if (view.get().phase === 'live') show('stale');
+  });
 
   return {
     view,
@@ -169,11 +158,9 @@ export function createKeyedList<T>(options: KeyedListOptions<T>): KeyedList<T> {
       return reload();
     },
     close() {
-      closed = true;
-      cancelRetry();
+      reloader.close();
       offEvent();
       offGone();
-      offConnection();
     },
   };
 }

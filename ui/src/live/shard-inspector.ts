@@ -4,7 +4,8 @@ import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import type { Claim, ReceiptFinding } from '../worker/receipt-check.ts';
 import type { GridHttp } from './grid-http.ts';
 import type { GridSocket } from './grid-socket.ts';
-import { RETRY_MS, asProblem, isTransient, unsupportedFormat } from './problem.ts';
+import { asProblem, isTransient, unsupportedFormat } from './problem.ts';
+import { Reloader } from './reloader.ts';
 import { createSource, type Source } from './source.ts';
 import type { Timing } from './timing.ts';
 
@@ -52,24 +53,19 @@ const NOTHING: ShardView = { phase: 'none', index: null, detail: null, proof: { 
 
 export function inspectShard({ socket, http, timing, verify, job }: ShardInspectorOptions): ShardInspector {
   const view = createSource<ShardView>(NOTHING);
-  let turn = 0;
+  const reloader = new Reloader(timing, refresh);
   let seenState: number | undefined;
   let seenVotes = 0;
   let isJobFailed = false;
   let refreshDue = false;
-  let closed = false;
-  let connected = false;
   let cancelRefresh = (): void => {};
-  let cancelRetry = (): void => {};
 
   function show(change: Partial<ShardView>): void {
     view.set({ ...view.get(), ...change });
   }
 
   async function load(index: number): Promise<void> {
-    const own = ++turn;
-    const current = (): boolean => own === turn && !closed;
-    cancelRetry();
+    const current = reloader.begin();
     try {
       const detail = ShardDetail.parse(await socket.request('shard', { job, index }));
       if (!current()) return;
@@ -81,7 +77,7 @@ export function inspectShard({ socket, http, timing, verify, job }: ShardInspect
       const problem = asProblem(error, unsupportedFormat('The grid described this shard'));
       if (!current()) return;
       show({ phase: view.get().detail ? 'ready' : 'failed', problem });
-      if (isTransient(problem)) retrySoon();
+      if (isTransient(problem)) reloader.retrySoon();
     }
   }
 
@@ -99,13 +95,7 @@ export function inspectShard({ socket, http, timing, verify, job }: ShardInspect
     }
     if (!current()) return;
     show({ proof });
-    if (proof.phase === 'unchecked' && isTransient(proof.problem)) retrySoon();
-  }
-
-  function retrySoon(): void {
-    cancelRetry = timing.after(RETRY_MS, () => {
-      if (connected) refresh();
-    });
+    if (proof.phase === 'unchecked' && isTransient(proof.problem)) reloader.retrySoon();
   }
 
   function refresh(): void {
@@ -113,28 +103,20 @@ export function inspectShard({ socket, http, timing, verify, job }: ShardInspect
     if (index !== null) void load(index);
   }
 
-  function onConnection(): void {
-    const { phase } = socket.connection.get();
-    // A new round-trip time also notifies this listener.
-    if ((phase === 'connected') === connected) return;
-    connected = phase === 'connected';
-    // Attempts and votes may have changed although the shard's state has not.
-    if (connected) refresh();
-  }
-  const offConnection = socket.connection.subscribe(onConnection);
-  onConnection();
+  // After a reconnect, attempts and votes may have changed although the shard's state has not.
+  reloader.follow(socket);
 
   return {
     view,
     choose(index) {
-      if (index === view.get().index || closed) return;
-      turn += 1;
+      if (index === view.get().index || reloader.isClosed) return;
+      reloader.begin();
       seenState = undefined;
       view.set(index === null ? NOTHING : { ...NOTHING, phase: 'loading', index });
       refresh();
     },
     touch(state, votes, hasFailed = false) {
-      if (view.get().index === null || closed) return;
+      if (view.get().index === null || reloader.isClosed) return;
       const moved = seenState !== undefined && (state !== seenState || hasFailed !== isJobFailed);
       isJobFailed = hasFailed;
       const voted = votes !== seenVotes && OPEN.has(state === undefined ? undefined : SHARD_STATES[state]);
@@ -151,10 +133,8 @@ export function inspectShard({ socket, http, timing, verify, job }: ShardInspect
       }
     },
     close() {
-      closed = true;
+      reloader.close();
       cancelRefresh();
-      cancelRetry();
-      offConnection();
     },
   };
 }
