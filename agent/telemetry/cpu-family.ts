@@ -1,22 +1,16 @@
-import { readFileSync } from 'node:fs';
 import { cpus } from 'node:os';
+
+import { readKernelFile } from '#runtime/os/processes.ts';
 
 /** The maximum length of the reported name. */
 const MAX_NAME = 120;
 
 /** The processor's family, which identifies machines that compute identically; undefined if the system does not report it. */
 export function readCpuFamily(platform: NodeJS.Platform): string | undefined {
-  const name = platform === 'linux' ? linuxFamily(readCpuInfo()) : platform === 'win32' ? windowsFamily(process.env) : undefined;
+  const name =
+    platform === 'linux' ? linuxFamily(readKernelFile('/proc/cpuinfo')) : platform === 'win32' ? windowsFamily(process.env) : undefined;
   // On a Mac the model is the family. Elsewhere it is more specific than needed, but better than nothing.
   return (name ?? cpus()[0]?.model.trim())?.slice(0, MAX_NAME) || undefined;
-}
-
-function readCpuInfo(): string {
-  try {
-    return readFileSync('/proc/cpuinfo', 'utf8');
-  } catch {
-    return '';
-  }
 }
 
 /** x86: vendor, family and model, regardless of clock speed and brand name. ARM: implementer and part. */

@@ -9,12 +9,11 @@
     title: string;
     /** The label of the confirming button. */
     confirm: string;
-    cancel?: string;
     look?: 'solid' | 'danger';
     onconfirm: () => unknown;
     children: Snippet;
   }
-  const { title, confirm, cancel = 'Cancel', look = 'danger', onconfirm, children: body }: Props = $props();
+  const { title, confirm, look = 'danger', onconfirm, children: body }: Props = $props();
   let dialog: Dialog;
   let openings = $state(0);
 
@@ -29,7 +28,7 @@
 <Dialog bind:this={dialog} {title}>
   {#snippet children(close)}
     {#key openings}
-      <Form submit={confirm} {cancel} {look} oncancel={close} onsubmit={() => Promise.resolve(onconfirm()).then(close)}>{@render body()}</Form>
+      <Form submit={confirm} {look} oncancel={close} onsubmit={() => Promise.resolve(onconfirm()).then(close)}>{@render body()}</Form>
     {/key}
   {/snippet}
 </Dialog>

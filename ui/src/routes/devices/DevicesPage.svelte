@@ -51,7 +51,7 @@
     {#if devices.length > 0}
       <Chips label="View" chips={VIEWS} chosen={view} href={(value) => query.href({ view: value })} />
       {#if sites.length > 1}
-        <select aria-label="Site" value={site} onchange={(event) => query.set({ site: event.currentTarget.value }, 'push')}>
+        <select class="filter-select" aria-label="Site" value={site} onchange={(event) => query.set({ site: event.currentTarget.value }, 'push')}>
           <option value="">All sites</option>
           {#each sites as group (group.site)}<option value={group.site}>{group.label} ({count(group.members.length)})</option>{/each}
         </select>
@@ -77,17 +77,6 @@
 <style>
   .page {
     gap: var(--sp-4);
-  }
-  select {
-    max-width: 200px;
-    height: 28px;
-    padding: 0 6px;
-    color: inherit;
-    font: inherit;
-    font-size: var(--fs-1);
-    background: var(--field);
-    border: 1px solid var(--line-strong);
-    border-radius: var(--r-2);
   }
   @media (max-width: 640px) {
     /* Leaves the first line to the heading and its button. */

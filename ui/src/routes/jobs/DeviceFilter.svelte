@@ -15,22 +15,8 @@
   const options = $derived(devices.filter(([id]) => isUsed || devices.length <= EAGER || id === device).sort((a, b) => byName.compare(a[1], b[1])));
 </script>
 
-<select aria-label="Device" value={device} onchange={(event) => onchange(event.currentTarget.value)} onfocus={() => (isUsed = true)} onpointerenter={() => (isUsed = true)}>
+<select class="filter-select" aria-label="Device" value={device} onchange={(event) => onchange(event.currentTarget.value)} onfocus={() => (isUsed = true)} onpointerenter={() => (isUsed = true)}>
   <option value="">All devices</option>
   {#if device !== '' && !options.some(([id]) => id === device)}<option value={device}>{device}</option>{/if}
   {#each options as [id, name] (id)}<option value={id} selected={id === device}>{name}</option>{/each}
 </select>
-
-<style>
-  select {
-    max-width: 200px;
-    height: 28px;
-    padding: 0 6px;
-    color: inherit;
-    font: inherit;
-    font-size: var(--fs-1);
-    background: var(--field);
-    border: 1px solid var(--line-strong);
-    border-radius: var(--r-2);
-  }
-</style>
