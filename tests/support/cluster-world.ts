@@ -11,11 +11,11 @@ import { runTimers, type TimerRunner } from '#runtime/cluster/timers.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { virtualProcess } from '#runtime/simulation/virtual-process.ts';
 
 import { CounterProtocol, counterActor, ReportProtocol, type Note } from './counter-entity.ts';
 import { seededEntropy } from './link-pair.ts';
 import { createWire, type Wire } from './link-wire.ts';
+import { virtualProcess } from './virtual-process.ts';
 
 export const WORLD_PARTITIONS = 32;
 

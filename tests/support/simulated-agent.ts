@@ -20,10 +20,10 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
 
 import { simulatedAttempt, type AttemptWorld } from './simulated-attempt.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
+import { virtualProcess, type VirtualProcess } from './virtual-process.ts';
 
 const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => silent };
 

@@ -26,7 +26,6 @@ import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
 import type { PresenceRenewal } from '#runtime/presence/presence.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import type { MemoryConnection, MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import type { Pace } from '#tests/support/memory-store/transaction.ts';
@@ -34,6 +33,7 @@ import type { Pace } from '#tests/support/memory-store/transaction.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { simulatedPresence, type SimulatedPresence } from './simulated-presence.ts';
 import { testVault } from './test-vault.ts';
+import { virtualProcess, type VirtualProcess } from './virtual-process.ts';
 
 const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => silent };
 

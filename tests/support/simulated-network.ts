@@ -1,6 +1,6 @@
 import type { SocketLike } from '#runtime/link/socket.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import type { VirtualProcess } from '#runtime/simulation/virtual-process.ts';
+import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 
 /** The timeout of a connection attempt that gets no response. */
 const UNANSWERED_MS = 2_000;

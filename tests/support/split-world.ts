@@ -32,7 +32,6 @@ import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { virtualProcess, type VirtualProcess } from '#runtime/simulation/virtual-process.ts';
 import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 
 import { inventHeader } from './gguf/invented-header.ts';
@@ -41,6 +40,7 @@ import { SimulatedCoordinator } from './simulated-coordinator.ts';
 import { simulatedEngine } from './simulated-engine.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStage, type StageFaults } from './simulated-stage.ts';
+import { virtualProcess, type VirtualProcess } from './virtual-process.ts';
 
 /** Real coordinators, links and agent actors in virtual time, with a stored model of 32 layers and 4.5 GiB whose stages are simulated. */
 

@@ -447,11 +447,3 @@ function decoded(part: string): string {
     return part;
   }
 }
-
-/** A whole grammar for one schema. @throws UnsupportedSchema */
-export function jsonSchemaGrammar(schema: unknown, isStrict = true): string {
-  const gbnf = new Gbnf();
-  gbnf.define('root', '""');
-  gbnf.define('root', new SchemaWriter(gbnf, schema, isStrict).write());
-  return gbnf.toString();
-}

@@ -5,8 +5,8 @@ import { describe, expect, it } from 'vitest';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
-import { jsonSchemaGrammar } from '#contract/inference/grammar/json-schema.ts';
 import { END_TOKEN, FIRST_BYTE_TOKEN, spell } from '#tests/support/gguf/tiny-vocabulary.ts';
+import { jsonSchemaGrammar } from '#tests/support/json-schema-grammar.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';
 

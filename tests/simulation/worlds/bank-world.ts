@@ -6,14 +6,14 @@ import type { Batch } from '#contract/deployments/turns.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { createTrace } from '#runtime/simulation/trace.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import type { VirtualProcess } from '#runtime/simulation/virtual-process.ts';
 import { decodeValue } from '#sdk/deployments/message-values.ts';
 import { TurnRunner } from '#sdk/deployments/turn-runner.ts';
 import { currentVersion } from '#store/deployments.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import { account, type AccountState, auditAccounts, OPENING_BALANCE, type Transfer } from '#tests/support/bank.ts';
+import { createTrace } from '#tests/support/simulation-trace.ts';
+import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 
 import { anyOf, type Grid, type Workload } from './grid-model.ts';
 import { endRun, raise, scheduleAllFaults } from './grid-world.ts';

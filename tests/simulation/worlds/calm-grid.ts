@@ -3,7 +3,6 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import { createTrace } from '#runtime/simulation/trace.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
@@ -11,6 +10,7 @@ import { buildModule } from '#tests/support/module-builder.ts';
 import { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 import { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 import { SimulatedNetwork } from '#tests/support/simulated-network.ts';
+import { createTrace } from '#tests/support/simulation-trace.ts';
 
 import { GridPromises } from './grid-invariants.ts';
 import { VotePromises } from './grid-votes.ts';

@@ -1,8 +1,8 @@
-import { createTrace, type Trace } from '#runtime/simulation/trace.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { clusterWorld as raise, WORLD_PARTITIONS, type World as Cluster } from '#tests/support/cluster-world.ts';
 import type { Counted, CounterState } from '#tests/support/counter-entity.ts';
+import { createTrace, type Trace } from '#tests/support/simulation-trace.ts';
 
 import { Violations, type World } from './world.ts';
 

@@ -1,12 +1,12 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import type { Trace } from '#runtime/simulation/trace.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import type { VirtualProcess } from '#runtime/simulation/virtual-process.ts';
 import type { MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 import type { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 import type { SimulatedNetwork } from '#tests/support/simulated-network.ts';
 import type { SimulatedPresence } from '#tests/support/simulated-presence.ts';
+import type { Trace } from '#tests/support/simulation-trace.ts';
+import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 
 import type { GridPromises } from './grid-invariants.ts';
 import type { SealPromises } from './grid-seals.ts';

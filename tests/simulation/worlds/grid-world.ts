@@ -9,9 +9,7 @@ import type { System } from '#runtime/actor/system.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { createTrace, type Trace } from '#runtime/simulation/trace.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { virtualProcess } from '#runtime/simulation/virtual-process.ts';
 import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { buildModule } from '#tests/support/module-builder.ts';
@@ -20,6 +18,8 @@ import { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 import { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 import { SimulatedNetwork } from '#tests/support/simulated-network.ts';
 import { SimulatedPresence } from '#tests/support/simulated-presence.ts';
+import { createTrace, type Trace } from '#tests/support/simulation-trace.ts';
+import { virtualProcess } from '#tests/support/virtual-process.ts';
 
 import {
   believing,

@@ -1,8 +1,8 @@
 import type { Lane } from '#runtime/link/lane.ts';
 import type { LinkLimits } from '#runtime/link/limits.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
-import { createTrace, type Trace } from '#runtime/simulation/trace.ts';
 import { type LinkPair, type Note, openPair } from '#tests/support/link-pair.ts';
+import { createTrace, type Trace } from '#tests/support/simulation-trace.ts';
 
 import { Violations, type World } from './world.ts';
 

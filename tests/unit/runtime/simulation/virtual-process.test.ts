@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { virtualProcess } from '#runtime/simulation/virtual-process.ts';
+import { virtualProcess } from '#tests/support/virtual-process.ts';
 
 describe('a process whose clock drifts', () => {
   it.each([0.05, -0.05, 0.001, 0])('has its timers by its own clock, never early (%s)', async (drift) => {

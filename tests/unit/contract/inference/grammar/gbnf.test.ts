@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { jsonSchemaGrammar } from '#contract/inference/grammar/json-schema.ts';
+import { jsonSchemaGrammar } from '#tests/support/json-schema-grammar.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

@@ -2,7 +2,8 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
-import { AmbiguousSchema, jsonSchemaGrammar } from '#contract/inference/grammar/json-schema.ts';
+import { AmbiguousSchema } from '#contract/inference/grammar/json-schema.ts';
+import { jsonSchemaGrammar } from '#tests/support/json-schema-grammar.ts';
 
 import { matches } from './gbnf-matcher.ts';
 

@@ -4,9 +4,10 @@ import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
 import { automatonOf } from '#contract/inference/grammar/automaton.ts';
 import { Effort, TooComplex } from '#contract/inference/grammar/effort.ts';
 import { Gbnf } from '#contract/inference/grammar/gbnf.ts';
-import { jsonSchemaGrammar, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+import { UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
 import { KeptAutomata } from '#contract/inference/grammar/kept-automata.ts';
 import { limitedText } from '#contract/inference/grammar/text-schema.ts';
+import { jsonSchemaGrammar } from '#tests/support/json-schema-grammar.ts';
 import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 
 /** Patterns are compiled on the thread that serves all requests. */

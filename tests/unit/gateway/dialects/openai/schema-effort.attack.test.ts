@@ -5,7 +5,8 @@ import { answerGrammar, UnsupportedAnswer } from '#contract/inference/grammar/an
 import { combined, jsonOf } from '#contract/inference/grammar/combined-schema.ts';
 import { Effort, TooComplex } from '#contract/inference/grammar/effort.ts';
 import { Gbnf } from '#contract/inference/grammar/gbnf.ts';
-import { jsonSchemaGrammar, SchemaWriter, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+import { SchemaWriter, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+import { jsonSchemaGrammar } from '#tests/support/json-schema-grammar.ts';
 import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 
 /** Schemas are compiled on the thread that serves all requests. */

@@ -3,7 +3,8 @@ import addFormats from 'ajv-formats';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
-import { jsonSchemaGrammar, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+import { UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
+import { jsonSchemaGrammar } from '#tests/support/json-schema-grammar.ts';
 import { wordOf } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
 
 /** For any schema, an independent JSON Schema validator must accept the strings that its grammar generates. */

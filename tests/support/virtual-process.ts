@@ -1,6 +1,5 @@
 import type { Host } from '#runtime/actor/host.ts';
-
-import type { VirtualHost } from './virtual-host.ts';
+import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
 
 /**
  * One of several processes on a virtual host: running ⇄ frozen, and dead from either.
