@@ -5,7 +5,7 @@ import { LinkViolation } from './violation.ts';
  * Validates encoded bytes before the decoder sees them, so that hostile input reaches neither its extensions (regular expressions, errors,
  * references, typed arrays) nor its allocations.
  *
- * It accepts the part of MessagePack that `encoder.ts` writes: https://github.com/msgpack/msgpack/blob/master/spec.md without extensions,
+ * It accepts the part of MessagePack that `codec.ts` writes: https://github.com/msgpack/msgpack/blob/master/spec.md without extensions,
  * 64-bit integers and 32-bit floats, plus two additions of msgpackr. `d4 72 id keys values` defines record `id` and is its first use. A
  * byte 0x40-0x7f is the record of that id, followed by its values only.
  */

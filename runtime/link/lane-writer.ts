@@ -1,5 +1,4 @@
-import { createCodec } from './codec.ts';
-import { Encoder } from './encoder.ts';
+import { createEncoder } from './codec.ts';
 import { KIND } from './frame.ts';
 import { openLargeMessage, type LargeMessage } from './large-message.ts';
 import type { LinkLimits } from './limits.ts';
@@ -31,14 +30,14 @@ export function createLaneWriter(version: number, outbox: Outbox<unknown>, limit
 
 /** Version 1: a batch is encoded as a whole; when it is large, its bytes are cut into parts. */
 function encodedInParts(outbox: Outbox<unknown>, { frameBytes, frameMessages }: LinkLimits): LaneWriter {
-  const codec = createCodec();
+  const encode = createEncoder();
   let rest: { readonly first: number; readonly body: Uint8Array } | undefined;
   return {
     next() {
       if (rest === undefined) {
         const batch = outbox.take(frameBytes, frameMessages);
         if (batch === undefined) return undefined;
-        rest = { first: batch.first, body: codec.encode(batch.messages) };
+        rest = { first: batch.first, body: encode(batch.messages) };
       }
       const { first, body } = rest;
       rest = body.length > frameBytes ? { first, body: body.subarray(frameBytes) } : undefined;
@@ -56,7 +55,7 @@ interface Opened {
 class OpenedInPieces implements LaneWriter {
   readonly #outbox: Outbox<unknown>;
   readonly #limits: LinkLimits;
-  readonly #encoder = new Encoder();
+  readonly #encode = createEncoder();
   #large: Opened | undefined;
 
   constructor(outbox: Outbox<unknown>, limits: LinkLimits) {
@@ -73,7 +72,7 @@ class OpenedInPieces implements LaneWriter {
     if (batch === undefined) return undefined;
     const { first, messages, bytes, offset } = batch;
     if (bytes > batchBytes || offset > 0) return this.#pieceOf({ first, message: openLargeMessage(messages[0], offset) });
-    return { kind: KIND.data, first, body: this.#encoder.encode(messages) };
+    return { kind: KIND.data, first, body: this.#encode(messages) };
   }
 
   #pieceOf(large: Opened): Piece {

@@ -11,7 +11,7 @@ const MAX_KEYS = 0xffff;
  *
  * Throws `GridError`: `TOO_LARGE` above `limit` bytes, and `INTERNAL` for values that the link does not carry. It carries plain objects,
  * arrays, strings, numbers, booleans, null, undefined and Uint8Array, nested at most 32 deep. -0 arrives as 0, and a lone surrogate as
- * U+FFFD.
+ * one or three U+FFFD.
  */
 export function messageSize(message: unknown, limit: number): number {
   const size = sizeOf(message, limit, 0, '');
