@@ -1,11 +1,12 @@
 import { buffer } from 'node:stream/consumers';
 
 import type { Submitter } from '#actors/job/jobs.protocol.ts';
-import { type FinishedShard, MAX_INLINE_INPUT_BYTES, type NewShard } from '#contract/api/open-jobs.ts';
+import { OpenJobClient } from '#contract/api/open-job-client.ts';
+import type { FinishedShard } from '#contract/api/open-jobs.ts';
 import type { Batch, Report } from '#contract/deployments/turns.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { INLINE_LIMIT, MIB } from '#contract/primitives.ts';
+import { INLINE_LIMIT, MIB, type ObjectRef } from '#contract/primitives.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { VersionRow } from '#store/deployments.ts';
@@ -55,6 +56,7 @@ export class WorkerJob {
   readonly #parts: DeploymentParts;
   readonly #spec: JobSpec;
   readonly #by: Submitter;
+  readonly #client: OpenJobClient;
   #submitted: Promise<unknown> | undefined;
   #isClosed = false;
 
@@ -67,6 +69,12 @@ export class WorkerJob {
     this.#parts = parts;
     this.#spec = { ...rest, name: changes.row.name, limits, maxFailures: 1, open: { idleSeconds }, deployment: args.id };
     this.#by = { tenant: changes.row.tenant, name: createdBy, role: 'submitter', ...(keyId !== undefined && { keyId }) };
+    this.#client = new OpenJobClient({
+      append: (append) => args.jobs.append(this.id, append, this.#by),
+      results: (query) => args.jobs.results(this.id, query, null),
+      store: (bytes) => this.#retrying(() => this.#store(bytes)),
+      repeat: (request) => this.#retrying(request),
+    });
   }
 
   /** Runs the batch as the job's next shard. The first call submits the job. Never rejects. */
@@ -75,12 +83,11 @@ export class WorkerJob {
     const index = this.shards++;
     const input = Buffer.from(JSON.stringify(batch));
     this.bytes += input.length;
-    const cursor = index === 0 ? '' : `0-${index - 1}`;
     try {
       if (index === 0) await this.#retrying(() => (this.#submitted = jobs.submit({ id: this.id, spec: this.#spec }, this.#by)));
-      await this.#retrying(async () => jobs.append(this.id, { first: index, shards: [await this.#shardOf(input)] }, this.#by));
+      await this.#client.append([await this.#client.shardOf(input)]);
       for (;;) {
-        const page = await this.#retrying(() => jobs.results(this.id, { cursor, waitMs: WAIT_MS }, null));
+        const page = await this.#client.next(WAIT_MS);
         const result = page.results.find(({ shard }) => shard === index);
         if (result?.state === 'done') this.bytes += result.output.size;
         if (result !== undefined) return await this.#retrying(() => this.#read(result));
@@ -117,15 +124,14 @@ export class WorkerJob {
     throw new Error(`job ${this.id} is closed`);
   }
 
-  async #shardOf(bytes: Buffer): Promise<NewShard> {
-    if (bytes.length <= MAX_INLINE_INPUT_BYTES) return { inputBase64: bytes.toString('base64') };
+  async #store(bytes: Uint8Array): Promise<ObjectRef> {
     const { context, args } = this.#parts;
     const input = { sha256: sha256Hex(bytes), size: bytes.length };
     // First, so that a sweep does not delete the bytes.
     await args.services.store.grantObjects(this.#by.tenant, [input], context.clock.wall());
     await args.services.objects.put(bytes, input);
     if (this.objects.at(-1) !== input.sha256) this.objects.push(input.sha256);
-    return { input };
+    return input;
   }
 
   async #read(result: FinishedShard): Promise<ShardResult> {

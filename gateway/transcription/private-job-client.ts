@@ -1,5 +1,6 @@
 import type { Submitter } from '#actors/job/jobs.protocol.ts';
 import { objectFile } from '#actors/model-download/inspect-object.ts';
+import { OpenJobClient } from '#contract/api/open-job-client.ts';
 import { type ByteFile, bytesFile } from '#contract/gguf/gguf-writer.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -25,20 +26,25 @@ export class PrivateJobClient {
   readonly #by: Submitter;
   readonly #signal: AbortSignal;
   readonly #outputs = new Map<number, ByteFile>();
+  readonly #client: OpenJobClient;
   #isSubmitted = false;
-  #shards = 0;
-  #cursor = '';
 
   constructor(args: ClientArgs, id: string, by: Submitter, signal: AbortSignal) {
     this.id = id;
     this.#args = args;
     this.#by = by;
     this.#signal = signal;
+    this.#client = new OpenJobClient({
+      append: (append) => args.jobs.append(id, append, by),
+      results: (query) => args.jobs.results(id, query, null),
+      store: (bytes) => this.store(bytes),
+      repeat: (request) => this.#repeated(request),
+    });
   }
 
   /** The number of appended shards. */
   get shards(): number {
-    return this.#shards;
+    return this.#client.shards;
   }
 
   /** Stores an input that no other job has. */
@@ -56,10 +62,8 @@ export class PrivateJobClient {
     await this.#repeated(() => this.#args.jobs.submit({ id: this.id, spec }, this.#by));
   }
 
-  async append(inputs: readonly ObjectRef[]): Promise<void> {
-    const append = { first: this.#shards, shards: inputs.map((input) => ({ input })) };
-    await this.#repeated(() => this.#args.jobs.append(this.id, append, this.#by));
-    this.#shards += inputs.length;
+  append(inputs: readonly ObjectRef[]): Promise<void> {
+    return this.#client.append(inputs.map((input) => ({ input })));
   }
 
   /** The output of a finished shard, once. */
@@ -75,17 +79,15 @@ export class PrivateJobClient {
    * @throws the signal's reason; GridError MODEL_FAILED if a shard or the job has failed, or no device can ever take it
    */
   async receive(waits: boolean): Promise<string | null> {
-    const { jobs, services } = this.#args;
-    const query = { cursor: this.#cursor, waitMs: waits ? POLL_MS : 0 };
+    const { services } = this.#args;
     this.#signal.throwIfAborted();
-    const page = await this.#repeated(() => jobs.results(this.id, query, null));
-    this.#cursor = page.cursor;
+    const page = await this.#client.next(waits ? POLL_MS : 0);
     for (const result of page.results) {
       if (result.state === 'failed') throw failure(result.reason);
       const { shard, output, outputBase64: inline } = result;
       this.#outputs.set(shard, inline === undefined ? objectFile(services.objects, output) : bytesFile(Buffer.from(inline, 'base64')));
     }
-    if (page.ended || page.shards < this.#shards) throw failure(page.reason ?? 'the grid has lost a part of it');
+    if (page.ended || page.isLost) throw failure(page.reason ?? 'the grid has lost a part of it');
     if (!waits || page.results.length > 0) return null;
     const wait = await this.#repeated(() => shardsWait(this.#args, this.id));
     if (wait === undefined) return null;

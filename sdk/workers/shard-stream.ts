@@ -1,16 +1,13 @@
-import { buffer } from 'node:stream/consumers';
-
-import { type FinishedShard, MAX_INLINE_INPUT_BYTES, type NewShard, type ResultsPage } from '#contract/api/open-jobs.ts';
+import { MAX_RESULTS_WAIT_MS, type ResultsPage } from '#contract/api/open-jobs.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { GridError } from '#runtime/errors.ts';
-import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { follow, retrying } from '../client/follow.ts';
-import { bytesOf, type GridClient } from '../client/grid-client.ts';
-import { outputBytes } from '../client/results/shard-output.ts';
+import type { GridClient } from '../client/grid-client.ts';
+import { RemoteOpenJob } from '../client/remote-open-job.ts';
 import { waitingText } from '../client/waiting-text.ts';
 
-/** Well within the limits of one request, with inline inputs of any size. */
+/** Their large inputs are uploaded together. */
 const SHARDS_PER_APPEND = 64;
 const KEEP_ALIVE_MS = 60_000;
 /** As in the Python client. */
@@ -25,7 +22,7 @@ export interface StreamListener {
 }
 
 interface Unfinished {
-  readonly input: Uint8Array;
+  readonly input: Buffer;
   readonly finish: (outcome: ShardOutcome) => void;
 }
 
@@ -36,14 +33,12 @@ interface Unfinished {
 export class ShardStream {
   readonly id: string;
   readonly #client: GridClient;
+  readonly #job: RemoteOpenJob;
   readonly #listener: StreamListener;
   readonly #unfinished = new Map<number, Unfinished>();
   readonly #ended = new AbortController();
   readonly #keepAlive: NodeJS.Timeout;
-  /** The number of shards that were added, and of those that the grid has. */
   #added = 0;
-  #stored = 0;
-  #cursor = '';
   #isAppending = false;
   #isReceiving = false;
 
@@ -51,9 +46,9 @@ export class ShardStream {
     this.id = id;
     this.#client = client;
     this.#listener = listener;
-    // Also while it receives, because the downloads of one page may take long. A failure shows in the next call.
-    const ping = (): void => void client.nextResults(id, { cursor: this.#cursor, waitMs: 0 }).catch(() => undefined);
-    this.#keepAlive = setInterval(ping, KEEP_ALIVE_MS).unref();
+    this.#job = new RemoteOpenJob(client, id, (request) => this.#retrying(request), this.#ended.signal);
+    // Also while it receives, because the downloads of one page may take long.
+    this.#keepAlive = this.#job.keepAlive(KEEP_ALIVE_MS);
   }
 
   get shards(): number {
@@ -61,7 +56,7 @@ export class ShardStream {
   }
 
   add(input: Uint8Array, finish: Unfinished['finish']): void {
-    this.#unfinished.set(this.#added++, { input, finish });
+    this.#unfinished.set(this.#added++, { input: Buffer.from(input.buffer, input.byteOffset, input.length), finish });
     queueMicrotask(() => this.#work());
   }
 
@@ -100,62 +95,45 @@ export class ShardStream {
   }
 
   async #append(): Promise<void> {
+    const job = this.#job;
+    // A finished shard is appended again only if the database has lost it, and then needs no input.
+    const shardAt = (index: number) => job.shardOf(this.#unfinished.get(index)?.input ?? Buffer.alloc(0));
     this.#isAppending = true;
-    while (this.#stored < this.#added) {
-      const first = this.#stored;
-      const count = Math.min(SHARDS_PER_APPEND, this.#added - first);
-      const shards = await Promise.all(Array.from({ length: count }, (_, n) => this.#newShard(first + n)));
+    while (job.shards < this.#added) {
+      const length = Math.min(SHARDS_PER_APPEND, this.#added - job.shards);
+      const shards = await Promise.all(Array.from({ length }, (_, n) => shardAt(job.shards + n)));
       try {
-        await this.#retrying(() => this.#client.appendShards(this.id, { first, shards }));
-        this.#stored = first + count;
+        await job.append(shards);
       } catch (error) {
         if (!(error instanceof GridError) || error.code !== 'CONFLICT') throw error;
-        const page = await this.#retrying(() => this.#client.nextResults(this.id, { cursor: this.#cursor, waitMs: 0 }));
+        const page = await this.#retrying(() => job.peek());
         if (page.state === 'failed' || page.state === 'cancelled') throw endedError(this.id, page);
-        if (page.shards >= first) throw error;
-        this.#stored = page.shards;
+        if (page.shards >= job.shards) throw error;
+        job.shards = page.shards;
       }
     }
     this.#isAppending = false;
   }
 
-  /** A finished shard is appended again only if the database has lost it, and then needs no input. */
-  async #newShard(index: number): Promise<NewShard> {
-    const { input: bytes = new Uint8Array() } = this.#unfinished.get(index) ?? {};
-    if (bytes.length <= MAX_INLINE_INPUT_BYTES) return { inputBase64: Buffer.from(bytes).toString('base64') };
-    const input = { sha256: sha256Hex(bytes), size: bytes.length };
-    await this.#client.upload(input, { bytes }, this.#ended.signal);
-    return { input };
-  }
-
   async #receive(): Promise<void> {
+    const { signal } = this.#ended;
     this.#isReceiving = true;
     while (this.#unfinished.size > 0) {
-      const stored = this.#stored;
-      const page = await this.#retrying(() => this.#client.nextResults(this.id, { cursor: this.#cursor }, this.#ended.signal));
+      const page = await this.#job.next(MAX_RESULTS_WAIT_MS);
       for (const result of page.results) {
-        const outcome = await this.#outcomeOf(result);
-        this.#ended.signal.throwIfAborted();
+        const outcome = result.state === 'failed' ? result : { output: await this.#retrying(() => this.#job.output(result, signal)) };
+        signal.throwIfAborted();
         this.#unfinished.get(result.shard)?.finish(outcome);
         this.#unfinished.delete(result.shard);
       }
-      this.#cursor = page.cursor;
       if (page.ended) throw endedError(this.id, page);
       if (page.waiting !== undefined) this.#listener.waiting(waitingText(page.waiting));
-      // A failover of the database has lost shards.
-      if (page.shards < stored && !this.#isAppending) {
-        this.#stored = page.shards;
+      if (page.isLost && !this.#isAppending) {
+        this.#job.shards = page.shards;
         this.#work();
       }
     }
     this.#isReceiving = false;
-  }
-
-  async #outcomeOf(result: FinishedShard): Promise<ShardOutcome> {
-    if (result.state === 'failed') return result;
-    const { signal } = this.#ended;
-    const open = async (shard: number) => bytesOf(await this.#client.output(this.id, shard, signal), signal);
-    return { output: await this.#retrying(() => buffer(outputBytes(result, open))) };
   }
 }
 

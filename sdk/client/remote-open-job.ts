@@ -1,0 +1,37 @@
+import { buffer } from 'node:stream/consumers';
+
+import { OpenJobClient, type OpenJobRoutes } from '#contract/api/open-job-client.ts';
+import type { FinishedShard } from '#contract/api/open-jobs.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+
+import { bytesOf, type GridClient } from './grid-client.ts';
+import { outputBytes } from './results/shard-output.ts';
+
+/** An open job over the REST API. */
+export class RemoteOpenJob extends OpenJobClient {
+  readonly upload: (bytes: Uint8Array) => Promise<ObjectRef>;
+  /** The output of a shard, checked against its hash. It is one request, and is not repeated. */
+  readonly output: (result: Extract<FinishedShard, { state: 'done' }>, signal?: AbortSignal) => Promise<Buffer>;
+
+  constructor(client: GridClient, id: string, repeat: OpenJobRoutes['repeat'], signal?: AbortSignal) {
+    async function store(bytes: Uint8Array): Promise<ObjectRef> {
+      const ref = { sha256: sha256Hex(bytes), size: bytes.length };
+      await client.upload(ref, { bytes }, signal);
+      return ref;
+    }
+    super({
+      append: (append) => client.appendShards(id, append),
+      results: (query) => client.nextResults(id, query, signal),
+      store,
+      repeat,
+    });
+    this.upload = store;
+    this.output = (result, ends) => buffer(outputBytes(result, async (shard) => bytesOf(await client.output(id, shard, ends), ends)));
+  }
+
+  /** Until the timer is cleared. A failure shows in the next call of `next`. */
+  keepAlive(everyMs: number): NodeJS.Timeout {
+    return setInterval(() => void this.peek().catch(() => undefined), everyMs).unref();
+  }
+}
