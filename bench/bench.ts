@@ -15,9 +15,7 @@ import { downloads } from './downloads.ts';
 import { environments } from './environments.ts';
 import { failover } from './failover.ts';
 import { fairModels } from './fair-models.ts';
-import { fairness } from './fairness.ts';
 import { failoverStream } from './failover-stream.ts';
-import { fencing } from './fencing.ts';
 import { functions } from './functions.ts';
 import { grammar } from './grammar.ts';
 import { inference } from './inference.ts';
@@ -28,7 +26,6 @@ import { longChat } from './long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
 import { pipeline } from './pipeline.ts';
-import { placement } from './placement.ts';
 import { prefix } from './prefix.ts';
 import { soak } from './soak.ts';
 import { split } from './split.ts';
@@ -55,9 +52,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   environments,
   failover,
   'fair-models': fairModels,
-  fairness,
   'failover-stream': failoverStream,
-  fencing,
   functions,
   transcription,
   grammar,
@@ -69,7 +64,6 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   machine,
   'memory-ledger': memoryLedger,
   pipeline,
-  placement,
   prefix,
   soak,
   split,
