@@ -12,7 +12,7 @@ const warehouseActor = defineActor({
   start: (_context, stock) => ({
     reserve(item) {
       // A Refusal goes to the caller, and the actor keeps running.
-      if (!(stock.get(item) > 0)) throw new Refusal('SOLD_OUT', `${item} is sold out`);
+      if (!(stock.get(item) > 0)) throw new Refusal('SOLD_OUT', `${String(item)} is sold out`);
       stock.set(item, stock.get(item) - 1);
     },
     release(item) {

@@ -8,6 +8,7 @@ const ranges = Array.from({ length: 1_000 }, (_, n) => ({ from: n * 1_000, to: (
 let total = 0;
 for await (const count of workers.map(ranges)) total += count;
 console.log(`${total} primes below a million`);
-console.log(`1000003 is prime: ${await workers.run(1_000_003, { name: 'isPrime' })}`);
+const isPrime = Boolean(await workers.run(1_000_003, { name: 'isPrime' }));
+console.log(`1000003 is prime: ${isPrime}`);
 
 await workers.close();
