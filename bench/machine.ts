@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { childrenOf } from '#tests/support/process-list.ts';
+import { childrenOf, pidOf } from '#tests/support/process-list.ts';
 import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
 
 import { type Benchmark, rounded } from './benchmark.ts';
@@ -32,7 +32,7 @@ export const machine: Benchmark = {
       const child = spawn(process.execPath, args, { stdio: 'ignore', env: { ...process.env, ...env } });
       const exited = once(child, 'exit');
       ends.unshift(() => (child.kill() ? exited : Promise.resolve()));
-      return child.pid ?? 0;
+      return pidOf(child);
     }
     try {
       const { join, token } = await createToken(grid, '--uses', '2');

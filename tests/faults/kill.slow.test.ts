@@ -6,6 +6,7 @@ import { readPostmasterPid } from '#runtime/database/embedded/postmaster-pid.ts'
 import { isAlive } from '#runtime/os/processes.ts';
 import { paintAlone, submitPicture, untilMidJob, type Painted, type Picture } from '#tests/support/fault-job.ts';
 import type { Grid } from '#tests/support/grid.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { expectAllWork } from './all-work.ts';
@@ -72,7 +73,7 @@ describe('kill -9 in the middle of a job', () => {
     const job = await submitPicture(grid.client, PICTURE);
     await untilMidJob(grid.client, job);
     const data = path.join(grid.folder, 'data', 'pg18');
-    const server = (await readPostmasterPid(data))?.pid ?? 0;
+    const server = pidOf(await readPostmasterPid(data));
     expect(isAlive(server)).toBe(true);
     process.kill(server, 'SIGKILL');
     const killedAt = Date.now();

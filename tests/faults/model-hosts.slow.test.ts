@@ -58,7 +58,7 @@ describe('a stream whose model host is hit', () => {
     const { data, response } = await openai.chat.completions.create({ ...REQUEST, messages: MESSAGES }).withResponse();
     const agent = grid.agents.find(({ device }) => device === response.headers.get('x-corpgrid-device'));
     if (agent === undefined) throw new Error('no device serves the model');
-    const [host = 0] = childrenOf(agent.pid);
+    const host = childrenOf(agent.pid)[0] ?? expect.unreachable('the agent has no inference host');
     const struck = { agent, host };
     let text = '';
     let chunks = 0;

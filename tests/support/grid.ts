@@ -6,6 +6,7 @@ import path from 'node:path';
 import { nodeFlags } from '#bin/launcher/node-flags.js';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
+import { pidOf } from './process-list.ts';
 import { CORPGRID, type Ended, runCorpgrid } from './run-corpgrid.ts';
 
 /** The timeout for a process to report that it is ready. It is generous, because CI machines are slow and busy. */
@@ -103,7 +104,7 @@ function start(
   let all = '';
   const ended = new Promise<number | null>((resolve) => child.once('exit', (code) => resolve(code)));
   const handle = {
-    pid: child.pid ?? 0,
+    pid: pidOf(child),
     stdout: () => stdout,
     output: () => all,
     async kill() {

@@ -6,6 +6,12 @@ import { readKernelFile } from '#runtime/os/processes.ts';
 /** A minimal Linux has no `ps`, and macOS no /proc. */
 const hasProc = process.platform === 'linux';
 
+/** Throws if there is no process. A default of 0 would send a signal to the whole process group, including the test runner. */
+export function pidOf(process: { readonly pid?: number | null | undefined } | null | undefined): number {
+  if (!process?.pid) throw new Error('expected a process id');
+  return process.pid;
+}
+
 /** The running children of `parent`. Zombies are excluded. */
 export function childrenOf(parent: number): number[] {
   return list()

@@ -8,6 +8,8 @@ import type { DeviceSummary } from '#contract/api/live.ts';
 import type { Grid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
+import { pidOf } from './process-list.ts';
+
 /** An id without an account. Tests that do not run as root use their own user. */
 const OTHER_USER = process.getuid?.() === 0 ? { uid: 23_456, gid: 23_456 } : undefined;
 
@@ -61,7 +63,7 @@ export function createMachine(): TestMachine {
       return (await ended).code;
     }
     const running = {
-      pid: child.pid ?? 0,
+      pid: pidOf(child),
       output: () => output,
       ended,
       stop,

@@ -11,6 +11,7 @@ import { connectSql } from '#runtime/database/sql-client.ts';
 import { realHost } from '#runtime/host.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 import { logRecord } from '#tests/support/log-record.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const host = realHost();
@@ -30,7 +31,7 @@ async function open() {
     expect(await postgresIn(data)).toEqual([]);
   });
   const execute = <Row>(statement: string): Promise<Row[]> => orm.em.fork().getConnection().execute<Row[]>(statement);
-  const server = async (): Promise<number> => (await readPostmasterPid(data))?.pid ?? 0;
+  const server = async (): Promise<number> => pidOf(await readPostmasterPid(data));
   const back = (): Promise<void> => new Promise((resolve) => void database.onBack(resolve));
   return { database, data, log, seen, execute, server, back };
 }
@@ -57,7 +58,7 @@ it('a killed backend drops all connections, the server recovers by itself, and c
   const main = await server();
   const [backend] = await execute<{ pid: number }>('select pg_backend_pid() as pid');
   const returned = back();
-  process.kill(backend?.pid ?? 0, 'SIGKILL');
+  process.kill(pidOf(backend), 'SIGKILL');
   expect(await withDatabaseRetry(() => execute('select value from kept'), { host })).toEqual([{ value: 1 }]);
   await returned;
   expect(seen).toEqual(['lost', 'back']);
@@ -76,7 +77,7 @@ it.runIf(process.platform === 'linux')(
     );
     await withDatabaseRetry(
       async () => {
-        const active = await execute(`select 1 from pg_stat_activity where pid = ${busy?.pid ?? 0} and state = 'active'`);
+        const active = await execute(`select 1 from pg_stat_activity where pid = ${pidOf(busy)} and state = 'active'`);
         if (active.length === 0) throw Object.assign(new Error('not yet'), { code: '40001' });
       },
       { host },
@@ -86,7 +87,7 @@ it.runIf(process.platform === 'linux')(
     await returned;
     expect(await work).toBe('failed');
     await client.close();
-    expect(isAlive(busy?.pid ?? 0)).toBe(false);
+    expect(isAlive(pidOf(busy))).toBe(false);
     expect(log.lines.filter((line) => line.includes('Stopping a leftover PostgreSQL process.')).join('\n')).toContain(String(busy?.pid));
     expect((await postgresIn(data)).length).toBeGreaterThan(0);
   },

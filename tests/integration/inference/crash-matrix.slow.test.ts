@@ -10,6 +10,7 @@ import { hostEnvironment } from '#agent/inference/host-environment.ts';
 import type { ToHost } from '#agent/inference/host-protocol.ts';
 import { forkHost } from '#agent/inference/llama-cpp/forked-host.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { modelOnTrial, type ModelOnTrial } from './model-on-trial.ts';
@@ -21,9 +22,9 @@ const FAULTS: Readonly<Record<string, { readonly code: string; readonly strike: 
     // No agent sends this, and it crashes the worker.
     strike: (engine) => engine.send({ type: 'generate', id: 'x', request: null, credit: 1 } as unknown as ToHost),
   },
-  'an engine that aborts': { code: 'HOST_LOST', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGABRT') },
-  'the out-of-memory killer': { code: 'HOST_LOST', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGKILL') },
-  'a frozen process': { code: 'HOST_SILENT', strike: ({ pid }) => process.kill(pid ?? 0, 'SIGSTOP') },
+  'an engine that aborts': { code: 'HOST_LOST', strike: (model) => process.kill(pidOf(model), 'SIGABRT') },
+  'the out-of-memory killer': { code: 'HOST_LOST', strike: (model) => process.kill(pidOf(model), 'SIGKILL') },
+  'a frozen process': { code: 'HOST_SILENT', strike: (model) => process.kill(pidOf(model), 'SIGSTOP') },
 };
 
 /** The device's ledger after all the agent's reports about the model. */
@@ -82,7 +83,7 @@ it('the kernel ends the process of a model before the agent when the machine has
   const { model } = await modelOnTrial();
   await model.load();
   const score = (pid: number | 'self'): number => Number(readFileSync(`/proc/${pid}/oom_score_adj`, 'utf8'));
-  expect(score(model.pid ?? 0)).toBeGreaterThan(score('self'));
+  expect(score(pidOf(model))).toBeGreaterThan(score('self'));
 });
 
 it('a corrupt model file harms only its own process', async () => {

@@ -14,6 +14,7 @@ import { newKey } from '#tests/integration/gateway/visitors.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 import { engineContract, type EngineOnTrial } from './engine-contract.ts';
@@ -61,7 +62,7 @@ if (program !== undefined) {
       // Longer than the allowed time between two keep-alives.
       const { model, generate } = await modelOnTrial(modelPath, { engine, limits: { frozenMs: 7_000, silenceMs: 600_000 } });
       await model.load();
-      process.kill(model.pid ?? 0, 'SIGSTOP');
+      process.kill(pidOf(model), 'SIGSTOP');
       expect(await generate('a').ended).toMatchObject({ outcome: 'failed', code: 'HOST_SILENT', retryable: true });
     });
   });

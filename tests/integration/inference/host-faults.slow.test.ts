@@ -9,7 +9,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
-import { groupOf } from '#tests/support/process-list.ts';
+import { groupOf, pidOf } from '#tests/support/process-list.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -22,7 +22,7 @@ describe('a host that is killed', () => {
     await model.load();
     const running = [generate('a', { maxTokens: 100_000 }), generate('b', { maxTokens: 100_000 }), generate('waits', { maxTokens: 5 })];
     await Promise.all([running[0]?.arrived(10), running[1]?.arrived(10)]);
-    process.kill(model.pid ?? 0, 'SIGKILL');
+    process.kill(pidOf(model), 'SIGKILL');
     for (const { ended, ids } of running) {
       expect(await ended).toEqual({
         outcome: 'failed', code: 'HOST_LOST', reason: 'the inference host ended by SIGKILL', promptTokens: 0, completionTokens: ids.length, retryable: true,
@@ -48,7 +48,7 @@ describe('a host that is killed', () => {
         return helpers.length > 0 || isOver;
       });
     }
-    process.kill(model.pid ?? 0, 'SIGKILL');
+    process.kill(pidOf(model), 'SIGKILL');
     await expect(loading).rejects.toMatchObject({ code: 'MODEL_FAILED', message: expect.stringContaining('SIGKILL') });
     expect(states.at(-1)?.[0]).toBe('failed');
     await waitUntil('its helpers are gone', () => !helpers.some(isAlive));
@@ -88,7 +88,7 @@ describe('a host that stops responding', () => {
     await model.load();
     const answer = generate('a', { maxTokens: 100_000 });
     await answer.arrived(5);
-    process.kill(model.pid ?? 0, 'SIGSTOP');
+    process.kill(pidOf(model), 'SIGSTOP');
     expect(await answer.ended).toMatchObject({ outcome: 'failed', code: 'HOST_SILENT', retryable: true });
     expect(model.pid).toBeUndefined();
   });
@@ -96,7 +96,7 @@ describe('a host that stops responding', () => {
   it('is killed when it does not even accept the work', async () => {
     const { model, generate } = await modelOnTrial({}, { limits: { frozenMs: SILENCE_MS } });
     await model.load();
-    process.kill(model.pid ?? 0, 'SIGSTOP');
+    process.kill(pidOf(model), 'SIGSTOP');
     expect(await generate('a').ended).toMatchObject({ outcome: 'failed', code: 'HOST_SILENT', retryable: true });
   });
 
@@ -138,7 +138,7 @@ describe('unloading', () => {
     await model.load();
     const answer = generate('a', { maxTokens: 100_000 });
     await answer.arrived(4);
-    process.kill(model.pid ?? 0, 'SIGSTOP');
+    process.kill(pidOf(model), 'SIGSTOP');
     await model.unload();
     expect(await answer.ended).toMatchObject({ outcome: 'failed', code: 'UNLOADED', retryable: true });
     expect(states.at(-1)).toEqual(['unloaded', 0, undefined]);

@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
+import { pidOf } from '#tests/support/process-list.ts';
+
 import { ENDLESS, modelOnTrial } from './model-on-trial.ts';
 import { environmentOf } from './processes.ts';
 
@@ -190,7 +192,7 @@ describe('a host process', () => {
   it('gets only the environment variables that it needs', async () => {
     const { model } = await modelOnTrial({}, { environment: { ...process.env, CORPGRID_KEY: 'secret', NODE_OPTIONS: '--no-warnings' } });
     await model.load({ engine: false, gpus: [], visible: { CUDA_VISIBLE_DEVICES: '' } });
-    const names = environmentOf(model.pid ?? 0).map((entry) => entry.split('=')[0]);
+    const names = environmentOf(pidOf(model)).map((entry) => entry.split('=')[0]);
     expect(names).toContain('PATH');
     expect(names).toContain('CUDA_VISIBLE_DEVICES');
     for (const name of names)

@@ -5,6 +5,7 @@ import { expect, it } from 'vitest';
 import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
 import { TOKEN_OVERHEAD_BYTES } from '#contract/inference/stage-frame.ts';
 import { WIDTH, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -105,7 +106,7 @@ it('a completion survives a bad frame, a lost frame and a frozen stage', async (
   await survives(() => undefined, failed(2, 'ROUTE_SILENT'));
   const second = stages[1]?.model as (typeof head)['model'];
   await survives(
-    (frame) => (process.kill(-Number(second.pid), 'SIGSTOP'), frame),
+    (frame) => (process.kill(-pidOf(second), 'SIGSTOP'), frame),
     async () => {
       await waitUntil('the stage is killed', () => second.absent, 30_000);
       expect(ring.states.at(-1)).toEqual([1, 'failed', expect.stringContaining('frozen')]);

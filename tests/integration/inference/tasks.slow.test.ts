@@ -6,6 +6,7 @@ import type { TaskValues } from '#agent/inference/host-protocol.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 
 import { type ModelOnTrial, modelOnTrial, sampling } from './model-on-trial.ts';
 
@@ -144,7 +145,7 @@ describe('tasks on a model', () => {
     handle.cancel();
     expect(await over.promise).toMatchObject({ outcome: 'cancelled' });
     const lost = compute(model, { kind: 'embedding', inputs });
-    process.kill(model.pid ?? 0, 'SIGKILL');
+    process.kill(pidOf(model), 'SIGKILL');
     expect((await lost).end).toMatchObject({ outcome: 'failed', code: 'HOST_LOST', retryable: true });
   });
 });

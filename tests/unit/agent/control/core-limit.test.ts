@@ -7,6 +7,7 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { CoreLimit, lastCpus } from '#agent/control/core-limit.ts';
 import { createLog } from '#runtime/observe/log.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 
 /** The distinct CPU lists of a process's threads, such as `0-3`. */
 function cpusOf(pid: number): string[] {
@@ -33,7 +34,7 @@ it.skipIf(process.platform !== 'linux' || availableParallelism() < 2)(
       agent.stdin.end();
       await once(agent, 'close');
     });
-    const [root, program] = [agent.pid ?? 0, Number(String(await once(agent.stdout, 'data')))];
+    const [root, program] = [pidOf(agent), Number(String(await once(agent.stdout, 'data')))];
     const all = cpusOf(root);
     const last = all.join().split(/[-,]/).slice(-1);
     const limit = new CoreLimit(root, createLog('test', 'error'));

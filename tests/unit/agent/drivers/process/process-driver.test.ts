@@ -146,7 +146,7 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
     const seconds = uniqueSeconds();
     const finished = run({ run: ['sleep', seconds] });
     await waitUntil('it runs', () => processesWith(seconds).length === 1);
-    const [pid = 0] = processesWith(seconds);
+    const pid = processesWith(seconds)[0] ?? expect.unreachable();
     const { uid } = statSync(`/proc/${pid}`);
     process.kill(parentOf(pid), 'SIGKILL');
     expect((await finished).result).toMatchObject({ machineFailed: true, reason: expect.stringContaining('killed from outside') });

@@ -11,7 +11,7 @@ import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { MIB } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';
 import { buildModule, type Bytes, call, FOREVER, i32, i64, store, WASI, writeOut } from '#tests/support/module-builder.ts';
-import { isAlive, stateOf } from '#tests/support/process-list.ts';
+import { isAlive, pidOf, stateOf } from '#tests/support/process-list.ts';
 import { exampleModule, runModule } from '#tests/support/run-module.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -65,7 +65,7 @@ async function scene(module: Uint8Array, sandbox: Sandbox = best): Promise<Scene
   };
   const spawn: Sandbox['spawn'] = (program) => {
     const child = sandbox.spawn(program);
-    pids.push(child.pid ?? 0);
+    pids.push(pidOf(child));
     return child;
   };
   const host = { clock: realHost().clock, scheduler: { ...realHost().scheduler, after } };

@@ -12,7 +12,7 @@ import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { realHost } from '#runtime/host.ts';
 import { buildModule, call, FOREVER, i32, store, WASI, writeOut } from '#tests/support/module-builder.ts';
-import { childrenOf, isAlive, stateOf } from '#tests/support/process-list.ts';
+import { childrenOf, isAlive, pidOf, stateOf } from '#tests/support/process-list.ts';
 import { exampleModule } from '#tests/support/run-module.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -243,7 +243,7 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
         const agent = spawn(process.execPath, [script, modulePath, inputPath, outputPath, sandbox.grade], { stdio: 'ignore' });
         const gone = once(agent, 'exit');
         await waitUntil('the module runs', running(outputPath));
-        const children = childrenOf(agent.pid ?? 0);
+        const children = childrenOf(pidOf(agent));
         expect(children.length).toBe(1);
         if (how === 'holds') agent.kill('SIGUSR2');
         await waitUntil('the process is suspended', () => children.some((id) => stateOf(id).startsWith('T')) === (how === 'holds'));

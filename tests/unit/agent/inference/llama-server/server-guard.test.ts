@@ -13,7 +13,7 @@ import { guardServer } from '#agent/inference/llama-server/server-guard.ts';
 import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { realHost } from '#runtime/host.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
-import { groupOf, isAlive } from '#tests/support/process-list.ts';
+import { groupOf, isAlive, pidOf } from '#tests/support/process-list.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -118,7 +118,7 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
     await waitUntil('it runs', () => engine.pid !== undefined);
     expect(getPriority(engine.pid)).toBe(constants.priority.PRIORITY_BELOW_NORMAL);
     // Otherwise Ctrl-C would end it in the middle of its completions.
-    expect(groupOf(engine.pid ?? 0)).toBe(engine.pid);
+    expect(groupOf(pidOf(engine))).toBe(engine.pid);
     if (process.platform === 'linux') {
       await waitUntil('it exceeds its memory limit', () => reported.length > 0);
       expect(reported[0]).toMatchObject({ type: 'outgrown' });
