@@ -132,6 +132,7 @@ const TOOLS: readonly Tool[] = [
       ...BUILDS,
       ...TRANSCRIPTION,
       PYTHON_EXECUTOR,
+      'tests/integration/upgrade-format-3.slow.test.ts',
       MANUAL,
     ],
   },

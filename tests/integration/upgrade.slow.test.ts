@@ -1,10 +1,13 @@
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import assert from 'node:assert';
+import { copyFile, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { VoteLog } from '#agent/session/vote-log.ts';
 import { fenceText } from '#contract/primitives.ts';
+import { createCodec } from '#runtime/link/codec.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { SMALL, writeArchitecture } from '#tests/support/gguf/architectures.ts';
@@ -22,6 +25,7 @@ import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 const RELEASES = [
   { commit: '89efb181', format: 1 },
   { commit: 'a82aa617', format: 2 },
+  { commit: '889ad600', format: 3 },
 ];
 const WORDS = 'end\t1\ngrid\t2\nthe\t3\n';
 
@@ -59,6 +63,14 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     const body = (await response.json()) as { choices: { message: { content: string } }[] };
     expect(response.status, JSON.stringify(body)).toBe(200);
     return { text: body.choices[0]?.message.content ?? '', receipt: response.headers.get('x-corpgrid-receipt') ?? '' };
+  }
+
+  /** The fences of the votes that the released agent keeps: in files, and from format 3 in a journal, which the release's own code reads. */
+  async function keptFences(): Promise<string[]> {
+    if (format < 3) return (await readdir(file('old/acknowledged'))).map((name) => name.replace(/^\d+-/, ''));
+    const release = (await import(path.resolve(released, '../../agent/session/vote-log.ts'))) as { VoteLog: typeof VoteLog };
+    await copyFile(file('old/votes.journal'), file('released.journal'));
+    return (await release.VoteLog.open(file('released.journal'), logRecord())).found.map(({ vote }) => fenceText(vote.fence));
   }
 
   beforeAll(async () => {
@@ -184,7 +196,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
 
   it('keeps the identity and the votes of an agent that is upgraded on its old state folder', async () => {
     expect(await oldAgent.stop()).toBe(0);
-    const fences = (await readdir(file('old/acknowledged'))).map((name) => name.replace(/^\d+-/, ''));
+    const fences = await keptFences();
     const upgraded = await grid.startAgent('old', { models: [model] });
     expect(upgraded.device).toBe(oldAgent.device);
     await untilPresent(grid, [upgraded.device]);
@@ -192,6 +204,26 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     const { found } = await VoteLog.open(file('old/votes.journal'), logRecord());
     expect(fences.length).toBeGreaterThan(0);
     expect(found.map(({ vote }) => fenceText(vote.fence))).toEqual(expect.arrayContaining(fences));
+  });
+
+  it('writes link frames that the release decodes to the same values', async () => {
+    const release = (await import(path.resolve(released, '../../runtime/link/codec.ts'))) as { createCodec: typeof createCodec };
+    const keys = fc.oneof(fc.constantFrom('type', 'job', 'constructor', 'toJSON', '7'), fc.string({ unit: 'grapheme', maxLength: 70 }));
+    const scalar = fc.oneof(
+      fc.string({ unit: 'grapheme' }),
+      fc.integer(),
+      fc.maxSafeInteger(),
+      fc.constantFrom(0.5, null, undefined, true),
+    );
+    const objectOf = (value: fc.Arbitrary<unknown>, maxLength: number) =>
+      fc
+        .array(fc.tuple(keys, value), { maxLength, size: 'max' })
+        .map((entries) => Object.fromEntries(entries.filter(([name]) => !name.startsWith('__'))));
+    const message = objectOf(fc.oneof(scalar, fc.uint8Array(), fc.array(objectOf(scalar, 3)), objectOf(scalar, 100)), 5);
+    // One connection, so that record ids are reused. Its peer either has the release's own encoder, or the current one.
+    const [current, own, ofCurrent, ofOwn] = [createCodec(), release.createCodec(), release.createCodec(), release.createCodec()];
+    for (const batch of fc.sample(fc.array(message), { seed: 1, numRuns: 200 }))
+      assert.deepStrictEqual(ofCurrent.decode(current.encode(batch)), ofOwn.decode(own.encode(batch)));
   });
 
   it('can be rolled back to the release with its export', async () => {
