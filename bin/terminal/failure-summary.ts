@@ -31,7 +31,8 @@ function raisedLimits(failures: readonly ShardFailure[]): string {
   const raised = new Map<string, string>();
   for (const { name, value } of failures.flatMap(({ limit }) => limit ?? [])) {
     // A later coordinator may know other limits.
-    const [flag = '', unit, max = 0] = RAISABLE[name] ?? [];
+    if (!Object.hasOwn(RAISABLE, name)) continue;
+    const [flag, unit, max] = RAISABLE[name];
     if (value < max) raised.set(flag, ` ${flag} ${Math.min(2 * value, max)}${unit}`);
   }
   return [...raised.values()].join('');
