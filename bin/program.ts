@@ -2,6 +2,8 @@ import { Command } from 'commander';
 
 import { version } from '#runtime/programs/locations.js';
 
+import { refuseUrls } from './terminal/refuse-urls.ts';
+
 /** The top-level commands that one module adds, and the import of the function that adds them. */
 export type CommandModule = readonly [names: string, load: (table: CommandTable) => Promise<(program: Command) => void>];
 /** By their headings in the help. */
@@ -93,6 +95,7 @@ export async function createProgram(first?: string, table = COMMANDS): Promise<C
     // Options after a command belong to that command: `agent` and `agent pause` both have a `--state`.
     .enablePositionalOptions()
     .hook('preAction', goToCaller)
+    .hook('preAction', (_program, command) => refuseUrls(command))
     .exitOverride();
   if (first === '--version') return program;
   const all = Object.entries(table).flatMap(([heading, modules]) => modules.map(([names, load]) => ({ heading, names, load })));

@@ -83,6 +83,16 @@ const TOOLS: readonly Tool[] = [
     ],
   },
   {
+    name: 'everyday-programs',
+    command: '/bin/sh',
+    args: [
+      '-c',
+      'for name in make ninja cmake g++ m4 git patch zip unzip xz cpio rsync sqlite3 pytest-3 Rscript ruby lua5.4 gawk jq bc file convert dot; do test -x /usr/bin/$name || exit; done; test -e /usr/share/i18n/locales/en_US',
+    ],
+    without: 'the comparison of everyday programs, locally and on a grid',
+    files: ['everyday-programs', 'command-files'].map((name) => `tests/integration/${name}.slow.test.ts`),
+  },
+  {
     name: 'libpq',
     command: '/bin/sh',
     args: ['-c', 'test -x /usr/bin/gcc && test -e /usr/include/postgresql/libpq-fe.h'],

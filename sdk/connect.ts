@@ -156,7 +156,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     usage: usageOf(client),
     async run(job, { cwd = '.', id = randomUUID() } = {}) {
       const { packDefinition } = await import('./client/pack-job.ts');
-      return start(await packDefinition(job, cwd, id));
+      return start(await packDefinition(job, cwd, id, { variables: process.env }));
     },
     async open(job, { cwd = '.' } = {}) {
       const { openJobHandle, packOpenJob } = await import('./open-job-handle.ts');
@@ -164,7 +164,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     },
     async runFile(file) {
       const { packJobs } = await import('./client/pack-job.ts');
-      const packed = await packJobs(file, randomUUID);
+      const packed = await packJobs(file, randomUUID, {}, { variables: process.env });
       const handles: Job[] = [];
       try {
         for (const job of packed) handles.push(await start(job));

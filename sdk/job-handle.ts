@@ -9,6 +9,7 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
+import { refuseUrl } from '#runtime/files/local-path.ts';
 
 import { followJob } from './client/follow-job.ts';
 import { bytesOf, type GridClient } from './client/grid-client.ts';
@@ -60,6 +61,7 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
         yield* reports.map((report) => resultOf(client, id, report));
     },
     async download(given, { signal } = {}) {
+      refuseUrl(given, 'folder');
       const folder = path.resolve(given);
       const staging = new Staging(folder);
       try {
@@ -90,6 +92,8 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     },
     cancel: () => client.control(id, 'cancel'),
     async retry({ failed = false, update = false, cwd = '.', id: again = randomUUID(), limits, resources, workdir } = {}) {
+      refuseUrl(cwd, 'cwd');
+      refuseUrl(workdir, 'workdir');
       const { retryJob } = await import('./client/retry/retry-job.ts');
       const place = { folder: cwd, workdir, outFolders: [path.resolve(cwd, 'results')] };
       const { job, notes } = await retryJob(client, id, { id: again, failed, update, limits, resources, ...place });

@@ -1,5 +1,5 @@
 import { type FromAgent, GPU_GRANTS, type AttemptSpec } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, FAILED_FILES, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
+import { ATTEMPT_REPORTS, FAILED_FILES, FAILURE_CODES, SHARD_WARNINGS, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
 import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
@@ -155,6 +155,7 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
     ...(features.has(ATTEMPT_REPORTS) ? { reports: true } : {}),
     ...(features.has(FAILURE_CODES) ? { codes: true } : {}),
     ...(process?.outputs !== undefined && features.has(FAILED_FILES) ? { failedFiles: true } : {}),
+    ...(process !== undefined && features.has(SHARD_WARNINGS) ? { warnings: true } : {}),
     ...(features.has(VOTE_REPORTS) ? { voteReports: true } : {}),
     ...(checkpoint !== undefined && features.has(CHECKPOINTS) ? { checkpoint } : {}),
     ...(through !== undefined && features.has(PREEMPTION) ? { through } : {}),

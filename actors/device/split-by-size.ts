@@ -12,7 +12,7 @@ function bytesOf({ input, args, process }: AttemptSpec): number {
     process === undefined
       ? args
       : [args, process.argv ?? [], process.outputs ?? [], hosts, namedHosts, ...Object.entries(process.env)].flat();
-  const bodies = 1 + input.length + (process === undefined ? 0 : 2 + process.bundles.length);
+  const bodies = 1 + input.length + (process === undefined ? 0 : 3 + process.bundles.length);
   const inline = input.reduce((sum, { bytes }) => sum + (bytes?.length ?? 0), credentials?.length ?? 0);
   const build = process?.build === undefined ? 0 : JSON.stringify(process.build).length;
   return BODY_BYTES * bodies + build + inline + texts.reduce((sum, text) => sum + 3 * text.length, 0);

@@ -18,6 +18,7 @@ export function signedSpecOf(spec: JobSpec, castIn: string): JobSpec {
   const signed = signedSpecs.get(run) ?? {
     ...spec,
     bundles: run.bundles,
+    fileTimes: run.fileTimes,
     shards: run.table !== undefined && 'table' in shards ? { table: { ...shards.table, object: run.table } } : shards,
   };
   signedSpecs.set(run, signed);

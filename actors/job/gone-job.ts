@@ -27,6 +27,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     decided: ignore,
     abort: ignore,
     warn: ignore,
+    shardWarned: ignore,
     progress: ignore,
     shardFailed: ignore,
     reopened: ignore,

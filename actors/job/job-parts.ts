@@ -62,7 +62,7 @@ export interface JobParts {
 /** Restores a job from its stored rows, and starts its QuorumActor and ShardActor. */
 export async function openJob(context: JobContext, args: JobArgs, active: ActiveJob): Promise<JobParts> {
   const { services, epoch, feed, registry, auditSecret } = args;
-  const job = new JobRecord(active, { context, store: services.store, feed, epoch });
+  const job = new JobRecord(active, { context, store: services.store, log: services.log, feed, epoch });
   const results = await JobResults.read(services, job);
   const trust = await services.retrying(() => openJobTrust(registry, job.row.spec, job.row.tenant));
   const isTrusted = (device: string): boolean => trust.page.memberOf(device)?.trusted === true;

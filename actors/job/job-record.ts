@@ -5,6 +5,7 @@ import { shardCount } from '#contract/jobs/job-spec.ts';
 import { type JobState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { keepingClosed, takesShards } from '#contract/jobs/open-job.ts';
 import type { Context } from '#runtime/actor/actor.ts';
+import type { Log } from '#runtime/observe/log.ts';
 import type { ActiveJob, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
@@ -22,7 +23,8 @@ export type JobContext = Context<typeof JobProtocol>;
 
 export interface JobRecordOptions {
   readonly context: JobContext;
-  readonly store: Pick<Store, 'moveJob' | 'findJob'>;
+  readonly store: Pick<Store, 'moveJob' | 'findJob' | 'noteWarning'>;
+  readonly log: Pick<Log, 'warn'>;
   readonly feed: FeedRef;
   readonly epoch: number;
 }
@@ -36,6 +38,10 @@ export class JobRecord {
   byTrusted: number | undefined;
   shards: ShardTable;
   progress: JobProgress;
+  /** Resolves when the warnings so far are stored, or the store has failed. */
+  warningsStored = Promise.resolve();
+  /** By topic. The job's `warning` has one line for each. */
+  readonly #warnings = new Map<string, string>();
   readonly #options: JobRecordOptions;
   /** Unique among the incarnations of this job's actor: an epoch belongs to one process, whose clock is monotonic. */
   readonly #incarnation: string;
@@ -48,6 +54,7 @@ export class JobRecord {
     this.shards = new ShardTable(active.states);
     this.progress = new JobProgress();
     this.#options = options;
+    if (active.job.warning !== undefined) this.#warnings.set('earlier', active.job.warning);
     this.#incarnation = `${options.epoch}.${options.context.clock.now()}`;
   }
 
@@ -75,6 +82,21 @@ export class JobRecord {
     this.row = { ...this.row, ...change, spec: keepingClosed(this.row.spec, change.spec ?? this.row.spec) };
     if (hadEach && !('each' in this.row.spec.shards)) this.#replaceShards();
     this.publish();
+  }
+
+  hasWarning(topic: string): boolean {
+    return this.#warnings.has(topic);
+  }
+
+  /** Replaces the warning on this topic. The text may come from a device, so it is kept to one inert line. */
+  warn(topic: string, text: string): void {
+    const { store, log } = this.#options;
+    this.#warnings.set(topic, text.replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, ' '));
+    const warning = [...new Set([...this.#warnings.values()].flatMap((lines) => lines.split('\n')))].join('\n');
+    this.update({ warning });
+    this.warningsStored = this.warningsStored
+      .then(() => store.noteWarning(this.row.id, warning))
+      .catch((error: unknown) => log.warn({ job: this.row.id, error }, 'the warning of a job was not stored'));
   }
 
   /** The files of the job's sources have determined its shards. */

@@ -6,6 +6,7 @@ import type { JobParts } from './job-parts.ts';
 import { isFinal, nextStep } from './job.state.ts';
 import { makeManifest, type Sealed } from './evidence/manifest.ts';
 import { reviewPass } from './review-pass.ts';
+import { unchangedOutputWarning } from './explain/unchanged-outputs.ts';
 
 /** After this many reviews of a job, a result that is still in doubt goes to a trusted device at once. */
 const MAX_REVIEWS = 8;
@@ -85,8 +86,11 @@ export function createJobSealing({ context, args, job, quorum, commands }: JobPa
     if (revoked !== null) return void (await job.move(['sealing'], 'failed', revoked));
     if (evidence.staleMerge)
       return void (await job.move(['sealing'], 'failed', 'a map result was corrected after the merge had run: submit the job again'));
-    // A client that sees the job end must find its logs.
-    await reports.flush();
+    // A result is of use without this warning, so an object that cannot be read does not keep the job from ending.
+    const unchanged = await unchangedOutputWarning(services, job.row).catch(() => null);
+    if (unchanged !== null) job.warn('unchanged', unchanged);
+    // A client that sees the job end must find its logs and warnings.
+    await Promise.all([reports.flush(), job.warningsStored]);
     const failed = await failureSummary(store, job.row, job.shards, commands);
     if (failed !== undefined && job.shards.settled === 0)
       return void (await job.move(['sealing'], 'failed', failed.reason, failed.failure));

@@ -69,7 +69,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
 
   return {
     ...createOpenJobService(services, jobs, clock),
-    ...createSubmissionService(services, jobs, clock),
+    ...createSubmissionService(services, jobs, placement, clock),
     ...createResultService(services, clock),
     files: async (id, tenant) => readJobFiles(objects, (await requireJob(store, id, tenant)).spec),
     async describe(id, tenant) {

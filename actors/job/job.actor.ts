@@ -42,7 +42,7 @@ export const jobActor = defineActor({
 
 function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases, open: OpenJob): Handlers<typeof JobProtocol> {
   const { context, job, results, commands, quorum, shards } = parts;
-  const { services, placement, job: id } = parts.args;
+  const { placement, job: id } = parts.args;
   return {
     leased: (placed) => leases.leased(placed),
     report: (reports) => leases.reported(reports),
@@ -85,11 +85,9 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
       lifecycle.advance();
     },
     abort: (failure) => lifecycle.abort(failure),
-    warn(warning) {
-      job.update({ warning });
-      context.pipe(services.store.noteWarning(id, warning), (result) => {
-        if (!result.ok) services.log.warn({ job: id, error: result.error }, 'the warning of a job was not stored');
-      });
+    warn: (warning) => job.warn('grid', warning),
+    shardWarned({ index, warnings }) {
+      for (const { code, text } of warnings) if (!job.hasWarning(code)) job.warn(code, `shard ${index}: ${text}`);
     },
     progress({ index, fraction }) {
       if (isClosed(job.shards.get(index))) return;

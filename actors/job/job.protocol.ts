@@ -1,5 +1,6 @@
 import type { AttemptEvent, AttemptReport, CheckpointEvent, FailedFilesEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
+import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { Appended, ResultsPage } from '#contract/api/open-jobs.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
@@ -62,6 +63,7 @@ export const JobProtocol = protocol('job', {
   /** The job cannot succeed because of this shard, whether or not it continues on failure. */
   abort: tell<FailedShard>(),
   warn: tell<string>(),
+  shardWarned: tell<{ index: number; warnings: readonly ShardWarning[] }>(),
   /** The share of a running shard's work that its program reports as done. */
   progress: tell<{ index: number; fraction: number }>(),
   /** From the ShardActor: the shard needs another attempt. `lost`: the last one was lost or released, and did not fail. */

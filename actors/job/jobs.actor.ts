@@ -122,8 +122,9 @@ export const jobsActor = defineActor({
       failedFiles(event) {
         live.get(event.job)?.failedFiles(event);
       },
-      attemptReport(report) {
+      attemptReport({ warnings, ...report }) {
         reports.add(report);
+        if (warnings !== undefined) live.get(report.job)?.shardWarned({ index: report.index, warnings });
         if (report.progress !== undefined) live.get(report.job)?.progress({ index: report.index, fraction: report.progress });
       },
       report(held) {

@@ -1,6 +1,7 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { CheckpointMessage, FailedFilesOffer, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
+import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { Role } from '#contract/api/access.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
@@ -107,7 +108,7 @@ export const JobsProtocol = protocol('jobs', {
   checkpoint: tell<CheckpointEvent>(),
   failedFiles: tell<FailedFilesEvent>(),
   /** Logs, progress and usage. They are stored also after the job has ended. */
-  attemptReport: tell<NewAttemptReport>(),
+  attemptReport: tell<NewAttemptReport & { readonly warnings?: readonly ShardWarning[] }>(),
   report: tell<AttemptReport[]>(),
   /** After a database outage the outcome of the last commits is unknown, so every job is read again. */
   reload: tell(),

@@ -37,7 +37,9 @@ export function asSubmitted({ builtEnvironment, environmentBuild: _build, receiv
 }
 
 /** @throws GridError BAD_SPEC */
-export function withChanges(spec: JobSpec, { limits = {}, resources, bundles = spec.bundles, table }: RetryChanges): JobSpec {
+export function withChanges(spec: JobSpec, changes: RetryChanges): JobSpec {
+  const { limits = {}, resources, bundles = spec.bundles, table } = changes;
+  const fileTimes = changes.fileTimes ?? ((changes.bundles ?? table) === undefined ? spec.fileTimes : undefined);
   // The receipts of the retry name the same sources, so its shards must be the files of those sources.
   if (table !== undefined && spec.received?.each !== undefined) {
     throw new GridError('BAD_SPEC', 'table: the shards of this job are the outputs of the jobs in its `from`', {
@@ -45,13 +47,14 @@ export function withChanges(spec: JobSpec, { limits = {}, resources, bundles = s
       fix: 'leave out `table`, or submit a new job for other files',
     });
   }
-  const { bundles: _bundles, ...rest } = spec;
+  const { bundles: _bundles, fileTimes: _fileTimes, ...rest } = spec;
   const given = Object.fromEntries(Object.entries(limits).filter(([, value]) => value !== undefined));
   const changed: JobSpec = {
     ...rest,
     limits: { ...spec.limits, ...given },
     ...(resources?.cores !== undefined && { resources: { ...spec.resources, cores: resources.cores } }),
     ...(bundles !== undefined && bundles.length > 0 && { bundles }),
+    ...(fileTimes && { fileTimes }),
     ...(table && { shards: { table } }),
   };
   const shapeOf = ({ shards }: JobSpec): unknown =>
@@ -84,7 +87,7 @@ export async function withInheritance(services: Services, job: JobRow, spec: Job
   if (spec.builtEnvironment?.id !== before.builtEnvironment?.id) return { spec };
   const table = tableOf(before);
   const hasOtherRows = table?.sha256 !== tableOf(spec)?.sha256;
-  const conditionsOf = ({ bundles, limits, resources }: JobSpec): unknown => [bundles, limits, resources?.cores ?? 1];
+  const conditionsOf = ({ bundles, fileTimes, limits, resources }: JobSpec): unknown => [bundles, fileTimes, limits, resources?.cores ?? 1];
   const isChanged = hasOtherRows || !isDeepStrictEqual(conditionsOf(before), conditionsOf(spec));
   const [keyBefore, keyNow] = [inputKeys(before, services.objects), inputKeys(spec, services.objects)];
   const inherited: InheritedShard[] = [];
@@ -97,7 +100,11 @@ export async function withInheritance(services: Services, job: JobRow, spec: Job
     }
   }
   if (inherited.length === 0) return { spec };
-  const files = { ...(before.bundles && { bundles: before.bundles }), ...(table && { table }) };
+  const files = {
+    ...(before.bundles && { bundles: before.bundles }),
+    ...(table && { table }),
+    ...(before.fileTimes && { fileTimes: before.fileTimes }),
+  };
   const earlierRuns = [...computedBy].sort().flatMap((id) => earlierRunOf(before, id) ?? (isChanged ? { job: id, ...files } : []));
   return {
     spec: { ...spec, retryOf: job.id, inheritedShards: inherited.length, ...(earlierRuns.length > 0 && { earlierRuns }) },

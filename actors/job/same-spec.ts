@@ -13,7 +13,9 @@ export function isMadeFrom(recorded: JobSpec, sent: JobSpec): boolean {
   const received = { ...sent, received: sent.received ?? recorded.received, ...(hasMatched && { shards: recorded.shards }) };
   const spec = hasStarted ? { ...received, needs: needsOf(received), shards: recorded.shards } : received;
   const asSent = sent.builtEnvironment === undefined ? { ...recorded, builtEnvironment: undefined } : recorded;
-  return isDeepStrictEqual(asKept(asSent), asKept(spec));
+  // The grid may have removed the file times, and may decide otherwise at a repeat.
+  const times = recorded.fileTimes && sent.fileTimes ? {} : { fileTimes: undefined };
+  return isDeepStrictEqual(asKept({ ...asSent, ...times }), asKept({ ...spec, ...times }));
 }
 
 function asKept(spec: JobSpec): unknown {

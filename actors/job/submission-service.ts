@@ -1,3 +1,4 @@
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -25,6 +26,7 @@ import { checkRepeatable, withChanges, withInheritance } from './retry-spec.ts';
 import { requireJob } from './require-job.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { TableRows } from './attempts/table-rows.ts';
+import { withUsableFileTimes } from './usable-file-times.ts';
 
 /** A spec may name another tenant when an administrator submits it. */
 function tenantOf({ tenant }: JobSpec, by: Submitter): string {
@@ -86,6 +88,7 @@ async function counted(store: Services['store'], spec: JobSpec, tenant: string):
 export function createSubmissionService(
   services: Services,
   jobs: JobRoutes,
+  placement: GridPlacement,
   clock: Clock,
 ): Pick<JobService, 'submit' | 'retry' | 'environment'> {
   const { store, objects } = services;
@@ -96,7 +99,9 @@ export function createSubmissionService(
     await checkAccess(services, tenant, submission.spec);
     const sent = await counted(store, submission.spec, tenant);
     await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(sent), clock.wall());
-    const spec = await checkModules(sent, objects);
+    const checked = await checkModules(sent, objects);
+    // A retry has decided before it inherited results.
+    const spec = inherited === undefined ? await withUsableFileTimes({ store, placement, at: clock.wall() }, checked, tenant) : checked;
     await checkShardValues(spec, objects);
     await checkEnvironment(spec.builtEnvironment, objects);
     const epoch = services.epochs.get(partitionOf(id));
@@ -131,7 +136,8 @@ export function createSubmissionService(
           fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it has finished, or cancel it',
         });
       }
-      const changed = withChanges({ ...(await specAgain(store, row)), tenant }, changes);
+      const wanted = withChanges({ ...(await specAgain(store, row)), tenant }, changes);
+      const changed = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);
       // The comparison of rows reads the new table, which the tenant must own.
       if (changes.table !== undefined)
         await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(changed), clock.wall());

@@ -49,6 +49,7 @@ export interface Demand {
   readonly needsDistinctOwners: boolean;
   readonly needsProcessTree: boolean;
   readonly isLongCommand: boolean;
+  readonly hasFileTimes?: boolean;
   readonly hasWorker?: boolean;
   /** Only the worker of the last shard has the state that the next one needs. */
   readonly followsWorker?: boolean;
@@ -95,6 +96,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     needsDistinctOwners: needsDistinctOwners(spec),
     needsProcessTree: needsProcessTree(spec),
     isLongCommand: isLongCommand(spec.run),
+    hasFileTimes: spec.fileTimes !== undefined,
     hasWorker: spec.worker !== undefined,
     ...(spec.deployment !== undefined && { followsWorker: true }),
     environment: spec.builtEnvironment,

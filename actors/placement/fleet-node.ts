@@ -4,6 +4,7 @@ import { type Ceilings, ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import { type EnvironmentLayout, layoutsOf } from '#contract/environments/built-environment.ts';
 import { ENVIRONMENT_BUILDS, PIP_OVERRIDES } from '#contract/environments/environment-request.ts';
+import { FILE_TIMES } from '#contract/jobs/file-times.ts';
 import { type KernelSupport, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
 import { type KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
 import { machineClasses, type MachineClasses } from '#contract/jobs/machine-class.ts';
@@ -71,6 +72,7 @@ export interface FleetNode {
   readonly kinds: readonly JobKind[];
   readonly hasProcessTree: boolean;
   readonly takesLongCommands: boolean;
+  readonly setsFileTimes: boolean;
   readonly runsWorkers: boolean;
   readonly hasQueues: boolean;
   /** The layouts of environments that it can mount. */
@@ -141,6 +143,7 @@ export function fleetNode({
     kinds: c.kinds,
     hasProcessTree: c.features?.includes(PROCESS_TREE) === true,
     takesLongCommands: c.features?.includes(LONG_COMMANDS) === true,
+    setsFileTimes: c.features?.includes(FILE_TIMES) === true,
     runsWorkers: c.features?.includes(WORKERS) === true,
     hasQueues: c.features?.includes(QUEUES) === true,
     layouts: layoutsOf(c.features),

@@ -55,6 +55,7 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
     ledgers: async (device) => (await ask((placement) => placement.ledgers(device, FORWARDED_ASK))).flat(),
     completeLedgers: async () => (await ask((placement) => placement.ledgers(undefined, FORWARDED_ASK), 'all')).flat(),
     attemptCounts: async () => sumByKey(await ask((placement) => placement.attemptCounts(undefined, FORWARDED_ASK))),
+    ableDevices: async (job) => (await ask((placement) => placement.ableDevices(job, FORWARDED_ASK))).reduce((sum, count) => sum + count),
     blocks: async (of) => together(await ask((placement) => placement.blocks(of, FORWARDED_ASK))),
   };
 }

@@ -35,6 +35,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   if (demand.hasPipOverrides && !node.takesPipOverrides) return 'agentVersion';
   if (demand.needsProcessTree && !node.hasProcessTree) return 'agentVersion';
   if (demand.isLongCommand && !node.takesLongCommands) return 'agentVersion';
+  if (demand.hasFileTimes === true && !node.setsFileTimes) return 'agentVersion';
   if (demand.hasWorker === true && !node.runsWorkers) return 'agentVersion';
   const kernelReason = demand.kernel && kernelBlock(demand.kernel, node.kernels);
   if (kernelReason !== null) return kernelReason;

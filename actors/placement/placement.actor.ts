@@ -5,6 +5,7 @@ import { demandOf } from './demand.ts';
 import { DeviceSessions } from './device-sessions.ts';
 import { explainBlocks } from './explain-blocks.ts';
 import { fleetNode, readLoad, readTaken, readVitals } from './fleet-node.ts';
+import { reputationBlock } from './hard-filters.ts';
 import { nodeLedger } from './node-ledger.ts';
 import { PlacementProtocol } from './placement.protocol.ts';
 import { PlacementState } from './placement.state.ts';
@@ -115,6 +116,10 @@ export const placementActor = defineActor({
       attemptCounts() {
         const held = placement.held.countByJob();
         return new Map(Array.from(placement.jobs.keys(), (job) => [job, held.get(job) ?? 0]));
+      },
+      ableDevices({ spec, tenant }) {
+        const demand = demandOf(spec, tenant);
+        return [...placement.nodes.values()].filter((node) => reputationBlock(node, demand, undefined, clock.wall()) === null).length;
       },
       blocks: (question) => explainBlocks(placement, question, clock.wall()),
     };

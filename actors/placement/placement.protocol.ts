@@ -102,6 +102,8 @@ export const PlacementProtocol = protocol('placement', {
   completeLedgers: ask<void, readonly DeviceLedger[]>(),
   /** The number of attempts that the connected devices hold, for each running job. */
   attemptCounts: ask<void, ReadonlyMap<string, number>>(),
+  /** The number of connected devices that may run such a job now, whether or not they have room. */
+  ableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, number>(),
   /** Null if the job is not open here. */
   blocks: ask<BlocksQuestion, Blocks | null>(),
 });
@@ -121,5 +123,6 @@ export type GridPlacement = Pick<
   | 'ledgers'
   | 'completeLedgers'
   | 'attemptCounts'
+  | 'ableDevices'
   | 'blocks'
 >;

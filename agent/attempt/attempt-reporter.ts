@@ -1,5 +1,5 @@
 import type { DriverResult } from '#agent/drivers/driver.ts';
-import type { AttemptReportMessage, LogChunk, LogStream } from '#contract/agent/attempt-report.ts';
+import type { AttemptReportMessage, LogChunk, LogStream, ShardWarning } from '#contract/agent/attempt-report.ts';
 import { type Fence, INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 
 import type { OnlyReport } from './attempt.protocol.ts';
@@ -36,6 +36,8 @@ export interface ReporterOptions {
 /** Sends the logs, the progress and finally the resource usage of one attempt. One report at a time waits for the link. */
 export interface AttemptReporter {
   log(stream: LogStream, bytes: Uint8Array): void;
+  /** The first of each code goes into the last report, if the attempt succeeds. */
+  warn(warning: ShardWarning): void;
   /** A new session has dropped the report that was waiting. */
   resume(): void;
   /** Sends the last report, or returns it if it can travel with the vote. `result` is null if nothing ran. */
@@ -48,6 +50,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
   let pauseMs = REPORT_EVERY_MS;
   let unfinishedLine = '';
   let hasSent = false;
+  const warnings: ShardWarning[] = [];
 
   function progressOf(chunks: readonly LogChunk[]): { progress?: number } {
     const text = unfinishedLine + Buffer.concat(chunks.map(({ bytes }) => bytes)).toString('latin1');
@@ -86,6 +89,9 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
       buffers[stream].write(bytes);
       plan();
     },
+    warn(warning) {
+      if (!warnings.some(({ code }) => code === warning.code)) warnings.push(warning);
+    },
     resume,
     end(result, failedFiles) {
       if (state === 'ended') return undefined;
@@ -100,8 +106,10 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
       const message = { ...report(result?.ok === true ? resultLogBytes : undefined), usage, ...(failedFiles && { failedFiles }) };
       const stdoutIsOutput = resultLogBytes !== undefined && !isMasked;
       const isSmall = message.logs.every(({ stream, bytes }) => bytes.length <= INLINE_LIMIT || (stream === 'stdout' && stdoutIsOutput));
-      if (result?.ok === true && !hasSent && isSmall) return { message, stdoutIsOutput };
-      send(message);
+      // Votes are kept in the journal, whose format has no warnings.
+      const hasWarnings = result?.ok === true && warnings.length > 0;
+      if (result?.ok === true && !hasSent && isSmall && !hasWarnings) return { message, stdoutIsOutput };
+      send(hasWarnings ? { ...message, warnings } : message);
       return undefined;
     },
   };

@@ -124,6 +124,7 @@ export const attemptActor = defineActor({
         turn: turn.promise,
         now: () => context.clock.wall(),
         log: (stream, bytes) => reporter.log(stream, bytes),
+        warn: command.warnings && ((warning) => reporter.warn(warning)),
         started: (process) => suspension.started(process),
         checkpoints: {
           made: (file, steps) => void context.self.checkpointMade({ file, steps }),

@@ -1,7 +1,7 @@
 import { lstat, rename } from 'node:fs/promises';
 
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
-import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
+import { hasTime } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 import { encodeListing, type FileEntry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
@@ -18,6 +18,8 @@ export interface Collection extends Search {
   readonly note?: ((text: string) => void) | undefined;
   /** Called if the outputs exceed `maxBytes`. */
   readonly tooLarge?: (() => void) | undefined;
+  /** Tells the user what the outputs lose on their way. */
+  readonly onConverted?: ((text: string) => void) | undefined;
   /** The program has failed, so outputs may be missing, and those beyond the limit are left out. */
   readonly isPartial?: boolean;
 }
@@ -59,7 +61,9 @@ async function describeOutputs(
   leaveOut: (name: string, reason: string) => void,
 ): Promise<{ entries: FileEntry[]; locations: ReadonlyMap<string, string> }> {
   const { maxBytes, isPartial = false } = collection;
-  const { files, missing } = await new OutputFinder(collection, leaveOut).find();
+  const finder = new OutputFinder(collection, leaveOut);
+  const { files, missing } = await finder.find();
+  const [links, privateFiles]: [string[], string[]] = [[], []];
   for (const name of isPartial ? [] : missing) {
     throw new BadOutput(
       `the program did not write the declared output ${quoted(name)}: check its path, or use a wildcard if it is optional`,
@@ -72,9 +76,9 @@ async function describeOutputs(
     collection.tooLarge?.();
     throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
   };
-  for (const { name, location, original, isOptional } of files) {
-    const { size, mtimeMs } = await readable(name, lstat(location));
-    const mayBeUnchanged = original?.type === 'file' && original.size === size && mtimeMs === FILE_TIME * 1000;
+  for (const { name, location, original, time, isLinked, isOptional } of files) {
+    const { size, mtimeMs, mode } = await readable(name, lstat(location));
+    const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
     const listed = LISTING_BYTES + Buffer.byteLength(JSON.stringify(name));
     if ((isOptional || isPartial) && (bytes + size + listingBytes + listed > maxBytes || entries.length >= MAX_FILE_SET_ENTRIES)) {
       if (!mayBeUnchanged)
@@ -90,7 +94,18 @@ async function describeOutputs(
     bytes += size;
     listingBytes += listed;
     entries.push(entry);
+    if (isLinked) links.push(name);
+    if ((mode & 0o044) === 0) privateFiles.push(name);
   }
+  const converted = Object.entries({
+    'symbolic links arrive as copies': links,
+    'private files arrive with the default mode': privateFiles,
+    'empty folders are left out': finder.emptyFolders,
+  }).flatMap(([what, names]) =>
+    names.length === 0 ? [] : `${what} (${names.sort().slice(0, 3).map(quoted).join(', ')}${names.length > 3 ? ', …' : ''})`,
+  );
+  if (converted.length > 0)
+    collection.onConverted?.(`among the outputs, ${converted.join('; ')}. To keep them as they are, pack them with tar`);
   const sorted = sortEntries(entries);
   checkSize(bytes + encodeListing(sorted).length);
   return { entries: sorted, locations: new Map(files.map(({ name, location }) => [name, location])) };

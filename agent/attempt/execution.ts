@@ -43,6 +43,7 @@ interface Surroundings extends Required<Pick<PreparedAttempt, 'log' | 'started'>
   /** Resolves when the attempt has a slot, or is stopped. */
   readonly turn: Promise<void>;
   readonly now: () => number;
+  readonly warn: PreparedProcess['warn'];
   readonly checkpoints: Pick<DriverCheckpoints, 'made' | 'started'>;
   /** Tells the grid that no other attempt shall start from this checkpoint. */
   readonly refuse: (from: Body, reason: string) => void;
@@ -52,9 +53,9 @@ interface Surroundings extends Required<Pick<PreparedAttempt, 'log' | 'started'>
 export async function execute(args: ExecutionArgs, around: Surroundings): Promise<DriverResult> {
   const { command, bundles, environments } = args;
   const { job, kind, limits, kernel, gpus, process: order } = command;
-  const { files, transfer, log, started } = around;
+  const { files, transfer, log, warn, started } = around;
   const { folder, inputPath, outputPath, failedPath } = files;
-  const place = { folder, outputPath, failedPath, limits, bundles, environments, transfer };
+  const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer };
 
   async function runInTurn(process?: PreparedProcess): Promise<DriverResult> {
     await around.turn;

@@ -20,6 +20,10 @@ export interface FoundOutput {
   readonly location: string;
   /** What the working directory started with there. The file is no output if it is still the same. */
   readonly original: Entry | undefined;
+  /** The modification time that `original` was given. */
+  readonly time: number | undefined;
+  /** It is a symbolic link, or below one. */
+  readonly isLinked: boolean;
   /** It was found through a link and no pattern names it, so it is left out if it exceeds a limit. */
   readonly isOptional: boolean;
 }
@@ -63,6 +67,8 @@ interface Place {
 /** One search. `leaveOut` is told of each match that cannot be collected; its reason continues a sentence that starts with the name. */
 export class OutputFinder implements WorkView {
   readonly workdir: string;
+  /** The empty folders that the program created among its outputs. A result has only files. */
+  readonly emptyFolders: string[] = [];
   readonly #given: ReadonlyMap<string, { readonly entry: Entry; readonly layer: Layer }>;
   readonly #plans = new Map<Layer, WorkPlan>();
   readonly #layers: readonly Layer[];
@@ -123,7 +129,8 @@ export class OutputFinder implements WorkView {
   #add(name: string, location: string, original: Entry | undefined, isLinked: boolean): void {
     const isNamed = this.#literals.has(name);
     const isOptional = isLinked && !isNamed;
-    this.#files.set(name, { name, location, original: isNamed ? undefined : original, isOptional });
+    const time = original && this.#given.get(original.path)?.layer.timeOf?.(original.path);
+    this.#files.set(name, { name, location, original: isNamed ? undefined : original, time, isLinked, isOptional });
     if (!isOptional && (this.#required += 1) > MAX_FILE_SET_ENTRIES)
       throw new BadOutput(`there are more than ${MAX_FILE_SET_ENTRIES} output files: pack them into an archive`);
   }
@@ -136,7 +143,9 @@ export class OutputFinder implements WorkView {
   async #visit(folder: Place): Promise<void> {
     if (folder.isTaken) this.#folders.add(folder.name);
     const listing = readdir(path.join(this.workdir, folder.real), { withFileTypes: true });
-    for (const entry of await (folder.isTaken ? readable(folder.name, listing) : listing.catch(ignoreUnreadable))) {
+    const entries = await (folder.isTaken ? readable(folder.name, listing) : listing.catch(ignoreUnreadable));
+    if (folder.isTaken && entries.length === 0 && folder.real !== '' && !this.#given.has(folder.real)) this.emptyFolders.push(folder.name);
+    for (const entry of entries) {
       if (folder.name !== folder.real && (this.#linked += 1) > MAX_FILE_SET_ENTRIES)
         return this.#leaveOut(folder.name, `is behind a symbolic link, and links lead to more than ${MAX_FILE_SET_ENTRIES} files`);
       const below = (parent: string): string => (parent === '' ? entry.name : `${parent}/${entry.name}`);

@@ -6,6 +6,7 @@ import { requireRoom } from '#agent/bundle/disk-room.ts';
 import { downloadTo } from '#agent/bundle/fetch-object.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { Environment, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
+import { stampOf } from '#agent/drivers/process/working-directory.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
@@ -16,6 +17,7 @@ import { pathProblem } from '#runtime/files/relative-path.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { collectFailedOutputs, collectOutputs } from './collect-outputs.ts';
+import { type JobTimes, readJobTimes } from './job-times.ts';
 
 export interface ProcessPlace {
   /** The attempt's own folder. */
@@ -23,6 +25,7 @@ export interface ProcessPlace {
   readonly outputPath: string;
   /** Where the declared outputs of a failed program go, if they are wanted. */
   readonly failedPath?: string | undefined;
+  readonly warn?: PreparedProcess['warn'];
   readonly limits: Limits;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
@@ -35,20 +38,32 @@ export async function withPreparedProcess<T>(
   place: ProcessPlace,
   run: (request: PreparedProcess) => Promise<T>,
 ): Promise<T> {
-  const bodies = order.bundles.map(({ body }) => body);
-  return place.bundles.with(bodies, place.transfer, async (trees) => {
+  return withBundles(order, place, async (shared, times) => {
     const own = await ownTree(order, place);
-    const layers: Layer[] = [
-      ...trees.map((tree, n) => ({
-        ...tree,
-        readOnly: order.bundles[n]?.readOnly === true,
-        isOwn: n >= (order.worker?.sharedBundles ?? Infinity),
-      })),
-      ...(own === null ? [] : [{ ...own, readOnly: false, isOwn: true }]),
-    ];
+    const timeOf = order.fileTimes?.own === true ? times?.submitted : times?.received;
+    const layers = [...shared, ...(own === null ? [] : [{ ...own, readOnly: false, isOwn: true, timeOf }])];
     const request = preparedProcessOf(order, layers, place);
     if (order.environment === undefined) return run(request);
     return withEnvironment(order.environment, place, (environment) => run({ ...request, environment }));
+  });
+}
+
+function withBundles<T>(
+  { bundles, fileTimes, worker }: ProcessSpec,
+  { bundles: cache, transfer }: ProcessPlace,
+  use: (layers: readonly Layer[], times: JobTimes | undefined) => Promise<T>,
+): Promise<T> {
+  return cache.with(fileTimes === undefined ? [] : [fileTimes.body], transfer, async ([list]) => {
+    const times = list && (await readJobTimes(list));
+    const layerOf = (tree: Tree, n: number): Layer => ({
+      ...tree,
+      readOnly: bundles[n]?.readOnly === true,
+      isOwn: n >= (worker?.sharedBundles ?? Infinity),
+      timeOf: n < (fileTimes?.bundles ?? 0) ? times?.submitted : times?.received,
+    });
+    const bodies = bundles.map(({ body }) => body);
+    const stamp = (tree: Tree, n: number): string | undefined => (bundles[n]?.readOnly === true ? stampOf(layerOf(tree, n)) : undefined);
+    return cache.with(bodies, transfer, (trees) => use(trees.map(layerOf), times), stamp);
   });
 }
 
@@ -61,15 +76,11 @@ function withEnvironment<T>(
 }
 
 /** Keeps what a worker has mounted in the caches until it has closed. Call it while its first attempt has them in use. Never rejects. */
-export async function keepWorkerFiles(
-  { bundles, environment, worker }: ProcessSpec,
-  place: ProcessPlace,
-  until: Promise<void>,
-): Promise<void> {
-  const shared = bundles.slice(0, worker?.sharedBundles).map(({ body }) => body);
+export async function keepWorkerFiles(order: ProcessSpec, place: ProcessPlace, until: Promise<void>): Promise<void> {
+  const { bundles, environment, worker } = order;
   await Promise.allSettled([
     until,
-    place.bundles.with(shared, place.transfer, () => until),
+    withBundles({ ...order, bundles: bundles.slice(0, worker?.sharedBundles) }, place, () => until),
     environment && withEnvironment(environment, place, () => until),
   ]);
 }
@@ -77,16 +88,19 @@ export async function keepWorkerFiles(
 export function preparedProcessOf(
   { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
   layers: readonly Layer[],
-  { outputPath, failedPath, limits }: Pick<ProcessPlace, 'outputPath' | 'failedPath' | 'limits'>,
+  { outputPath, failedPath, limits, warn }: Pick<ProcessPlace, 'outputPath' | 'failedPath' | 'limits' | 'warn'>,
 ): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
   const collect: PreparedProcess['collect'] =
-    patterns && ((workdir, note, tooLarge) => collectOutputs({ workdir, layers, patterns, maxBytes, outputPath, note, tooLarge }));
+    patterns &&
+    ((workdir, note, tooLarge, onConverted) =>
+      collectOutputs({ workdir, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted }));
   const collectFailed: PreparedProcess['collectFailed'] =
     patterns === undefined || failedPath === undefined
       ? undefined
       : (workdir, note) => collectFailedOutputs({ workdir, layers, patterns, maxBytes, outputPath: failedPath, note });
-  return { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed };
+  const isCommand = argv !== undefined && build === undefined;
+  return { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed, outputs: patterns, ...(isCommand && { warn }) };
 }
 
 async function ownTree({ file, fileSet }: ProcessSpec, { folder, transfer }: ProcessPlace): Promise<Tree | null> {

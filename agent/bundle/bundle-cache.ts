@@ -35,14 +35,16 @@ interface Cached {
   readonly size: number;
   usedAt: number;
   users: number;
+  /** One for each user that mounts its files, which then have these modification times. All are equal. */
+  readonly stamps: string[];
   /** It is on the disk, or being downloaded. */
   isStored: boolean;
   /** Null until this process has downloaded or verified it. */
   tree: Promise<Tree> | null;
 }
 
-/** A cached bundle is the folder `SHA256-SIZE`, with its listing in `listing` and its tree in `files`. */
-const NAME = /^[0-9a-f]{64}-(\d+)$/;
+/** A cached bundle is the folder `SHA256-SIZE`, with its listing in `listing` and its tree in `files`. A further copy ends in `.N`. */
+const NAME = /^[0-9a-f]{64}-(\d+)(?:\.\d+)?$/;
 const TOUCH_EVERY_MS = 60_000;
 
 /** Extracts a file set into the new folder `target` while it downloads, and checks its SHA-256. After a failure the caller removes the folder. */
@@ -75,24 +77,54 @@ export class BundleCache implements SharedCache {
     this.#options = options;
   }
 
-  /** Calls `use` with the bundles' trees, which stay in the cache until it has settled. */
-  async with<T>(bodies: readonly Body[], transfer: Transfer, use: (trees: readonly Tree[]) => Promise<T>): Promise<T> {
+  /**
+   * Calls `use` with the bundles' trees, which stay in the cache until it has settled.
+   *
+   * @param stampOf identifies the times that the caller gives to the files of a tree. While others need other times, it gets another copy
+   */
+  async with<T>(
+    bodies: readonly Body[],
+    transfer: Transfer,
+    use: (trees: readonly Tree[]) => Promise<T>,
+    stampOf: (tree: Tree, n: number) => string | undefined = () => undefined,
+  ): Promise<T> {
     if (bodies.length === 0) return use([]);
     await this.#openOnce();
-    const held = bodies.map((body) => {
-      const name = `${body.sha256}-${body.size}`;
-      const cached = this.#cached.get(name) ?? { name, size: body.size, usedAt: 0, users: 0, isStored: false, tree: null };
+    const held: Cached[] = [];
+    const stamped: Cached[] = [];
+    const hold = (body: Body, copy: number): Cached => {
+      const name = `${body.sha256}-${body.size}${copy === 0 ? '' : `.${copy}`}`;
+      const cached = this.#cached.get(name) ?? { name, size: body.size, usedAt: 0, users: 0, stamps: [], isStored: false, tree: null };
       this.#cached.set(name, cached);
       cached.users += 1;
-      return { body, cached };
-    });
+      held.push(cached);
+      return cached;
+    };
+    const wanted = bodies.map((body) => ({ body, first: hold(body, 0) }));
     try {
       const trees: Tree[] = [];
-      for (const { body, cached } of held) trees.push(await this.#treeOf(body, cached, transfer));
+      for (const [n, { body, first }] of wanted.entries()) {
+        const tree = await this.#treeOf(body, first, transfer);
+        const stamp = stampOf(tree, n);
+        let cached = first;
+        if (stamp !== undefined) {
+          const copy = this.#copyFor(first.name, stamp);
+          if (copy > 0) cached = hold(body, copy);
+          cached.stamps.push(stamp);
+          stamped.push(cached);
+        }
+        trees.push(cached === first ? tree : await this.#treeOf(body, cached, transfer));
+      }
       return await use(trees);
     } finally {
-      for (const { cached } of held) cached.users -= 1;
+      for (const cached of held) cached.users -= 1;
+      for (const cached of stamped) cached.stamps.pop();
     }
+  }
+
+  /** The first copy of a bundle that nobody uses with other times. */
+  #copyFor(name: string, stamp: string): number {
+    for (let copy = 0; ; copy++) if ((this.#cached.get(copy === 0 ? name : `${name}.${copy}`)?.stamps[0] ?? stamp) === stamp) return copy;
   }
 
   async bytes(): Promise<number> {
@@ -105,7 +137,11 @@ export class BundleCache implements SharedCache {
     const evict = async (cached: Cached): Promise<void> => {
       if (cached.users === 0 && this.#cached.get(cached.name) === cached) await this.#evict(cached);
     };
-    return Array.from(this.#cached.values(), (cached) => ({ name: cached.name, usedAt: cached.usedAt, evict: () => evict(cached) }));
+    return Array.from(this.#cached.values(), (cached) => ({
+      name: cached.name.replace(/\.\d+$/, ''),
+      usedAt: cached.usedAt,
+      evict: () => evict(cached),
+    }));
   }
 
   #openOnce(): Promise<void> {
@@ -127,6 +163,7 @@ export class BundleCache implements SharedCache {
           size: Number(size),
           usedAt: (await stat(path.join(folder, name))).mtimeMs,
           users: 0,
+          stamps: [],
           isStored: true,
           tree: null,
         });

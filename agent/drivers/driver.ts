@@ -4,7 +4,7 @@ import type { EnvironmentTree, TreeOptions } from '#agent/sandbox/process-tree.t
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { AccessOrder } from '#contract/agent/access-order.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
-import type { LogStream } from '#contract/agent/attempt-report.ts';
+import type { LogStream, ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
@@ -130,11 +130,22 @@ export interface PreparedProcess {
    * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
    * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
    * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the reason why the attempt failed.
-   * `note` adds a line to the attempt's stderr, and `tooLarge` says that the reason is the output limit.
+   * `note` adds a line to the attempt's stderr, `tooLarge` says that the reason is the output limit, and `onConverted` gives a warning.
    */
-  readonly collect?: ((workdir: string, note: (text: string) => void, tooLarge?: () => void) => Promise<string | null>) | undefined;
+  readonly collect?:
+    | ((
+        workdir: string,
+        note: (text: string) => void,
+        tooLarge?: () => void,
+        onConverted?: (text: string) => void,
+      ) => Promise<string | null>)
+    | undefined;
   /** Like `collect`, after a failure of the program or of `collect`. Its outcome does not change that of the attempt. */
   readonly collectFailed?: ((workdir: string, note: (text: string) => void) => Promise<void>) | undefined;
+  /** The patterns that `collect` takes. */
+  readonly outputs?: readonly string[] | undefined;
+  /** Receives what the user should know if the attempt succeeds. Left out: the driver does not look for uncollected files. */
+  readonly warn?: ((warning: ShardWarning) => void) | undefined;
 }
 
 export interface PreparedWorker {
@@ -171,6 +182,8 @@ export interface Layer {
   readonly readOnly: boolean;
   /** The layer belongs to this attempt alone. Other layers are the same for all attempts of the job. */
   readonly isOwn: boolean;
+  /** The modification time of a file or folder, as in `WorkFile.time`. Attempts with the same times get the same function. */
+  readonly timeOf?: ((path: string) => number | undefined) | undefined;
 }
 
 /** Time spent suspended counts neither toward the time limit nor in `seconds`. */

@@ -90,6 +90,8 @@ export class Holdings {
   use({ job, terms = UNKNOWN_TERMS, module, process }: AttemptSpec): EndUse {
     const bundles = (process?.bundles ?? []).map(({ body }) => `bundles/${body.sha256}-${body.size}`);
     const entries = process?.argv === undefined ? [...bundles, `modules/${module.sha256}`] : [...bundles];
+    const times = process?.fileTimes?.body;
+    if (times !== undefined) entries.push(`bundles/${times.sha256}-${times.size}`);
     const environment = process?.environment;
     if (environment !== undefined) entries.push(`${ENVIRONMENT}${cacheKeyOf(environment.tenant, environment.id)}`);
     const { group, sharedBundles = 0 } = process?.worker ?? {};

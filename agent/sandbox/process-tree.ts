@@ -5,8 +5,18 @@ import type { LogStream } from '#contract/agent/attempt-report.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
-/** The modification time of every file that a command is given, in seconds since 1970: 2020-01-01 UTC. */
+/** The modification time of a file that a command is given without one, in seconds since 1970: 2020-01-01 UTC. */
 export const FILE_TIME = 1_577_836_800;
+
+/** A `WorkFile.time` as `utimes` takes it. */
+export function secondsOf(time = FILE_TIME * 1e6): number {
+  return time / 1e6;
+}
+
+/** Whether a file still has this `WorkFile.time`. Some file systems keep only whole seconds. */
+export function hasTime(mtimeMs: number, time = FILE_TIME * 1e6): boolean {
+  return Math.abs(mtimeMs * 1000 - time) < 2 || mtimeMs === Math.floor(time / 1e6) * 1000;
+}
 
 /** Where `TreeOptions.program` and `TreeOptions.checkpointFolder` are inside a Linux sandbox. */
 export const PROGRAM_PATH = '/corpgrid/program';
@@ -49,7 +59,7 @@ export interface GpuAccess {
 
 /** One entry of the working directory. A list of them names every folder before its contents. */
 export type WorkEntry =
-  | { readonly kind: 'folder'; readonly path: string }
+  | { readonly kind: 'folder'; readonly path: string; readonly time?: number | undefined }
   | { readonly kind: 'link'; readonly path: string; readonly target: string }
   | WorkFile;
 
@@ -59,6 +69,8 @@ export interface WorkFile {
   readonly path: string;
   readonly layer: string;
   readonly executable: boolean;
+  /** The modification time in microseconds since 1970. Default: `FILE_TIME`. */
+  readonly time?: number | undefined;
 }
 
 /** A folder of the agent at a path below /corpgrid. A writable one counts as scratch space, and is not reset between commands. */

@@ -10,8 +10,8 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import {
   type CommandEnd,
-  FILE_TIME,
   type ProcessTree,
+  secondsOf,
   type TreeCommand,
   type TreeOptions,
   type WorkEntry,
@@ -79,6 +79,9 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       if (isLinked) linked.add(entry.layer);
       await create(path.join(folders.work, entry.path), entry, isLinked);
     }
+    // Creating an entry changes the time of its folder.
+    for (const entry of entries.values())
+      if (entry.kind === 'folder') await utimes(path.join(folders.work, entry.path), secondsOf(entry.time), secondsOf(entry.time));
     // The system libraries of macOS exist only in dyld's cache.
     const reads = [...linked, ...readable, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
     running = await system.start(folders, command, reads);
@@ -142,7 +145,7 @@ async function create(target: string, entry: WorkEntry, isLinked: boolean): Prom
   if (isLinked) return symlink(source, target);
   await copyFile(source, target, constants.COPYFILE_FICLONE);
   await chmod(target, entry.executable ? 0o755 : 0o644);
-  await utimes(target, FILE_TIME, FILE_TIME);
+  await utimes(target, secondsOf(entry.time), secondsOf(entry.time));
 }
 
 /** @param first the child's descriptor for requests. That for replies is the next one */

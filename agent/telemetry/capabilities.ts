@@ -5,7 +5,7 @@ import { STAGES } from '#contract/agent/stage-link.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { Capabilities, GPU_GRANTS, QUEUES } from '#contract/agent/agent-link.ts';
-import { ATTEMPT_REPORTS, FAILED_FILES, FAILURE_CODES, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
+import { ATTEMPT_REPORTS, FAILED_FILES, FAILURE_CODES, SHARD_WARNINGS, VOTE_REPORTS } from '#contract/agent/attempt-report.ts';
 import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { IMAGES, PROJECTORS } from '#contract/inference/chat-image.ts';
@@ -18,6 +18,7 @@ import {
   PROMPT_REPORTS,
   SEARCH_TASKS,
 } from '#contract/inference/generation.ts';
+import { FILE_TIMES } from '#contract/jobs/file-times.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { WORKERS } from '#contract/jobs/worker.ts';
@@ -123,6 +124,8 @@ export function readCapabilities(options: {
       ERASURE,
       PROCESS_TREE,
       LONG_COMMANDS,
+      FILE_TIMES,
+      SHARD_WARNINGS,
       WORKERS,
       GPU_GRANTS,
       MACHINE_LIMITS,

@@ -109,6 +109,7 @@ const unasked = (): never => {
 const OF_SHARDS = { append: unasked, close: unasked, finished: unasked, failedFiles: unasked };
 const UNASKED = { ...OF_SHARDS, quorum: unasked, control: unasked, summary: unasked, snapshot: unasked, storeReports: unasked };
 const IGNORED = { leased: ignore, attempt: ignore, checkpoint: ignore, jobEnded: ignore, reopened: ignore, shardFailed: ignore };
+const UNHEARD = { warn: ignore, shardWarned: ignore, progress: ignore };
 
 function answerOf(text: string): Answer {
   const bytes = new TextEncoder().encode(text);
@@ -165,8 +166,7 @@ const ownerActor = defineActor({
       /** The benchmark sends `report` only to stop this actor. */
       report: () => context.stop(),
       ...IGNORED,
-      warn: ignore,
-      progress: ignore,
+      ...UNHEARD,
       decided: ({ provisional }) => provisional.forEach(({ index, output }) => observations.accepted.set(index, output)),
       abort: ({ reason }) => void (observations.failure ??= reason),
       ...UNASKED,

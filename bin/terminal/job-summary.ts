@@ -41,7 +41,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
     environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
-    job.warning === undefined ? [] : `warning: ${job.warning}`,
+    job.warning?.split('\n').map((line) => `warning: ${line}`) ?? [],
     job.waiting === undefined || waiting?.startsWith(job.waiting.text) === true ? [] : onOneLine(job.waiting.text),
     waiting ?? reasons,
   ];

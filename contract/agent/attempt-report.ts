@@ -34,6 +34,24 @@ export const AttemptUsage = z.strictObject({
 });
 export type AttemptUsage = z.infer<typeof AttemptUsage>;
 
+/** The feature of an agent that reports `ShardWarning`s, when a command asks for that. */
+export const SHARD_WARNINGS = 'shard-warnings';
+export const MAX_WARNING_LENGTH = 2_000;
+
+/**
+ * How the result of a successful command differs from what it would leave on the user's machine. A job shows the first of each code.
+ *
+ * - `uncollected`: it wrote files that no output pattern matches.
+ * - `deleted`: it deleted files of its working directory.
+ * - `converted`: outputs lose a property, such as being a link.
+ * - `logged`: a note that is also in the shard's stderr, or a code of a later release.
+ */
+export const ShardWarning = z.object({
+  code: z.enum(['uncollected', 'deleted', 'converted', 'logged']).catch('logged'),
+  text: z.string().max(MAX_WARNING_LENGTH),
+});
+export type ShardWarning = z.infer<typeof ShardWarning>;
+
 export const AttemptReportMessage = z.strictObject({
   type: z.literal('attemptReport'),
   fence: Fence,
@@ -44,6 +62,8 @@ export const AttemptReportMessage = z.strictObject({
   usage: AttemptUsage.optional(),
   /** In the last report of a failed attempt whose command asked for it: the uploaded file set of the declared outputs that it left. */
   failedFiles: ObjectRef.optional(),
+  /** In the last report of a successful attempt whose command asked for them. */
+  warnings: z.array(ShardWarning).max(16).optional(),
 });
 export type AttemptReportMessage = z.infer<typeof AttemptReportMessage>;
 

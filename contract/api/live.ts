@@ -66,7 +66,7 @@ export const JobSummary = z.strictObject({
   progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable() }).optional(),
   /** Present while its state is `running` but no shard has run for about two seconds. `job` events omit it. */
   waiting: JobWait.optional(),
-  /** Something that its submitter should know, such as results that differ between machines. */
+  /** Something that its submitter should know, such as results that differ between machines. Each line is one warning. */
   warning: z.string().optional(),
   /** Why the job failed or waits as a whole. The `why` query explains single shards. */
   reasons: z.array(z.strictObject({ reason: z.string(), shards: z.number().int() })),

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { FileTimesRef } from '../jobs/file-times.ts';
 import { Limits } from '../jobs/job-spec.ts';
 import { Bundle, MAX_BUNDLES, type Run } from '../jobs/process-fields.ts';
 import { Resources } from '../jobs/requirements.ts';
@@ -23,6 +24,8 @@ export const RetryChanges = z.strictObject({
   bundles: z.array(Bundle).max(MAX_BUNDLES).optional(),
   /** Replaces the table of a job that has one, with as many rows. A shard whose row has changed runs again. */
   table: ShardTable.optional(),
+  /** The times of the new files. A retry that replaces files without them gives all files the same time. */
+  fileTimes: FileTimesRef.optional(),
 });
 export type RetryChanges = z.infer<typeof RetryChanges>;
 

@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { URL_FIX, urlProblem } from '#runtime/files/relative-path.ts';
+
 import { EnvironmentFields } from '../environments/environment-fields.ts';
 import { oneForm } from '../one-form.ts';
 import { Label, MAX_SHARDS, OBJECT_LIMIT } from '../primitives.ts';
@@ -23,7 +25,11 @@ export const MAX_JOBS = 100;
 /** One bundle is the working directory. */
 const MAX_INPUTS = MAX_BUNDLES - 1;
 
-const FilePath = z.string().min(1, 'expected a path, relative to the job file').max(4096);
+const LocalText = z.string().superRefine((text, context) => {
+  const problem = urlProblem(text);
+  if (problem !== null) context.addIssue({ code: 'custom', message: `${problem}: ${URL_FIX}` });
+});
+const FilePath = LocalText.min(1, 'expected a path, relative to the job file').max(4096);
 /** A kernel may have one source for each back end. */
 const ModulePaths = z.union([FilePath, z.array(FilePath).min(1).max(3, 'expected at most one source for each back end')], {
   error: ({ input }) =>
@@ -32,7 +38,7 @@ const ModulePaths = z.union([FilePath, z.array(FilePath).min(1).max(3, 'expected
 const NEEDS_QUOTES = 'expected text or a number (YAML needs quotes around braces: "{shard}")';
 const Argument = z.union([z.string().max(4096), z.number(), z.boolean()], { error: NEEDS_QUOTES }).transform(String);
 const Arguments = z.array(Argument).max(64).default([]);
-const Pattern = z.string().min(1).max(1000);
+const Pattern = LocalText.min(1).max(1000);
 
 /** Turns numbers and booleans into text, also those in a list or a record. Anything else is left for the schema to refuse. */
 function asText(value: unknown): unknown {
@@ -96,7 +102,7 @@ const Work = {
     .optional(),
   /** The file that is the standard input of every shard. `-` is the standard input of the CLI. */
   stdin: FilePath.optional(),
-  outputs: z.preprocess(asList, OutputPatterns).optional(),
+  outputs: z.preprocess(asList, OutputPatterns.pipe(z.array(LocalText))).optional(),
   env: z.preprocess(asText, Env).optional(),
   environment: EnvironmentFields.optional(),
   okExitCodes: OkExitCodes.optional(),
@@ -107,7 +113,7 @@ const Work = {
       count: z.strictObject({ count: z.number().int().min(1).max(MAX_SHARDS) }),
       files: z.strictObject({ files: FileShards }),
       /** One shard for each matching file, or folder if the pattern ends in `/`, which is placed in its working directory. */
-      each: z.strictObject({ each: z.preprocess(asList, z.array(z.string().min(1).max(4096)).min(1).max(MAX_SHARDS)) }),
+      each: z.strictObject({ each: z.preprocess(asList, z.array(LocalText.min(1).max(4096)).min(1).max(MAX_SHARDS)) }),
       csv: z.strictObject({ csv: FilePath }),
       array: z.strictObject({
         array: z

@@ -2,17 +2,18 @@ import { z } from 'zod';
 
 import { archOf, BuiltEnvironment } from '../environments/built-environment.ts';
 import { type BuildOrder, EnvironmentRequest } from '../environments/environment-request.ts';
-import { JobId, Label, MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef } from '../primitives.ts';
+import { JobId, Label, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef } from '../primitives.ts';
 import { findUnstorableText } from '../unstorable-text.ts';
 import { Comparator } from './comparator.ts';
+import { FileTimesRef } from './file-times.ts';
 import { KernelLaunch, KernelSettings } from './gpu-kernel.ts';
-import { indexCount, IndexRanges } from './index-ranges.ts';
+import { indexCount } from './index-ranges.ts';
 import { ACCESS_FIELDS, hasEffects, withEffectDefaults } from './job-access.ts';
-import { awaitedSources, type Received, SourcePatterns } from './job-sources.ts';
+import { awaitedSources, type Received } from './job-sources.ts';
 import { checkKernelJob, type KernelFields, type Refuse } from './kernel-rules.ts';
 import { ClassBy } from './machine-class.ts';
-import { AppendedShards, fitsOpen, OpenSettings, withOpenDefaults } from './open-job.ts';
-import { combinationOf, gridSize, longestValues, ParameterGrid } from './parameter-grid.ts';
+import { fitsOpen, OpenSettings, withOpenDefaults } from './open-job.ts';
+import { combinationOf, gridSize, longestValues } from './parameter-grid.ts';
 import {
   Bundle,
   CheckpointSignal,
@@ -26,7 +27,7 @@ import {
   withRunDefaults,
 } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
-import { ShardTable } from './shard-table.ts';
+import { Shards } from './shard-sources.ts';
 import { View } from './view.ts';
 import { fitsWorker, type WorkerFields, WorkerSettings } from './worker.ts';
 
@@ -62,33 +63,6 @@ export const Limits = z.strictObject({
   scratchMiB: z.number().int().min(1).max(16_777_216).optional(),
 });
 export type Limits = z.infer<typeof Limits>;
-
-/**
- * The source of the map shards: a count; one shard per input object, which is its standard input; one per parameter combination, index or
- * table row; or one per output of another job (a merged result counts as one), which becomes `inputs` when that job is done; or one per
- * matching file of the jobs in `from`, which becomes a `table` when they are done.
- */
-export const Shards = z.union(
-  [
-    z.strictObject({ count: z.number().int().min(1).max(MAX_SHARDS) }),
-    z.strictObject({
-      inputs: z.array(ObjectRef).min(1).max(MAX_INLINE_SHARDS),
-      /** The inputs are file sets, which are extracted into the working directory. */
-      extract: z.literal(true).optional(),
-    }),
-    z.strictObject({ array: IndexRanges }),
-    z.strictObject({ table: ShardTable }),
-    z.strictObject({ grid: ParameterGrid }),
-    z.strictObject({ each: SourcePatterns }),
-    AppendedShards,
-    z.strictObject({
-      outputsOf: JobId,
-      /** Set by the coordinator to the number of outputs of that job. */
-      count: z.number().int().min(1).max(MAX_INLINE_SHARDS).optional(),
-    }),
-  ],
-  { error: 'expected `count`, `inputs`, `array`, `table`, `grid`, `each` or `outputsOf`' },
-);
 
 /** The backoff before a failed shard is retried. It doubles with each failure, up to the maximum. */
 export const Retry = z.strictObject({
@@ -169,6 +143,7 @@ const PROCESS_FIELDS = [
   'outputs',
   'okExitCodes',
   'bundles',
+  'fileTimes',
   'workdir',
   'inputs',
   'from',
@@ -244,6 +219,8 @@ const Fields = z.strictObject({
   /** The standard input of every shard. */
   stdin: ObjectRef.optional(),
   bundles: z.array(Bundle).min(1).max(MAX_BUNDLES).optional(),
+  /** Without it all files have the same time. The coordinator removes it if the job could then not run. */
+  fileTimes: FileTimesRef.optional(),
   /** The job waits until the grid has built this, and the coordinator then sets `builtEnvironment`. */
   environment: EnvironmentRequest.optional(),
   /** Mounted read-only in every shard's sandbox. */
@@ -369,6 +346,7 @@ export interface EarlierRun {
   readonly job: string;
   readonly bundles?: Bundle[] | undefined;
   readonly table?: ObjectRef | undefined;
+  readonly fileTimes?: ObjectRef | undefined;
 }
 
 function cacheProblem(spec: z.infer<typeof Fields>): string | null {

@@ -13,6 +13,7 @@ export function objectsOfSpec(spec: JobSpec): NamedObject[] {
   const named: NamedObject[] = spec.module === undefined ? [] : [{ path: 'module', ref: spec.module }];
   if (spec.merge) named.push({ path: 'merge.module', ref: spec.merge.module });
   if (spec.stdin) named.push({ path: 'stdin', ref: spec.stdin });
+  if (spec.fileTimes) named.push({ path: 'fileTimes', ref: spec.fileTimes });
   if ('inputs' in spec.shards) for (const [i, ref] of spec.shards.inputs.entries()) named.push({ path: `shards.inputs[${i}]`, ref });
   if ('table' in spec.shards) {
     named.push({ path: 'shards.table.object', ref: spec.shards.table.object });

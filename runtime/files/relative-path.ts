@@ -60,3 +60,10 @@ export function comparePaths(a: string, b: string): number {
   }
   return a.length - b.length;
 }
+
+/** Why a path that a user gave cannot be a local one, or null. A scheme has two letters or more, unlike a drive of Windows. */
+export function urlProblem(path: string): string | null {
+  return /^\s*[a-z][a-z\d+.-]+:\/\//i.test(path) ? 'a URL is not a local path' : null;
+}
+
+export const URL_FIX = 'name a local path. A command can read or write a bucket or a server itself, with --allow-host and --secret';

@@ -3,9 +3,11 @@ import { access, constants, stat } from 'node:fs/promises';
 
 import { MAX_RECORDING_BYTES } from '#contract/speech/transcript.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
+import { refuseUrl } from '#runtime/files/local-path.ts';
 
 /** A file that is read while it is uploaded. @throws GridError NOT_FOUND, BAD_REQUEST, TOO_LARGE */
 export async function openRecording(file: string | URL): Promise<Blob> {
+  refuseUrl(file, 'file');
   const stats = await access(file, constants.R_OK)
     .then(() => stat(file))
     .catch((cause: unknown) => {

@@ -1,12 +1,14 @@
 import type { z } from 'zod';
 
 import { explainAll } from '#contract/explain.ts';
+import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { JobSpec, type Trust } from '#contract/jobs/job-spec.ts';
 import { unknownPlaceholders } from '#contract/jobs/shard-command.ts';
 import { JobId, MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path, realpathSync } from '#runtime/files/file-platform.ts';
+import { refuseUrl } from '#runtime/files/local-path.ts';
 
 import { listed } from './pack/amounts.ts';
 import { reviewCommand } from './pack/command-review.ts';
@@ -15,6 +17,7 @@ import { packBundles } from './pack/pack-bundles.ts';
 import { packModules } from './pack/pack-module.ts';
 import { findShards } from './pack/pack-shards.ts';
 import { packStdin } from './pack/pack-stdin.ts';
+import { packTimes } from './pack/pack-times.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import { type LeftOut, type PackedPart, Packing, type PackOptions, withPath } from './pack/packing.ts';
 import { readBounded } from './pack/read-bounded.ts';
@@ -37,7 +40,7 @@ export interface PackedJob {
   readonly step?: string | undefined;
   /** All objects that the spec names, each once. They are readable until `close`. */
   readonly objects: readonly PackedObject[];
-  /** The same objects, grouped by what the user named. */
+  /** The same objects except the file times, grouped by what the user named. */
   readonly parts: readonly PackedPart[];
   /** The number of the shards' input files, and their total size in bytes. */
   readonly files: number;
@@ -57,7 +60,7 @@ const SEE = 'docs/reference/job-spec.md describes each field';
 
 /**
  * Reads a job file, checks its modules, packs its files, and returns what to upload and submit. Files are never held in memory, and the
- * same files give the same objects on every machine. The jobs are ordered so that each comes after those that it needs. `newId` makes
+ * same files give the same objects on every machine, apart from their times. The jobs are ordered so that each comes after those that it needs. `newId` makes
  * their ids.
  *
  * @throws GridError BAD_SPEC (with the field's path), BAD_BUNDLE (a module that no agent would run), TOO_LARGE, NOT_FOUND, or CONFLICT (a
@@ -69,6 +72,7 @@ export async function packJobs(
   overrides: PackOverrides = {},
   given: PackOptions = {},
 ): Promise<readonly PackedJob[]> {
+  refuseUrl(file, 'file');
   const { readJobFile } = await import('./pack/read-job-file.ts');
   const warnings: string[] = [];
   const bytes = [await readBounded(file, MAX_JOB_FILE_BYTES, 'the job file')];
@@ -110,18 +114,19 @@ export function packJob(job: JobFile, folder: string, id: string, options: PackO
 }
 
 /** The same for a program's job, which is not validated yet and may leave out `version` and `name`. */
-export async function packDefinition(job: unknown, folder: string, id: string): Promise<PackedJob> {
+export async function packDefinition(job: unknown, folder: string, id: string, options: PackOptions = {}): Promise<PackedJob> {
   if (!JobId.safeParse(id).success) throw new GridError('BAD_REQUEST', 'expected a UUID', { path: 'id', fix: 'use crypto.randomUUID()' });
   if (typeof job !== 'object' || job === null) {
     throw new GridError('BAD_SPEC', 'expected a job as an object', {
       fix: "pass one such as { run: ['echo', 'hello'] }, or call runFile(path)",
     });
   }
+  refuseUrl(folder, 'cwd');
   if (!isFolder(folder)) {
     throw new GridError('NOT_FOUND', `${folder} is not a folder`, { path: 'cwd', fix: 'check the path' });
   }
   const file = checked(JobFile, { version: 1, name: 'job', ...job });
-  return packJob(file, folder, JobId.parse(id), { outFolders: [path.resolve(folder, 'results')] });
+  return packJob(file, folder, JobId.parse(id), { outFolders: [path.resolve(folder, 'results')], ...options });
 }
 
 /** A name that is not in the file must be the id of an existing job. */
@@ -182,6 +187,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     if (environment?.bundle !== undefined) bundles.push(environment.bundle);
     const { shards, fields = [] } = await source.pack();
     const stdin = await packStdin(packing, job);
+    const times = takesFileTimes(job) ? packTimes(packing) : undefined;
     const { workdir: _workdir, inputs: _inputs, ...settings } = job;
     const packed = {
       ...settings,
@@ -192,6 +198,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       environment: environment?.request,
       ...(environment && Object.keys(environment.variables).length > 0 && { env: environment.variables }),
       bundles: bundles.length === 0 ? undefined : bundles,
+      ...(times && { fileTimes: times.ref }),
       ...(stdin && { stdin }),
       module,
       merge,
@@ -207,7 +214,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       id,
       spec,
       step: options.pipeline?.step,
-      objects: [...objects.values()],
+      objects: [...objects.values(), ...(times === undefined ? [] : [times])],
       parts: packing.parts,
       files: source.files.length,
       bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),

@@ -4,6 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
 import type { GridApi } from './grid-api.ts';
+import { sendWithFileTimes } from './legacy/without-file-times.ts';
 import type { PackedJob } from './pack-job.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import type { LeftOut } from './pack/packing.ts';
@@ -60,7 +61,8 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
     });
     const submitted: JobSummary[] = [];
     for (const { id, spec, step } of jobs) {
-      submitted.push(await client.submit({ id, spec }).catch((error: unknown) => Promise.reject(namingStep(error, step))));
+      const sent = sendWithFileTimes(spec, (fields) => client.submit({ id, spec: fields }));
+      submitted.push(await sent.catch((error: unknown) => Promise.reject(namingStep(error, step))));
     }
     return submitted;
   } finally {

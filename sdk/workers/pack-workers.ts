@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { encodeListing, sortEntries } from '#runtime/files/file-set.ts';
+import { refuseUrl } from '#runtime/files/local-path.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { packDefinition, type PackedJob } from '../client/pack-job.ts';
@@ -121,6 +122,7 @@ export async function packModule(options: WorkersOptions<string>, jobName: strin
   const known = [...MODULE_OPTIONS, ...program.options, ...JOB_FIELDS];
   const [unknown] = given.find(([name]) => !known.includes(name)) ?? [];
   if (unknown !== undefined) throw new GridError('BAD_SPEC', 'there is no such option', { path: unknown, fix: `use ${known.join(', ')}` });
+  if (!String(options?.module).startsWith('file:')) refuseUrl(String(options?.module), 'module');
   const entry = findModule(options?.module, options?.cwd ?? '.');
   const { cwd = '.' } = options;
   const { files, packages } = moduleFiles(entry);

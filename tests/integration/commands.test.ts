@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
@@ -86,6 +86,15 @@ it('runs only the new row of a CSV file with --cache', async () => {
   expect(second, second.stderr).toMatchObject({ code: 0, stderr: expect.stringContaining('1 result reused') });
   expect(second.stdout.split(/(?<=\n)/)).toEqual([expect.stringMatching(/^a \S{36}\n$/), first.stdout]);
   expect(await corpgrid('verify', 'cached', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
+});
+
+it('keeps the times of files, and names a file that is not collected', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { target: '', source: '' });
+  await utimes(path.join(folder, 'target'), 1000, 1000);
+  expect(await corpgrid('run', '--', 'sh', '-c', 'find . -type f -newer target; touch answer.txt')).toMatchObject({
+    stdout: './source\n',
+    stderr: expect.stringContaining('add --output answer.txt'),
+  });
 });
 
 it('runs a command for a program that uses the SDK', async () => {

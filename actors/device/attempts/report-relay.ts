@@ -46,7 +46,7 @@ export class ReportRelay {
     if (attempt !== undefined) attempt.permitted = files;
   }
 
-  received({ fence, logs: chunks, progress, usage, failedFiles }: AttemptReportMessage): void {
+  received({ fence, logs: chunks, progress, usage, failedFiles, warnings }: AttemptReportMessage): void {
     const attempt = this.#reporting.get(fenceText(fence));
     if (attempt === undefined) return;
     const { job, index, ends, permitted } = attempt;
@@ -66,6 +66,7 @@ export class ReportRelay {
       progress,
       usage,
       ...(usage && isPermitted && { failedFiles }),
+      ...(warnings && { warnings }),
     });
   }
 

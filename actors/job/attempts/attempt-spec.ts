@@ -50,7 +50,9 @@ function signedArguments(spec: JobSpec, index: number): string[] {
 export function inputDigest(spec: JobSpec, index: number, outputs: readonly ObjectRef[]): string {
   // The vote also signs the shard's index, so the hash of the table determines the row.
   const table = 'table' in spec.shards && !isMergeShard(spec, index) ? [spec.shards.table.object] : [];
-  const inputs = [...inputsOf(spec, index, outputs), ...table, settingsOf(spec) ?? []].flat().map(({ sha256 }) => sha256);
+  // The times are no part of the settings, whose hash identifies the command for reputation and for `cache`.
+  const shared = [settingsOf(spec) ?? [], spec.fileTimes ?? []].flat();
+  const inputs = [...inputsOf(spec, index, outputs), ...table, ...shared].map(({ sha256 }) => sha256);
   return inputDigestOf({ args: signedArguments(spec, index), inputs, framed: isMergeShard(spec, index) }, sha256);
 }
 

@@ -33,10 +33,12 @@ export async function processSpecOf(
 ): Promise<ProcessSpec> {
   const { shards, builtEnvironment: built, okExitCodes = [0], resources = {} } = spec;
   const { argv, env, outputs } = shardCommandOf(spec, index, row);
+  const isUploaded = 'table' in shards && spec.received?.each === undefined;
   const order: ProcessSpec = {
     ...(spec.run !== undefined && { argv }),
     env,
     bundles: await Promise.all(bundlesOf(spec).map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),
+    ...(spec.fileTimes && { fileTimes: { body: await address(spec.fileTimes), bundles: spec.bundles?.length ?? 0, own: isUploaded } }),
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),

@@ -3,6 +3,7 @@ import { devNull } from 'node:os';
 
 import { createProxy } from '#agent/network/proxy.ts';
 import type { CommandEnd } from '#agent/sandbox/process-tree.ts';
+import { MAX_WARNING_LENGTH, type ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -22,6 +23,7 @@ import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
 import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
+import { findUncollected } from './uncollected-files.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
 import { mountedOnlyForSize } from './working-directory.ts';
 
@@ -78,7 +80,10 @@ async function outcomeOf(ran: Ran, lease: Lease, { request, limits }: SandboxNee
     return isOomVictim(end, lease.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, request.process));
   }
   const problem = await collect(lease, request);
-  return problem === null ? { ok: true, ...measured, ...(bytes && { bytes }) } : failed(problem);
+  if (problem !== null) return failed(problem);
+  if (request.process?.warn !== undefined)
+    for (const { code, text } of await findUncollected(lease, request.process, seconds, ran.stdout !== '')) warn(request, code, text);
+  return { ok: true, ...measured, ...(bytes && { bytes }) };
 }
 
 function isSuccess(end: CommandEnd, { process }: PreparedAttempt): boolean {
@@ -142,7 +147,9 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
     if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';
     if (end.kind === 'exit' && end.leftovers > 0 && cause === null) {
       const what = end.leftovers === 1 ? '1 background process' : `${end.leftovers} background processes`;
-      output.note(`killed ${what} that the program left running; use "wait" if it should finish`);
+      const text = `killed ${what} that the program left running; use "wait" if it should finish`;
+      output.note(text);
+      warn(request, 'logged', text);
     }
     return {
       end,
@@ -160,8 +167,21 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
   }
 }
 
-function noteOf({ process, log }: PreparedAttempt): (text: string) => void {
-  return (text) => log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, process?.secrets ?? []))}\n`));
+function warn({ process }: PreparedAttempt, code: ShardWarning['code'], text: string): void {
+  process?.warn?.({
+    code,
+    text: oneLine(maskText(text, process.secrets ?? []))
+      .slice(0, MAX_WARNING_LENGTH)
+      .toWellFormed(),
+  });
+}
+
+function noteOf(request: PreparedAttempt): (text: string) => void {
+  return (text) => {
+    request.log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, request.process?.secrets ?? []))}\n`));
+    // Nobody reads the logs of many shards.
+    warn(request, 'logged', text.replace(/^warning: /, ''));
+  };
 }
 
 async function collectFailed({ tree, shared }: Lease, request: PreparedAttempt): Promise<void> {
@@ -180,7 +200,8 @@ async function collect({ tree, shared }: Lease, request: PreparedAttempt): Promi
   await rm(outputPath);
   try {
     const workdir = await tree.results(mountedOnlyForSize(shared, process.layers));
-    return await process.collect(workdir, noteOf(request), () => explain?.(exceeded('outputMiB', limits.outputMiB)));
+    const tooLarge = (): void => explain?.(exceeded('outputMiB', limits.outputMiB));
+    return await process.collect(workdir, noteOf(request), tooLarge, (text) => warn(request, 'converted', text));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

@@ -96,7 +96,6 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
     const program = request.process?.argv === undefined ? request.modulePath : undefined;
     // The program was downloaded without the execute permission. Its folder is private.
     if (program !== undefined) await chmod(program, 0o555);
-    await setFileTimes(shared);
     const bounds = { memoryBytes: limits.memoryMiB * MIB, cores: request.process?.cores, tasks: limits.processes };
     const entries = [...shared.entries.values()];
     const access = { hasNetwork: request.process?.network !== undefined, sharedFolders: request.process?.sharedFolders };
@@ -121,6 +120,8 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
       const layers = needs.request.process?.layers ?? [];
       const own = planLayers(layers.filter(({ isOwn }) => isOwn));
       const ownComeLast = layers.every(({ isOwn }, n) => isOwn || layers[n - 1]?.isOwn !== true);
+      // Also for a warm sandbox, because another job may have used its mounted files meanwhile.
+      await setFileTimes(layers);
       const key = await keyOf(needs);
       const warm = [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
       const shared = warm?.shared ?? planLayers(layers.filter(({ isOwn }) => !isOwn));

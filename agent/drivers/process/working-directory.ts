@@ -1,7 +1,8 @@
-import { stat, utimes } from 'node:fs/promises';
+import { createHash } from 'node:crypto';
+import { utimes } from 'node:fs/promises';
 import path from 'node:path';
 
-import { FILE_TIME, type WorkEntry, type WorkFile } from '#agent/sandbox/process-tree.ts';
+import { secondsOf, type WorkEntry, type WorkFile } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -38,7 +39,8 @@ export function planLayers(layers: readonly Layer[]): WorkPlan {
       const parents = parentsOf(entry.path);
       const isHidden = parents.some((parent) => (chosen.get(parent)?.entry.kind ?? 'folder') !== 'folder');
       if (isHidden || chosen.has(entry.path)) continue;
-      for (const parent of parents) chosen.set(parent, { entry: { kind: 'folder', path: parent }, size: 0 });
+      for (const parent of parents)
+        if (!chosen.has(parent)) chosen.set(parent, { entry: workEntry(layer, { type: 'folder', path: parent }), size: 0 });
       chosen.set(entry.path, { entry: workEntry(layer, entry), size: entry.type === 'file' ? entry.size : 0 });
     }
   }
@@ -51,11 +53,12 @@ export function planLayers(layers: readonly Layer[]): WorkPlan {
   };
 }
 
-function workEntry({ folder, readOnly, isOwn }: Layer, entry: Layer['entries'][number]): WorkEntry {
-  if (entry.type === 'folder') return { kind: 'folder', path: entry.path };
+function workEntry({ folder, readOnly, isOwn, timeOf }: Layer, entry: Layer['entries'][number]): WorkEntry {
+  const time = timeOf?.(entry.path);
+  if (entry.type === 'folder') return { kind: 'folder', path: entry.path, time };
   if (entry.type === 'link') return { kind: 'link', path: entry.path, target: entry.target };
   const isCopied = isOwn ? entry.size <= MAX_OWN_COPY_BYTES[readOnly ? 'readOnly' : 'writable'] : !readOnly;
-  return { kind: isCopied ? 'copy' : 'mount', path: entry.path, layer: folder, executable: entry.executable };
+  return { kind: isCopied ? 'copy' : 'mount', path: entry.path, layer: folder, executable: entry.executable, time };
 }
 
 /**
@@ -83,13 +86,42 @@ export function mountedOnlyForSize({ entries }: WorkPlan, layers: readonly Layer
   );
 }
 
-/** Gives the files that are not copied the modification time that copies get. */
-export async function setFileTimes({ entries }: WorkPlan): Promise<void> {
-  const files = [...entries.values()].filter((entry): entry is WorkFile => entry.kind === 'mount' || entry.kind === 'reference');
-  for (const [layer, ofLayer] of Map.groupBy(files, (file) => file.layer)) {
-    const locations = ofLayer.map((file) => path.join(layer, file.path));
-    // The times are set in order, so for a large layer the last file shows whether an earlier sandbox has set them.
-    if (locations.length > MAX_MOUNTS && (await stat(locations.at(-1) ?? layer)).mtimeMs === FILE_TIME * 1000) continue;
-    for (const location of locations) await utimes(location, FILE_TIME, FILE_TIME);
+type Timed = Pick<Layer, 'entries' | 'timeOf'>;
+
+const stamps = new WeakMap<object, WeakMap<Timed['entries'], string>>();
+
+/** Identifies the times of a layer's files. Mounted files are shared, so only attempts with the same stamp can use one folder at once. */
+export function stampOf({ entries, timeOf }: Timed): string {
+  if (timeOf === undefined) return '';
+  const known = stamps.get(timeOf) ?? new WeakMap<Timed['entries'], string>();
+  const times = (): string => entries.map((entry) => (entry.type === 'file' ? timeOf(entry.path) : '')).join(',');
+  const stamp = known.get(entries) ?? createHash('sha256').update(times()).digest('hex');
+  stamps.set(timeOf, known.set(entries, stamp));
+  return stamp;
+}
+
+/** The times that the files of each folder have. A folder that is extracted again has a new list of entries. */
+const applied = new WeakMap<Timed['entries'], { readonly stamp: string; readonly done: Promise<void> }>();
+
+/** Gives the files that are not copied their modification times. */
+export async function setFileTimes(layers: readonly Layer[]): Promise<void> {
+  for (const layer of layers) {
+    if (layer.isOwn) await setMountedTimes(layer).then(() => applied.delete(layer.entries));
+    if (layer.isOwn || !layer.readOnly) continue;
+    const stamp = stampOf(layer);
+    const known = applied.get(layer.entries);
+    const done = known?.stamp === stamp ? known.done : setMountedTimes(layer);
+    applied.set(layer.entries, { stamp, done });
+    await done;
+  }
+}
+
+async function setMountedTimes(layer: Layer): Promise<void> {
+  try {
+    for (const entry of layer.entries.map((each) => workEntry(layer, each)))
+      if (entry.kind === 'mount') await utimes(path.join(layer.folder, entry.path), secondsOf(entry.time), secondsOf(entry.time));
+  } catch (error) {
+    applied.delete(layer.entries);
+    throw error;
   }
 }

@@ -27,10 +27,10 @@ export function listOf(fields: readonly Field[]): Field[] {
 /** `sourceOf` returns where the supervisor finds a file. */
 export function entryFields(entries: readonly WorkEntry[], sourceOf: (file: WorkFile) => string): Field[] {
   return entries.flatMap((entry) => {
-    if (entry.kind === 'link') return ['link', entry.path, entry.target];
-    if (entry.kind === 'folder' || entry.kind === 'mount') return [entry.kind, entry.path, ''];
-    if (entry.kind === 'reference') return ['link', entry.path, sourceOf(entry)];
-    return [entry.executable ? 'executable' : 'copy', entry.path, sourceOf(entry)];
+    if (entry.kind === 'link') return ['link', entry.path, entry.target, ''];
+    if (entry.kind === 'folder' || entry.kind === 'mount') return [entry.kind, entry.path, '', entry.time ?? ''];
+    if (entry.kind === 'reference') return ['link', entry.path, sourceOf(entry), ''];
+    return [entry.executable ? 'executable' : 'copy', entry.path, sourceOf(entry), entry.time ?? ''];
   });
 }
 

@@ -14,10 +14,10 @@ $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
 my %SYSCALLS = (
   x64 => { close => 3, sigprocmask => 14, sendmsg => 46, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
     clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
-    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315 },
+    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280 },
   arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
     clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
-    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275 },
+    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88 },
 );
 my $NUMBER = $SYSCALLS{ $ARGV[0] };
 my %RLIMIT = (fsize => 1, stack => 3, core => 4, nproc => 6, nofile => 7, nice => 13, rtprio => 14);
@@ -81,14 +81,17 @@ sub take_list { my $fields = shift; splice @$fields, 0, shift @$fields }
 
 # By path: the "kind source" that all commands get, that this command gets in addition, and what was created with which attributes.
 my (%shared, %own, %created);
+# By path: modification times in microseconds. Other entries get $file_time, which is in seconds.
+my (%shared_times, %own_times);
 my (@shared_paths, $file_time);
 
 sub take_entries {
-  my ($fields, $entries) = @_;
+  my ($fields, $entries, $times) = @_;
   my @paths;
-  while (my ($kind, $path, $source) = splice @$fields, 0, 3) {
+  while (my ($kind, $path, $source, $time) = splice @$fields, 0, 4) {
     push @paths, "/work/$path";
     $entries->{"/work/$path"} = "$kind $source";
+    $times->{"/work/$path"} = $time if $time ne '';
   }
   return @paths;
 }
@@ -150,6 +153,13 @@ sub prune {
   }
 }
 
+# Perl's utime has only whole seconds. This rounds as Node's utimes does for mounted files, so that equal times stay equal.
+sub set_time {
+  my $path = shift;
+  my $time = ($own_times{$path} // $shared_times{$path} // $file_time * 1e6) / 1e6;
+  syscall $NUMBER->{utimensat}, $AT_FDCWD, $path, pack('q4', (int $time, ($time - int $time) * 1e9) x 2), 0;
+}
+
 sub create {
   my ($path, $wanted) = @_;
   my ($kind, $source) = split / /, $wanted, 2;
@@ -160,7 +170,7 @@ sub create {
   my $bytes;
   write_all($to, $path, $bytes) while sysread($from, $bytes, 65536) // die "cannot read the source of $path: $!\n";
   chmod $kind eq 'executable' ? 0755 : 0644, $to;
-  utime $file_time, $file_time, $to;
+  set_time($path);
 }
 
 sub reset_folders {
@@ -180,7 +190,7 @@ sub reset_folders {
     $has_created = $created{$path} = "$wanted " . attributes($path) unless $own{$path};
   }
   wait_for_tick() if $has_created && ($keeps_copies // 1);
-  utime $file_time, $file_time, @folders if @folders;
+  set_time($_) for @folders;
 }
 
 # What the next command would inherit: priority and policy, cores, I/O priority, and the priority of the session.
@@ -243,8 +253,8 @@ sub run {
   my ($stdin_path, $stdout_path, $file_limit, $folder) = splice @fields, 0, 4;
   my @argv = take_list(\@fields);
   my @environment = take_list(\@fields);
-  %own = ();
-  reset_folders(take_entries(\@fields, \%own));
+  %own = %own_times = ();
+  reset_folders(take_entries(\@fields, \%own, \%own_times));
 
   open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
   my ($stdout, %pipes);
@@ -337,7 +347,7 @@ sub set_up {
   my @kept = take_list(\@fields);
   my @groups = take_list(\@fields);
   my %limits = take_list(\@fields);
-  @shared_paths = take_entries(\@fields, \%shared);
+  @shared_paths = take_entries(\@fields, \%shared, \%shared_times);
 
   pass_port($channel, $port) if $port;
   for my $descriptor (names('/proc/self/fd')) {

@@ -82,7 +82,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
 async function outcomeLines(client: GridClient, steps: readonly JobSummary[], { file, out }: PipelineDelivery): Promise<string[]> {
   const lines: string[] = [];
   for (const step of steps) {
-    if (step.state === 'done' && step.warning !== undefined) lines.push(onOneLine(`warning: ${step.name}: ${step.warning}`));
+    if (step.state === 'done') for (const line of step.warning?.split('\n') ?? []) lines.push(onOneLine(`warning: ${step.name}: ${line}`));
     if (step.state === 'done' || blockerOf(step, steps) !== undefined) continue;
     lines.push(...jobLines(step), ...(await failureSummary(client, step, { isStep: steps.length > 1 })).lines);
   }

@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, stat, writeFile } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import path from 'node:path';
 
+import { readJobTimes } from '#agent/attempt/job-times.ts';
 import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
 import type { DriverResult, Environment, Layer, WorkerSeat } from '#agent/drivers/driver.ts';
@@ -10,16 +11,19 @@ import { createDrivers } from '#agent/drivers/registry.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
-import { EXIT, note, printJson } from '#bin/terminal/print.ts';
+import { EXIT, note, onOneLine, printJson } from '#bin/terminal/print.ts';
+import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
+import { staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
+import { readFileSet } from '#runtime/files/file-set.ts';
 import { realHost } from '#runtime/host.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
@@ -130,23 +134,23 @@ async function* rowData(job: PackedJob, row: TableRow | null): AsyncGenerator<Ui
 }
 
 async function layersOf(job: PackedJob, row: TableRow | null, folder: string): Promise<Layer[]> {
-  const { bundles = [], shards } = job.spec;
-  const layers: Layer[] = [];
-  for (const [n, { object, readOnly = false }] of bundles.entries()) {
-    const target = path.join(folder, `bundle-${n}`);
+  const { bundles = [], shards, fileTimes } = job.spec;
+  const extract = async (name: string, bytes: AsyncIterable<Uint8Array>): Promise<Pick<Layer, 'folder' | 'entries'>> => {
+    const target = path.join(folder, name);
     await mkdir(target);
-    layers.push({ folder: target, entries: await extractFileSet(bytesOf(job, object), target), readOnly, isOwn: false });
-  }
+    return { folder: target, entries: await extractFileSet(bytes, target) };
+  };
+  const timeOf = fileTimes && (await readJobTimes(await extract('times', bytesOf(job, fileTimes)))).submitted;
+  const layers: Layer[] = [];
+  for (const [n, { object, readOnly = false }] of bundles.entries())
+    layers.push({ ...(await extract(`bundle-${n}`, bytesOf(job, object))), readOnly, isOwn: false, timeOf });
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return layers;
+  if (row.extract === true) return [...layers, { ...(await extract('files', rowData(job, row))), readOnly: false, isOwn: true, timeOf }];
   const own = path.join(folder, 'files');
-  if (row.extract === true) {
-    await mkdir(own);
-    return [...layers, { folder: own, entries: await extractFileSet(rowData(job, row), own), readOnly: false, isOwn: true }];
-  }
   const file = path.join(own, row.path);
   await mkdir(path.dirname(file), { recursive: true });
   await writeFile(file, rowData(job, row), { mode: row.executable === true ? 0o755 : 0o644 });
-  return [...layers, { folder: own, entries: [await describeFile(file, row.path)], readOnly: false, isOwn: true }];
+  return [...layers, { folder: own, entries: [await describeFile(file, row.path)], readOnly: false, isOwn: true, timeOf }];
 }
 
 interface LocalPlace extends EnvironmentPlace {
@@ -178,14 +182,15 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
     await writeFile(inputPath, row?.text ?? shared ?? (layers.some(({ isOwn }) => isOwn) ? '' : rowData(job, row)));
     const order = { ...shardCommandOf(job.spec, index, row), okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
     const worker = job.spec.worker && { ...job.spec.worker, index, values: Object.fromEntries(parametersOf(job.spec, index, row)), seat };
-    return await driver.run({
+    const warn = ({ code, text }: ShardWarning): void => (code === 'logged' ? undefined : note(onOneLine(`warning: ${text}`)));
+    const result = await driver.run({
       modulePath: '',
       args: [],
       inputPath,
       outputPath,
       limits,
       process: withLocalAccess(
-        { ...preparedProcessOf(order, layers, { outputPath, failedPath, limits }), environment, worker },
+        { ...preparedProcessOf(order, layers, { outputPath, failedPath, limits, warn }), environment, worker },
         job.spec,
         grid,
       ),
@@ -193,6 +198,11 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
         void (stream === 'stderr' || (outputs ?? worker) !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
       signal,
     });
+    const given = job.spec.fileTimes === undefined && result.ok ? layers.flatMap(({ entries }) => entries) : [];
+    const check = staleOutputCheck(job.spec, given)(order.outputs ?? [], []);
+    const stale = check && (await readFileSet(createReadStream(outputPath), ({ entries }) => check(entries)));
+    if (stale !== null) note(onOneLine(`warning: ${stale}`));
+    return result;
   } finally {
     await seat.worker?.close();
     await driver.close?.();

@@ -37,7 +37,9 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
   };
   if (out !== undefined && options.wait) checkWritable({ out }, true);
   const outFolders = [path.resolve(path.dirname(file), 'results'), path.resolve('results'), ...writtenPaths({ out })];
-  const jobs = await showPacking((onProgress) => packJobs(file, randomUUID, overrides, { outFolders, standardInput, onProgress }));
+  const jobs = await showPacking((onProgress) =>
+    packJobs(file, randomUUID, overrides, { outFolders, variables: process.env, standardInput, onProgress }),
+  );
   const isPipeline = jobs.length > 1 && jobs.some(({ spec }) => spec.from !== undefined);
   const submitted = await showSubmission(client, jobs).catch(async (error: unknown) => {
     if (isPipeline && error instanceof GridError && error.status < 500) await withdraw(client, jobs);

@@ -41,6 +41,11 @@ const ProcessSpec = z.strictObject({
   env: z.record(z.string(), z.string()),
   /** File sets that all shards of the job share. */
   bundles: z.array(z.strictObject({ body: Body, readOnly: z.boolean() })).max(MAX_BUNDLES),
+  /**
+   * For agents with the feature `file-times`. The times are those of the first `bundles` bundles, and with `own` of the shard's own input.
+   * The other files are outputs of earlier jobs, and count as newer.
+   */
+  fileTimes: z.strictObject({ body: Body, bundles: z.number().int().nonnegative(), own: z.boolean() }).optional(),
   /** The built environment to mount. Sent only to agents with the feature that `LAYOUT_FEATURES` lists for its layout. */
   environment: EnvironmentOrder.optional(),
   /** An environment to build instead of running a command. For builders with the feature `environment-builds`. */
@@ -106,6 +111,8 @@ export const AttemptSpec = z.strictObject({
   codes: z.literal(true).optional(),
   /** The coordinator accepts the declared outputs of a failed attempt. For agents with the feature `failed-files`. */
   failedFiles: z.literal(true).optional(),
+  /** The coordinator accepts `warnings` in an `attemptReport`. For agents with the feature `shard-warnings`. */
+  warnings: z.literal(true).optional(),
   /** For agents with the feature `erasure`. */
   terms: DataTerms.optional(),
   /** The coordinator accepts `report` in a vote. For agents with the feature `vote-reports`. */

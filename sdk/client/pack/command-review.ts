@@ -10,6 +10,7 @@ import { globMatcher, literalStartOf } from '#runtime/files/glob.ts';
 import { listed } from './amounts.ts';
 import { pathBelow } from './find-inputs.ts';
 import type { Packing } from './packing.ts';
+import { shellDifferences } from './shell-differences.ts';
 import { gridWarnings } from './value-doubts.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
@@ -52,6 +53,7 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
     ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' ')))) : []),
     ...unsentWarnings(reviewed, [...commands.flat(), ...Object.values(job.env ?? {})]),
     ...habitWarnings(job, text),
+    ...shellDifferences(packing, job, text, reviewed.sent),
   ];
 }
 

@@ -200,6 +200,7 @@ export async function packFileTable(packing: Packing, items: readonly ShardItem[
     if (table.count % 100 === 0 || file.size > CHUNK_BYTES) packing.step = `reading ${LABEL}: ${table.count + 1} of ${files.length}`;
     const row: TableRow = placeFiles && file.executable ? { path: file.path, executable: true } : { path: file.path };
     if (file.set !== undefined) row.extract = true;
+    else if (placeFiles) packing.times.set(file.path, file.modifiedMs);
     const pack = file.size === 0 ? undefined : (byFirst.get(file) ?? shared);
     if (pack !== undefined) {
       if (pack.members.length > 1) shared = pack;

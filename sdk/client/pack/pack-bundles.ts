@@ -112,6 +112,7 @@ async function listInput(packing: Packing, { given, field, location, place }: In
     if (file === null)
       throw new GridError('BAD_SPEC', `${given} is not a regular file or a folder`, { fix: 'save its data to a file first' });
     check(1, file.size);
+    packing.times.set(place, file.modifiedMs);
     return { files: [file], others: [] };
   } catch (error) {
     throw error instanceof GridError ? error : packing.unreadable(given, field, error);

@@ -11,6 +11,8 @@ export interface PackOptions {
   readonly outFolders?: readonly string[];
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
   readonly fromFlags?: boolean;
+  /** The variables of the user's shell, which a shard does not get. */
+  readonly variables?: Readonly<Record<string, string | undefined>>;
   /** Opens what `stdin: -` stands for. */
   readonly standardInput?: () => AsyncIterable<Uint8Array>;
   /** For a step of a pipeline: its default working directory lacks the job `file`, other steps' files, and results that it does not read. */
@@ -62,6 +64,8 @@ export class Packing {
   readonly warnings: string[] = [];
   /** The absolute paths of the files that were read, and of the records of output folders. */
   readonly locations: string[] = [];
+  /** The modification times of the files and folders of the working directory, by path, in milliseconds. */
+  readonly times = new Map<string, number>();
   /** The current step, for progress reports. */
   step = '';
   readonly #spools: Spool[] = [];

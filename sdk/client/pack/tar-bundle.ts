@@ -49,6 +49,8 @@ export async function packArchive(packing: Packing, location: string, name: stri
       await packing.pause();
     }
     const entries = archive.finish();
+    // Inputs take precedence, and are listed before.
+    for (const [path, time] of archive.times) if (!packing.times.has(path)) packing.times.set(path, time);
     const listing = encodeListing(entries);
     const files = entries.filter((entry) => entry.type === 'file');
     async function* bytes(): AsyncGenerator<Uint8Array> {
@@ -75,6 +77,8 @@ async function inspect(location: string): Promise<{ readonly size: number; reado
 
 /** The entries of an archive, validated as its uncompressed bytes are written. */
 class Archive {
+  /** By path, in milliseconds. */
+  readonly times = new Map<string, number>();
   readonly #name: string;
   readonly #spool: Spool;
   readonly #maxBytes: number;
@@ -162,6 +166,7 @@ class Archive {
       const message = `${this.#name} has more than ${counted(MAX_FILE_SET_ENTRIES, 'file')} and folders, the limit of a bundle`;
       throw new GridError('TOO_LARGE', message, { fix: 'leave out what the job does not need' });
     }
+    this.times.set(path, entry.mtime?.getTime() || 0);
     if (FILE_TYPES.has(type)) return this.#addFile(path, entry);
     if (isFolder) this.#entries.set(path, { type: 'folder', path });
     else if (type === 'SymbolicLink') this.#entries.set(path, { type: 'link', path, target });

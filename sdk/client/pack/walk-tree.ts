@@ -1,7 +1,7 @@
 import { isClientRecord } from '#contract/jobs/results-layout.ts';
 import { OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { type FolderEntry, listFolder, path, readlinkSync, realpathSync } from '#runtime/files/file-platform.ts';
+import { type FolderEntry, listFolder, path, readlinkSync, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { type Entry, type FileEntry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 
@@ -76,12 +76,17 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
     const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
     if (file === null) return isLink ? 'is a symbolic link that leads out of the folder' : REASONS.special;
     tree.files.push(file);
+    // Inputs are listed before the working directory, whose files they replace.
+    if (!isFiltered || !packing.times.has(file.path)) packing.times.set(file.path, file.modifiedMs);
     bytes += file.size;
     return null;
   }
 
   async function visit(folder: string, place: string, inherited: GitIgnore | null): Promise<void> {
     const entries = listFolder(place);
+    // A browser does not know the time of a folder.
+    const { mtimeMs } = statSync(place);
+    if (prefix + folder !== '' && mtimeMs > 0) packing.times.set((prefix + folder).slice(0, -1), mtimeMs);
     const ignored = inherited?.within(place) ?? null;
     for (const entry of entries) {
       if (isClientRecord(entry.name)) continue;

@@ -1,4 +1,4 @@
-import { lstatSync } from 'node:fs';
+import { lstatSync, utimesSync } from 'node:fs';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -157,6 +157,8 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
   // The list goes first: after an interruption, the next download knows which files are its own.
   await rename(path.join(staging, RECORDS.shards), path.join(folder, RECORDS.shards));
   const made = new Set([folder]);
+  // The order of the download means nothing, and make would rebuild what came before its sources.
+  const now = new Date();
   for (const { staged, name } of moves) {
     const target = path.join(folder, name);
     if (!made.has(path.dirname(target))) await mkdir(path.dirname(target), { recursive: true });
@@ -164,6 +166,7 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
     // Names that differ only in letter case can be one file here.
     if (lstatSync(target, { throwIfNoEntry: false }) !== undefined) throw fileExistsError(folder, name);
     await rename(staged, target);
+    setTime(target, now);
   }
   if (record !== undefined) await rename(path.join(staging, RECORDS[record.name]), path.join(folder, RECORDS[record.name]));
 
@@ -185,6 +188,14 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
       failedFiles: { files: failedCount, shards: failed.length, first: path.join(folder, failedName(failed[0].entry.shard, '')) },
     }),
   };
+}
+
+function setTime(file: string, time: Date): void {
+  try {
+    utimesSync(file, time, time);
+  } catch {
+    // Some network shares refuse this. The file is complete anyway.
+  }
 }
 
 async function recordKept({ folder, staging, earlier: { kept, sources } }: Places, source: ResultSource): Promise<void> {

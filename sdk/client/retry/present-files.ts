@@ -16,6 +16,8 @@ import { listed } from '../pack/amounts.ts';
 import { packFileTable } from '../pack/file-shards.ts';
 import { findEach, withRealParent } from '../pack/find-inputs.ts';
 import { packBundles } from '../pack/pack-bundles.ts';
+import { packTimes } from '../pack/pack-times.ts';
+import type { PackedObject } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
 import { listShardFolders } from '../pack/shard-folders.ts';
 import { isFolder } from '../pack/walk-files.ts';
@@ -41,6 +43,8 @@ export interface PresentFiles {
   readonly differences: readonly string[];
   /** The parts of the job that are not here, and therefore stay as they were submitted, each with the reason. */
   readonly kept: readonly string[];
+  /** Left out if a part stays as it was submitted, because its times are not known here. */
+  readonly times: PackedObject | undefined;
   /** Holds the objects to upload. The caller closes it. */
   readonly packing: Packing;
 }
@@ -113,6 +117,7 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
         ...[...inputs].flatMap(([bundle, name]) => (replaced.has(bundle) ? [] : `the input ${name} (${why([name])})`)),
         ...(shardFiles.length > 0 && !hasAllShards ? [`${SHARD_FILES} (${why(shardFiles)})`] : []),
       ],
+      times: replaced.size === inputs.size && (hasAllShards || shardFiles.length === 0) ? packTimes(packing) : undefined,
       packing,
     };
   } catch (error) {

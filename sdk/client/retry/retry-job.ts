@@ -4,6 +4,7 @@ import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
+import { sendWithFileTimes } from '../legacy/without-file-times.ts';
 import { leftOutLines } from '../pack/packing.ts';
 import { protectInputs } from '../results/used-results.ts';
 import { type SubmitListener, uploadAll } from '../submit-job.ts';
@@ -41,14 +42,11 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
       fix: files.run === undefined ? 'to run a changed module, submit the job’s file again' : 'to give it this folder, add --workdir .',
     });
   }
-  const { changes, differences, kept, packing } = await packPresentFiles(client, job, files, order);
+  const { changes, differences, kept, times, packing } = await packPresentFiles(client, job, files, order);
   try {
-    await uploadAll(
-      client,
-      [...new Map(packing.parts.flatMap(({ objects }) => objects).map((each) => [each.ref.sha256, each])).values()],
-      order,
-    );
-    const retried = await retry(changes);
+    const objects = [packing.parts.flatMap((part) => part.objects), times ?? []].flat();
+    await uploadAll(client, [...new Map(objects.map((each) => [each.ref.sha256, each])).values()], order);
+    const retried = await sendWithFileTimes({ ...changes, ...(times && { fileTimes: times.ref }) }, retry);
     await protectInputs(packing.locations, [retried.id, retried.module]);
     const fixed = [...fixedParts(job, files), ...kept];
     const notes = [

@@ -38,7 +38,15 @@ export async function runJob(operands: readonly string[], typed: readonly string
   const pack = (): Promise<readonly [PackedJob]> =>
     showPacking(
       async (onProgress) =>
-        [await packJob(job, '.', randomUUID(), { outFolders: writtenPaths(options), fromFlags: true, standardInput, onProgress })] as const,
+        [
+          await packJob(job, '.', randomUUID(), {
+            outFolders: writtenPaths(options),
+            fromFlags: true,
+            variables: process.env,
+            standardInput,
+            onProgress,
+          }),
+        ] as const,
     );
   try {
     if (options.local === true) {

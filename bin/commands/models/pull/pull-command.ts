@@ -6,6 +6,7 @@ import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import type { ModelReport, PullModel } from '#contract/inference/models.ts';
 import { Quantization } from '#contract/inference/quantization.ts';
 import { GridError } from '#runtime/errors.ts';
+import { refuseUrl } from '#runtime/files/local-path.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from '../../jobs/job-commands.ts';
@@ -41,6 +42,8 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
     .option('--no-projector', 'do not download the projector that an hf:OWNER/REPOSITORY has for the model')
     .option('--dry-run', 'read only the header of a remote model, and show its size and the devices that it would fit')
     .action(async (source: string, options: PullOptions) => {
+      if (!REMOTE.test(source)) refuseUrl(source, 'source');
+      if (!REMOTE.test(String(options.projector))) refuseUrl(options.projector, '--projector');
       if (options.dryRun) return preview(source, options);
       const model = await withHeartbeat(`preparing to pull ${source}`, (progress) => pull(source, options, progress));
       if (options.json) printJson(model);

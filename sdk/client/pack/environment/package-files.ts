@@ -5,6 +5,7 @@ import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { existsSync, path, statSync } from '#runtime/files/file-platform.ts';
+import { refuseUrl } from '#runtime/files/local-path.ts';
 
 import type { Packing } from '../packing.ts';
 import { readBounded } from '../read-bounded.ts';
@@ -31,6 +32,7 @@ export class PackageFiles {
   }
 
   async source(name: string): Promise<TextSource & { readonly bytes: readonly [Uint8Array] }> {
+    refuseUrl(name, this.#field);
     const location = path.resolve(this.#packing.folder, name);
     try {
       statSync(location);

@@ -68,7 +68,7 @@
       {#if status === 'unplaceable'}<p>The job starts when a suitable device joins.{lacks ? '' : ' Otherwise cancel it and ask for less.'}</p>{/if}
     </Notice>
   {/if}
-  {#if summary.warning}<Notice tone="warn"><p><Sentence text={summary.warning} /></p></Notice>{/if}
+  {#if summary.warning}<Notice tone="warn">{#each summary.warning.split('\n') as line (line)}<p><Sentence text={line} /></p>{/each}</Notice>{/if}
   {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
   {#if isGrowing(summary)}<p class="quiet">This job is open: its client can add more shards.</p>{/if}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}

@@ -202,6 +202,8 @@ def _listed(field: str, given: str | Iterable[str] | None) -> list[str]:
         if not isinstance(each, str):
             raise TypeError(f"{field} takes strings, not {type(each).__name__}")
         if field == "pip" and each.endswith(".txt"):
+            if re.match(r"[A-Za-z][\w+.-]+://", each):
+                raise ValueError("pip: a URL is not a local path. Download the requirements file first.")
             lines += [re.sub(r"(^|\s)#.*", "", line) for line in Path(each).read_text(encoding="utf-8-sig").splitlines()]
         else:
             lines.append(each)

@@ -97,6 +97,13 @@ export function withEarlier({ spec, changed, keepsFiles }: Earlier, packed: Part
     mount: () => ({ mounts: packed.mounts }),
   };
   const bundles = [...(keepsFiles ? (spec.bundles ?? []) : []), ...(packed.bundles ?? [])];
-  const start = { ...spec, bundles: bundles.length === 0 ? undefined : bundles };
+  // One list has the times of all files, so a mixture of earlier and added files gets none.
+  const hasEarlierFiles = (keepsFiles && spec.bundles !== undefined) || ('table' in spec.shards && !changed.includes('source'));
+  const earlierTimes = packed.fileTimes === undefined ? spec.fileTimes : undefined;
+  const start = {
+    ...spec,
+    bundles: bundles.length === 0 ? undefined : bundles,
+    fileTimes: hasEarlierFiles ? earlierTimes : packed.fileTimes,
+  };
   return changed.reduce<JobSpec>((now, field) => ({ ...now, ...changes[field]?.(now) }), start);
 }

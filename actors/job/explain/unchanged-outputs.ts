@@ -1,0 +1,67 @@
+import { bundlesOf } from '#contract/jobs/job-sources.ts';
+import { inputOf, mapShardCount } from '#contract/jobs/job-spec.ts';
+import { shardCommandOf } from '#contract/jobs/shard-command.ts';
+import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { type GivenFile, staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import { type Entry, readFileSet } from '#runtime/files/file-set.ts';
+import type { ByteRange, Objects } from '#runtime/objects/objects.ts';
+import type { JobRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+import { TableRows } from '../attempts/table-rows.ts';
+import type { VoteSource } from '../evidence/proving-votes.ts';
+import { smallOutputs } from '../small-outputs.ts';
+
+/** The job ends only after this check, which may read two listings for each shard. */
+const MAX_CHECKED_SHARDS = 1_000;
+
+interface Places {
+  readonly store: VoteSource & Pick<Store, 'shardsOf'>;
+  readonly objects: Objects;
+}
+
+/**
+ * The warning for the first shard whose declared output may be stale because its files had equal times, or null. The coordinator checks
+ * this, because results of earlier agents and reused results need it too.
+ */
+export async function unchangedOutputWarning({ store, objects }: Places, job: JobRow): Promise<string | null> {
+  const { spec } = job;
+  const { shards, fileTimes, received } = spec;
+  const isOwnReceived = received?.each !== undefined || 'inputs' in shards;
+  if (spec.outputs === undefined || spec.open !== undefined || (fileTimes !== undefined && received === undefined && !isOwnReceived))
+    return null;
+
+  async function listingOf({ sha256 }: ObjectRef, range?: ByteRange, bytes?: Uint8Array): Promise<readonly Entry[]> {
+    const source = bytes === undefined ? (await objects.open(sha256, range))?.stream : [bytes];
+    return readFileSet(source ?? [], ({ entries }) => entries);
+  }
+
+  async function ownFiles(index: number, row: TableRow | null): Promise<readonly GivenFile[]> {
+    if (fileTimes !== undefined && !isOwnReceived) return [];
+    const input = 'inputs' in shards && shards.extract === true ? inputOf(spec, index) : undefined;
+    if (input !== undefined) return listingOf(input);
+    if (!('table' in shards) || shards.table.placeFiles !== true || row?.path === undefined || row.data === undefined) return [];
+    const { pack, offset, size, sha256 } = row.data;
+    const object = row.extract === true ? shards.table.packs[pack] : undefined;
+    return object === undefined ? [{ path: row.path, sha256 }] : listingOf(object, { first: offset, last: offset + size - 1 });
+  }
+
+  // With file times, only the outputs of other jobs have equal ones.
+  const shared: (readonly Entry[])[] = [];
+  for (const { object } of fileTimes === undefined ? bundlesOf(spec) : (received?.bundles ?? [])) shared.push(await listingOf(object));
+  const checkOf = staleOutputCheck(spec, shared.flat());
+  const rows = 'table' in shards ? new TableRows(objects, shards.table) : null;
+  const range = { from: 0, to: Math.min(mapShardCount(spec), MAX_CHECKED_SHARDS) };
+  let inline: ReadonlyMap<string, Uint8Array> | undefined;
+  for (const { index, output } of await store.shardsOf(job.id, range)) {
+    if (output === null) continue;
+    const row = rows && (await rows.row(index));
+    const check = checkOf(shardCommandOf(spec, index, row).outputs ?? [], await ownFiles(index, row));
+    if (check === null) continue;
+    inline ??= await smallOutputs(store, job, range);
+    const warning = check(await listingOf(output, undefined, inline.get(output.sha256)));
+    if (warning !== null) return `shard ${index}: ${warning}`;
+  }
+  return null;
+}

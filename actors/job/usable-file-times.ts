@@ -1,0 +1,33 @@
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
+import { FILE_TIMES, takesFileTimes } from '#contract/jobs/file-times.ts';
+import { type JobSpec, maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
+import type { Store } from '#store/store.ts';
+
+/** A device that has been away for longer is taken as retired. */
+const RETIRED_AFTER_MS = 7 * 86_400_000;
+
+interface Grid {
+  readonly store: Pick<Store, 'listDevices'>;
+  readonly placement: Pick<GridPlacement, 'ableDevices'>;
+  /** Wall clock, ms. */
+  readonly at: number;
+}
+
+/**
+ * A job with file times goes only to agents that apply them. This removes the times if the job may need an agent of an earlier release, so
+ * that it runs as it did there. Call it before the spec is stored, because votes sign the times.
+ */
+export async function withUsableFileTimes({ store, placement, at }: Grid, spec: JobSpec, tenant: string): Promise<JobSpec> {
+  const { fileTimes, ...without } = spec;
+  if (fileTimes === undefined) return spec;
+  if (!takesFileTimes(spec)) return without;
+  const devices = (await store.listDevices()).filter(
+    ({ state, capabilities }) => state !== 'revoked' && capabilities?.kinds.includes('process'),
+  );
+  const earlier = devices.filter(({ capabilities }) => capabilities?.features?.includes(FILE_TIMES) !== true);
+  if (earlier.length > 0 && earlier.length === devices.length) return without;
+  if (earlier.every(({ lastSeenAt }) => at - (lastSeenAt ?? at) > RETIRED_AFTER_MS)) return spec;
+  // Under `maxError` any device may be needed for an audit.
+  return maxErrorOf(spec) === null && (await placement.ableDevices({ spec, tenant }, SLOW_ASK)) >= quorumOf(spec) ? spec : without;
+}

@@ -1,0 +1,30 @@
+import { readFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { Tree } from '#agent/bundle/bundle-cache.ts';
+import type { Layer } from '#agent/drivers/driver.ts';
+import { FILE_TIMES_NAME, FileTimes } from '#contract/jobs/file-times.ts';
+
+/** The modification times of a job's files. */
+export interface JobTimes {
+  /** For the files that the job was submitted with. */
+  readonly submitted: Layer['timeOf'];
+  /** For the outputs of earlier jobs, which were written after all of those. */
+  readonly received: Layer['timeOf'];
+}
+
+const known = new WeakMap<Tree, JobTimes>();
+
+/** Reads the extracted `fileTimes` of a job, once for all its attempts. @throws if the list is malformed */
+export async function readJobTimes(tree: Tree): Promise<JobTimes> {
+  const cached = known.get(tree);
+  if (cached !== undefined) return cached;
+  const isFile = tree.entries.some((entry) => entry.type === 'file' && entry.path === FILE_TIMES_NAME);
+  const { data } = FileTimes.safeParse(isFile ? JSON.parse(await readFile(path.join(tree.folder, FILE_TIMES_NAME), 'utf8')) : null);
+  if (data === undefined) throw new Error('the job’s `fileTimes` is not a list of paths and times');
+  const byPath = new Map(data);
+  const newest = data.reduce((latest, [, time]) => Math.max(latest, time), 0);
+  const times = { submitted: (name: string) => byPath.get(name), received: () => newest + 1000 };
+  known.set(tree, times);
+  return times;
+}

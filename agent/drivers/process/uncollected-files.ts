@@ -1,0 +1,107 @@
+import { type Dirent, existsSync, lstatSync, readdirSync } from 'node:fs';
+import path from 'node:path';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
+
+import { hasTime } from '#agent/sandbox/process-tree.ts';
+import type { ShardWarning } from '#contract/agent/attempt-report.ts';
+import { shellWord } from '#contract/jobs/command-text.ts';
+import { escapeGlob, globMatcher, literalOf } from '#runtime/files/glob.ts';
+
+import type { PreparedProcess } from '../driver.ts';
+import type { Lease } from './sandbox-pool.ts';
+
+/** Finds what a successful command did to its files that the user does not get back. */
+
+/** What tools keep for their own next run. */
+const CACHE =
+  /^(__pycache__|node_modules|CMakeFiles|.*\.(pyc|egg-info)|\.(\w*_?cache|venv|tox|nox|hypothesis|ipynb_checkpoints|snakemake|gradle|npm|Rhistory|ninja_(log|deps)|corpgrid-.*))$/;
+const MAX_FOUND = 1000;
+const MAX_NAMED = 5;
+const MAX_DEPTH = 64;
+/** The agent's other work runs after this many entries. */
+const BATCH = 512;
+/** A warm sandbox with more inputs looks for changed ones only after a command that took much longer than that look. */
+const CHEAP = { entries: 32, secondsPerEntry: 1e-4 };
+
+/** The command chooses the names and the modes of its files, so any of them may be unreadable. */
+function attempt<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param seconds how long the command ran */
+export async function findUncollected(
+  lease: Lease,
+  process: PreparedProcess,
+  seconds: number,
+  hasPrinted: boolean,
+): Promise<ShardWarning[]> {
+  const { tree, shared, own, isWarm } = lease;
+  const { outputs = [], argv = [], env } = process;
+  const workdir = await tree.results([]);
+  const isDeclared = globMatcher(outputs);
+  const inputs = shared.entries.size + own.entries.size;
+  const checksInputs = !isWarm || inputs <= CHEAP.entries || seconds > inputs * CHEAP.secondsPerEntry;
+  const written: string[] = [];
+  let [visited, given] = [0, 0];
+
+  function isWritten(name: string, entry: Dirent): boolean {
+    const planned = own.entries.get(name) ?? shared.entries.get(name);
+    if (planned === undefined || planned.kind === 'folder') return entry.isFile() || entry.isSymbolicLink();
+    given += 1;
+    if (planned.kind === 'link') return entry.isFile();
+    if (planned.kind !== 'copy' || !checksInputs) return false;
+    return !hasTime(attempt(() => lstatSync(path.join(workdir, name)))?.mtimeMs ?? NaN, planned.time);
+  }
+
+  async function visit(prefix: string, depth: number): Promise<void> {
+    for (const entry of attempt(() => readdirSync(path.join(workdir, prefix), { withFileTypes: true })) ?? []) {
+      const name = prefix + entry.name;
+      if (written.length >= MAX_FOUND) return;
+      if ((visited += 1) % BATCH === 0) await yieldToLoop();
+      if (CACHE.test(entry.name) || isDeclared(name)) continue;
+      if (entry.isDirectory()) await (depth < MAX_DEPTH ? visit(`${name}/`, depth + 1) : undefined);
+      else if (isWritten(name, entry)) written.push(name);
+    }
+  }
+
+  if (!outputs.some((pattern) => literalOf(pattern) === '')) await visit('', 1);
+  if (written.length > 0) return [uncollectedWarning(written.sort(), env['CORPGRID_SHARDS'] === '1')];
+  // With declared outputs, deleted inputs and temporary files are only steps on the way.
+  if (outputs.length > 0) return [];
+
+  const temporary = hasPrinted ? [] : [...new Set(argv.join(' ').match(/(?<=(?:^|[\s=>'"])\/tmp\/)[\w-][\w.-]*/g))];
+  const left = temporary.filter((name) => existsSync(path.join(workdir, '..', 'tmp', name))).map((name) => `/tmp/${name}`);
+  if (left.length > 0) {
+    const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory, and name the file with --output`;
+    return [{ code: 'uncollected', text }];
+  }
+  if (!checksInputs) return [];
+  const files = [...new Map([...shared.entries, ...own.entries]).values()].filter(({ kind }) => kind !== 'folder');
+  const isGone = (name: string): boolean => attempt(() => lstatSync(path.join(workdir, name))) === undefined;
+  const deleted = given === files.length ? [] : files.map((file) => file.path).filter(isGone);
+  return deleted.length === 0 ? [] : [{ code: 'deleted', text: `the command deleted its copy of ${listOf(deleted)}; your own files stay` }];
+}
+
+function listOf(names: readonly string[]): string {
+  const more = names.length >= MAX_FOUND ? ' and many more' : names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '';
+  return names.slice(0, MAX_NAMED).map((name) => shellWord(name.slice(0, 150))).join(', ') + more; // prettier-ignore
+}
+
+/** A path without wildcards fails each shard that does not write it, so only a job of one shard is given such paths. */
+function uncollectedWarning(names: readonly string[], isOnlyShard: boolean): ShardWarning {
+  function patternOf(name: string): string {
+    const [first = '', ...below] = name.split('/');
+    if (isOnlyShard && (below.length > 0 || names.length <= MAX_NAMED)) return escapeGlob(first);
+    const parts = name.split('/').map((part) => (part.startsWith('.') ? '.*' : '*'));
+    return parts.join('/') + escapeGlob(path.posix.extname(name));
+  }
+  const patterns = [...new Set(names.map(patternOf))];
+  const flags = (patterns.length > MAX_NAMED ? ['.'] : patterns).map((pattern) => `--output ${shellWord(pattern)}`).join(' ');
+  const [verb, object] = names.length === 1 ? ['was', 'it'] : ['were', 'them'];
+  const text = `the command wrote ${listOf(names)}, which ${verb} not collected. To get ${object}, add ${flags} (\`outputs\` in a job file)`;
+  return { code: 'uncollected', text };
+}

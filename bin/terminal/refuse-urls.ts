@@ -1,0 +1,19 @@
+import type { Command } from 'commander';
+
+import { refuseUrl } from '#runtime/files/local-path.ts';
+
+/** An option or an argument takes a local path if its help names its value like this. */
+const PATH_NAME = /^(files?|dir|folder|path|glob|spec|receipt|module)\b/;
+/** Its path is that of a route. */
+const NOT_LOCAL = '--endpoint';
+
+/** @throws GridError BAD_REQUEST if a command was given a URL in place of a local path */
+export function refuseUrls(command: Command): void {
+  const options = command.options
+    .filter(({ flags, long }) => long !== NOT_LOCAL && PATH_NAME.test(flags.split(/[<[]/)[1] ?? ''))
+    .map((option): [string, unknown] => [option.long ?? option.flags, command.getOptionValue(option.attributeName())]);
+  const operands = command.registeredArguments
+    .map((argument, n): [string, unknown] => [argument.name(), command.processedArgs[n]])
+    .filter(([name]) => PATH_NAME.test(name));
+  for (const [name, values] of [...options, ...operands]) for (const value of [values].flat()) refuseUrl(value, name);
+}

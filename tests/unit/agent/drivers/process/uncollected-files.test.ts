@@ -1,0 +1,42 @@
+import { describe, expect, it } from 'vitest';
+
+import type { PreparedProcess } from '#agent/drivers/driver.ts';
+import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
+import { writeLayer } from '#tests/support/run-command.ts';
+
+describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
+  const { folder, outputOf } = commandDriver();
+  const layers = [writeLayer(folder, { 'in.txt': 'a', 'src/lib.py': '' }), writeLayer(folder, { big: 'b' }, { readOnly: true })];
+
+  async function warningsOf(run: string, process: Partial<PreparedProcess> = {}): Promise<string[]> {
+    const texts: string[] = [];
+    await outputOf({ run, process: { layers, env: { CORPGRID_SHARDS: '1' }, warn: ({ text }) => texts.push(text), ...process } });
+    return texts;
+  }
+
+  it.each([
+    ['echo 42 > answer.txt', 'wrote answer.txt, which was not collected. To get it, add --output answer.txt'],
+    ['sed -i s/a/b/ in.txt', '--output in.txt'],
+    ['mkdir plots; touch plots/a plots/b', 'wrote plots/a, plots/b, which were not collected. To get them, add --output plots '],
+    ['touch "a [1].txt"', String.raw`--output 'a \[1\].txt'`],
+    ['touch 1.png 2.png 3.png 4.png 5.png 6.png', "and 1 more, which were not collected. To get them, add --output '*.png'"],
+    ['rm in.txt', 'deleted its copy of in.txt'],
+    ['echo 42 >/tmp/answer.txt', 'wrote /tmp/answer.txt, but /tmp is discarded'],
+  ])('is reported after `%s`', async (run, text) => {
+    expect(await warningsOf(run)).toEqual([expect.stringContaining(text)]);
+  });
+
+  it.each([
+    'cat in.txt big',
+    'mkdir src/__pycache__ .pytest_cache empty; touch src/__pycache__/lib.pyc .pytest_cache/v',
+    'echo 1 > /tmp/step; cat /tmp/step',
+  ])('causes no warning after `%s`', async (run) => {
+    expect(await warningsOf(run)).toEqual([]);
+  });
+
+  it('leaves out what is declared, and the values of secrets', async () => {
+    const process = { outputs: ['out', '*.gz'], secrets: ['hunter2hunter2'] };
+    expect(await warningsOf('mkdir out; touch out/a; gzip in.txt', process)).toEqual([]);
+    expect(await warningsOf('touch hunter2hunter2', process)).toEqual([expect.not.stringContaining('hunter2')]);
+  });
+});
