@@ -3,6 +3,8 @@ import { StringDecoder } from 'node:string_decoder';
 
 import type { LogEntry } from '#contract/api/shard-reports.ts';
 
+import { onOneLine } from './print.ts';
+
 type Output = NodeJS.WritableStream & { readonly isTTY?: boolean; readonly destroyed?: boolean };
 
 /** Writes, and waits while the reader is behind. A reader that closes the pipe, like `head`, is not an error. `signal` ends the wait. */
@@ -55,7 +57,7 @@ export class LogPrinter {
     this.#sources.set(key, source);
     const latest = this.#attempts.get(shard) ?? attempt;
     this.#attempts.set(shard, Math.max(latest, attempt));
-    if (attempt > latest) await writeTo(this.#options.notes, `corpgrid: shard ${shard}: another attempt, on ${device}\n`);
+    if (attempt > latest) await writeTo(this.#options.notes, `corpgrid: shard ${shard}: another attempt, on ${onOneLine(device)}\n`);
     if (offset > source.next) await this.#write(source, Buffer.from(`\n[… ${offset - source.next} bytes omitted …]\n`));
     const bytes = Buffer.from(base64, 'base64');
     source.next = offset + bytes.length;

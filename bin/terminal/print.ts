@@ -1,5 +1,6 @@
 import { constants } from 'node:os';
 
+import { escaped, inert } from '#contract/inert-text.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
@@ -25,13 +26,14 @@ export function exitCodeOf(error: unknown): number {
   return FAILED.has(error.code) ? EXIT.failed : EXIT.usage;
 }
 
-export function printError(error: unknown): void {
+/** @param fix replaces the error's own */
+export function printError(error: unknown, fix?: string): void {
   if (!Refusal.is(error) && error instanceof Error && isOutOfSpace(error)) {
     process.stderr.write(shown(`corpgrid: disk full: ${error.message}\n  fix: free space there, or choose a path on another disk\n`));
     return;
   }
   if (isAboutFile(error)) {
-    process.stderr.write(shown(`corpgrid: ${error.message}\n  fix: choose another path, or make this one accessible\n`));
+    process.stderr.write(shown(`corpgrid: ${error.message}\n  fix: ${fix ?? 'choose another path, or make this one accessible'}\n`));
     return;
   }
   if (!Refusal.is(error)) {
@@ -40,17 +42,23 @@ export function printError(error: unknown): void {
   }
   const where = error.path === undefined ? '' : `${error.path}: `;
   process.stderr.write(shown(`corpgrid: ${where}${error.message}\n`));
-  if (error.fix !== undefined) process.stderr.write(shown(`  fix: ${withCliName(error.fix)}\n`));
+  const advice = fix ?? error.fix;
+  if (advice !== undefined) process.stderr.write(shown(`  fix: ${withCliName(advice)}\n`));
 }
 
-/** Names and reasons come from untrusted machines and users, so they must not be able to control the reader's terminal. */
-export function shown(text: string): string {
+/** For a result such as a model's reply: it cannot control the terminal, and keeps the directional marks that its language may need. */
+export function withoutControls(text: string): string {
   return text.replaceAll(/[^\P{Cc}\n\t]/gu, '\ufffd');
+}
+
+/** Names and reasons come from untrusted machines and users, so they must not be able to control the reader's terminal or hide text. */
+export function shown(text: string): string {
+  return inert(withoutControls(text));
 }
 
 /** A name with a line break could forge a row of a table. */
 export function onOneLine(text: string): string {
-  return text.replaceAll(/\p{Cc}+/gu, ' ');
+  return inert(text.replaceAll(/\p{Cc}+/gu, ' '));
 }
 
 export function print(text: string): void {
@@ -65,7 +73,7 @@ export function note(text: string): void {
 /** One JSON document, and nothing else on stdout. */
 export function printJson(value: unknown): void {
   // JSON does not escape these control characters, and terminals interpret some of them.
-  const text = JSON.stringify(value, null, 2).replaceAll(/[\x7f-\x9f]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  const text = inert(JSON.stringify(value, null, 2)).replaceAll(/[\x7f-\x9f]/g, escaped);
   process.stdout.write(`${text}\n`);
 }
 

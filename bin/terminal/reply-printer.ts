@@ -3,7 +3,7 @@ import { styleText } from 'node:util';
 
 import type { ChatListener } from '#sdk/client/stream-chat.ts';
 
-import { shown } from './print.ts';
+import { withoutControls } from './print.ts';
 
 export interface ReplyPrinter extends ChatListener {
   /** Ends the open line. */
@@ -22,7 +22,7 @@ export function createReplyPrinter(stdout: Writable = process.stdout, stderr: Wr
 
   function print(stream: Writable, given: string, style: (text: string) => string): void {
     // A carriage return would overwrite the line, and is usually half of a line break.
-    const text = shown(given.replaceAll('\r', ''));
+    const text = withoutControls(given.replaceAll('\r', ''));
     if (text === '') return;
     if (open !== stream) end();
     stream.write(style(text));

@@ -1,6 +1,8 @@
 import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log-levels.ts';
 import { createLog, type Log } from '#runtime/observe/log.ts';
 
+import { onOneLine } from './print.ts';
+
 /** Fields that are never logged. */
 const SECRET = new Set(['key', 'token', 'authorization']);
 
@@ -21,7 +23,7 @@ export function terminalLog(level: LogLevel, write: (line: string) => void, now:
       const mark = of === 'warn' || of === 'error' ? `${of}: ` : '';
       const line = `${time}  ${mark}${text}${about.length === 0 ? '' : ` (${about.join(', ')})`}`;
       // Some values come from untrusted peers, and must not control the terminal or forge lines.
-      write(`${line.replaceAll(/\p{Cc}+/gu, ' ')}\n`);
+      write(`${onOneLine(line)}\n`);
     };
   return {
     debug: at('debug'),

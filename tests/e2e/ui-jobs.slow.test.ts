@@ -63,6 +63,18 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
   const commandField = (page: Page) => page.getByRole('textbox', { name: 'Command' });
   const logOf = (page: Page) => page.getByRole('region', { name: 'Log lines' });
 
+  it('show the invisible characters of a name as escapes', async () => {
+    const id = await submit({ name: 'photo\u202egpj.exe', run: ['true'], workdir: false });
+    for (const where of ['/jobs', `/jobs/${id}`]) {
+      const page = await go(where);
+      await page
+        .getByText(String.raw`photo\u202egpj.exe`)
+        .first()
+        .waitFor();
+      expect(await page.content()).not.toMatch(/(>|title=")[^<"]*\u202e/);
+    }
+  });
+
   it('show a pipeline as a graph, and the shards of a step once its source has made them', async () => {
     const hold = await submit({ name: 'prepare', run: ['sleep', '600'] });
     const split = await submit({ name: 'split', run: 'touch a b c', outputs: '*', workdir: false });

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { makeApiKey, RECOVERED } from '#actors/tenant/key.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { print, printJson } from '#bin/terminal/print.ts';
+import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import { localKeyEvent } from '#coordinator/operator.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
@@ -48,7 +48,7 @@ export async function runRecover(options: RecoverOptions): Promise<void> {
         `created the admin key ${id}, "${name}"; it is shown only once, and the coordinator logs its first use`,
         ...others.map((other) => `still valid: ${other.id}, "${other.name}"; if it is lost: ${CLI} keys revoke ${other.id}`),
       ];
-      process.stderr.write(`${lines.join('\n')}\n`);
+      for (const line of lines) note(onOneLine(line));
     } finally {
       await orm.close(true);
     }

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { printDeployment, printDeployments, printEntities, printEntity } from '#bin/terminal/deployment-lines.ts';
-import { EXIT, note, print, printError, printJson, shown } from '#bin/terminal/print.ts';
+import { EXIT, note, print, printError, printJson, withoutControls } from '#bin/terminal/print.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { retrying } from '#sdk/client/follow.ts';
@@ -63,7 +63,7 @@ async function logs(name: string, kind: string | undefined, id: string | undefin
   if (options.json) return printJson(page);
   for (;;) {
     const { entries, next } = page;
-    for (const { stream, text } of entries) process[stream].write(shown(text));
+    for (const { stream, text } of entries) process[stream].write(withoutControls(text));
     if (!options.follow) return;
     if (entries.length === 0) await sleep(FOLLOW_MS);
     page = await retrying(() => deployment.logs(next, entity));

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { type Command, Option } from 'commander';
 
-import { exitCodeOf, note, printError, printJson, shown } from '#bin/terminal/print.ts';
+import { exitCodeOf, note, printError, printJson, withoutControls } from '#bin/terminal/print.ts';
 import { type Progress, withProgress } from '#bin/terminal/progress.ts';
 import { formatTranscript, type Transcript, type TranscriptFormat, type TranscriptionProgress } from '#contract/speech/transcript.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -113,7 +113,7 @@ async function transcribe(model: string, files: readonly string[], options: Opti
     if (outcome.transcript.text === '') note(`${outcome.file}: no speech was found`);
     if (outcome.out !== null) return note(`wrote ${outcome.out}`);
     const text = `${files.length > 1 ? `==> ${outcome.file} <==\n` : ''}${formatTranscript(outcome.transcript, format)}`;
-    if (options.json !== true) process.stdout.write(shown(text));
+    if (options.json !== true) process.stdout.write(withoutControls(text));
   }
 
   const outcomes = await withProgress((progress) => {

@@ -1,4 +1,5 @@
 import { CLI } from '#bin/terminal/cli-name.ts';
+import { onOneLine } from '#bin/terminal/print.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 
 const MAX_LENGTH = 300;
@@ -16,5 +17,5 @@ export function localCommand(typed: readonly string[], shard: number): string | 
   if (flags.some((word) => /^--(stdin|mount|from|secret|key)(=|$)/.test(word))) return undefined;
   const kept = flags.filter((word, n) => !DESTINATION.test(word) && !['--out', '--table'].includes(flags[n - 1] ?? ''));
   const command = [`${CLI} run --local --shard`, shard, ...[...kept, ...typed.slice(end)].map(shellWord)].join(' ');
-  return command.length > MAX_LENGTH || /\p{Cc}/u.test(command) ? undefined : command;
+  return command.length > MAX_LENGTH || onOneLine(command) !== command ? undefined : command;
 }

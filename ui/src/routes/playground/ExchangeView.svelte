@@ -45,15 +45,15 @@
 </script>
 
 <div class="exchange">
-  <p class="prompt"><span class="hidden">You: </span>{exchange.prompt}</p>
+  <p class="prompt" data-verbatim><span class="hidden">You: </span>{exchange.prompt}</p>
   {#if reply.reasoning}
     <details>
       <summary>{phase === 'streaming' && reply.content === '' ? 'Reasoning …' : 'Reasoning'}</summary>
-      <p class="text">{reply.reasoning}</p>
+      <p class="text" data-verbatim>{reply.reasoning}</p>
     </details>
   {/if}
   {#if reply.content}
-    <div class="reply">{#if isMarkdown}<Markdown text={reply.content} />{:else}<p class="text">{reply.content}</p>{/if}</div>
+    <div class="reply" data-verbatim>{#if isMarkdown}<Markdown text={reply.content} />{:else}<p class="text">{reply.content}</p>{/if}</div>
   {/if}
   {#if phase === 'streaming'}
     <p class="facts"><span><Cell kind="running" /> {reply.firstTokenMs === null ? `${wait ?? 'Waiting for the model. The first request loads it, which can take minutes'}…` : 'Generating…'}</span></p>

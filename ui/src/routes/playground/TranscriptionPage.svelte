@@ -118,7 +118,7 @@
           {/if}
           {#if segments.length > 0}
             <ol aria-label="Transcript" aria-busy={action.busy}>
-              {#each segments as { id, start, text } (id)}<li><code class="quiet">{clockOf(start)}</code><span dir="auto">{text}</span></li>{/each}
+              {#each segments as { id, start, text } (id)}<li><code class="quiet">{clockOf(start)}</code><span dir="auto" data-verbatim>{text}</span></li>{/each}
             </ol>
           {/if}
           <details>

@@ -79,7 +79,7 @@
         <!-- svelte-ignore a11y_no_noninteractive_tabindex -- a scrolling region must be reachable by keyboard -->
         <div class="box" role="region" aria-label="Preview" tabindex="0">
           {#if preview.kind === 'text'}
-            <pre class="mono">{preview.text}</pre>
+            <pre class="mono" data-verbatim>{preview.text}</pre>
           {:else}
             <table class="mono">
               <thead><tr>{#each preview.rows[0] ?? [] as cell}{#if cell.trim() === ''}<td></td>{:else}<th scope="col">{cell}</th>{/if}{/each}</tr></thead>
