@@ -45,6 +45,8 @@ export interface JobListQuery {
   readonly before?: Pick<JobRow, 'submittedAt' | 'id'> | undefined;
   /** Only jobs that are in the history of this device (`deviceWork`), or have an attempt there that may still vote. */
   readonly device?: string | undefined;
+  /** Only jobs whose id starts with these eight digits, including those of deployments. */
+  readonly prefix?: string | undefined;
 }
 
 export interface JobListMethods {

@@ -178,7 +178,7 @@ export interface JobService extends OpenJobService {
   list(
     tenant: string | null,
     limit: number,
-    only?: { before?: JobsBefore | undefined; device?: string | undefined },
+    only?: { before?: JobsBefore | undefined; device?: string | undefined; prefix?: string | undefined },
   ): Promise<JobSummary[]>;
   /** The signed head of the log of manifests; NOT_FOUND while no job was sealed. */
   logHead(): Promise<SignedHead>;

@@ -5,6 +5,7 @@ import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { headlineOf } from '#contract/jobs/failure-words.ts';
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { readLogs } from '#sdk/client/read-logs.ts';
 import { shardReportsOf } from '#sdk/client/results/fetch-results.ts';
@@ -113,11 +114,13 @@ export async function failureSummary(
   const lines = [
     // The reason of the job already names a single one.
     count === 1 ? [] : [`${count} failed shards:`, ...named],
-    count > named.length && count > 1 ? `  and ${count - named.length} more; all: ${CLI} results ${job.id} --partial --table -` : [],
+    count > named.length && count > 1
+      ? `  and ${count - named.length} more; all: ${CLI} results ${shortId(job.id)} --partial --table -`
+      : [],
     quote === '' ? words : `  the output of shard ${first.shard} ends: ${onOneLine(quote)}`,
-    `  logs:  ${CLI} logs ${job.id} --stdout --stderr --shard ${first.shard}`,
+    `  logs:  ${CLI} logs ${shortId(job.id)} --stdout --stderr --shard ${first.shard}`,
     local === undefined ? [] : `  here:  ${local}`,
-    isStep ? [] : `  retry: ${CLI} retry ${job.id} --failed${raisedLimits(failed.map(shardFailureOf))}`,
+    isStep ? [] : `  retry: ${CLI} retry ${shortId(job.id)} --failed${raisedLimits(failed.map(shardFailureOf))}`,
   ];
   return { lines: lines.flat(), hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined) };
 }

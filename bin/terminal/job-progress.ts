@@ -1,5 +1,6 @@
 import { soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import { followJob, isOver, type JobListener } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -99,7 +100,7 @@ export function showJobProgress(
     } catch (cause) {
       await buildLog.end('stop');
       if (!(cause instanceof GridError) || cause.status < 500) throw cause;
-      const fix = `the job stays on the grid; return with: corpgrid results ${id} --wait`;
+      const fix = `the job stays on the grid; return with: corpgrid results ${shortId(id)} --wait`;
       throw new GridError(cause.code, cause.message, { fix, cause });
     }
   });

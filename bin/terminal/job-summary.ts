@@ -1,6 +1,7 @@
 import { isGrowing, soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 
@@ -37,7 +38,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     progressNote(job) ?? [],
     job.inherited === undefined
       ? []
-      : `${job.inherited.shards} results are inherited from job ${job.inherited.job}${job.inherited.beforeChange ? BEFORE_CHANGE : ''}`,
+      : `${job.inherited.shards} results are inherited from job ${shortId(job.inherited.job)}${job.inherited.beforeChange ? BEFORE_CHANGE : ''}`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
     environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
@@ -52,7 +53,10 @@ function environmentLine({ environment }: JobSummary): string[] {
   if (environment === undefined) return [];
   const { name, id, build, hash } = environment;
   if (id !== undefined && hash !== undefined) return [`environment ${id.slice(0, 12)}: ${onOneLine(name)}`];
-  return [`environment: ${onOneLine(name)}`, ...(build === undefined ? [] : [`its build: ${CLI} logs ${build} --stdout --stderr`])];
+  return [
+    `environment: ${onOneLine(name)}`,
+    ...(build === undefined ? [] : [`its build: ${CLI} logs ${shortId(build)} --stdout --stderr`]),
+  ];
 }
 
 export function printJob(job: JobSummary, waiting: string | null = null): void {
@@ -84,10 +88,10 @@ export function resultsLines(results: FetchedResults): string[] {
       ? []
       : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,
     empty === 0 ? [] : `  warning: in ${counted(empty, 'shard')} no new or changed file matched the declared outputs`,
-    replaced === undefined ? [] : `  they replace the results of job ${replaced}, which \`${CLI} results\` can download again`,
+    replaced === undefined ? [] : `  they replace the results of job ${shortId(replaced)}, which \`${CLI} results\` can download again`,
     kept === undefined
       ? []
-      : `  kept ${counted(kept.files, 'earlier file')} (job ${kept.job}), because this job ${KEPT_BECAUSE[kept.reason]}`,
+      : `  kept ${counted(kept.files, 'earlier file')} (job ${shortId(kept.job)}), because this job ${KEPT_BECAUSE[kept.reason]}`,
     edited === undefined ? [] : `  kept ${counted(edited, 'earlier file')} that you edited`,
   ].flat();
 }

@@ -11,6 +11,7 @@ import { RetryChanges } from '#contract/api/retry.ts';
 import type { ReuseReport } from '#contract/api/reuse-report.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
+import { SHORT_ID } from '#contract/jobs/short-id.ts';
 import { DeviceId, JobId, MAX_SHARDS } from '#contract/primitives.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -21,7 +22,11 @@ export const ById = z.object({ id: JobId });
 export const ByShard = z.object({ id: JobId, index: z.coerce.number().int().min(0).max(MAX_SHARDS) });
 /** A client-chosen id for the new job makes the request idempotent. */
 export const Again = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional(), ...RetryChanges.shape });
-export const Listing = z.object({ limit: z.coerce.number().int().min(1).max(1_000).default(100), device: DeviceId.optional() });
+export const Listing = z.object({
+  limit: z.coerce.number().int().min(1).max(1_000).default(100),
+  device: DeviceId.optional(),
+  prefix: z.string().regex(SHORT_ID).optional().describe('the first eight digits of the id'),
+});
 
 export const History = z.object({
   shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),
@@ -91,8 +96,8 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, host,
 
   app.get('/api/jobs', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
-    const { limit, device } = parse(Listing, request.query);
-    return jobs.list(tenantScope(by), limit, { device });
+    const { limit, device, prefix } = parse(Listing, request.query);
+    return jobs.list(tenantScope(by), limit, { device, prefix });
   });
 
   app.get('/api/jobs/:id/updates', async (request, reply) => {

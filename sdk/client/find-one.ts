@@ -2,6 +2,7 @@ import { keyState } from '#contract/api/key-state.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
+import { SHORT_ID, shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from './grid-client.ts';
@@ -16,8 +17,15 @@ interface Named {
   readonly name: string;
 }
 
-/** The number of recent jobs that are searched. An older job needs its full id. */
+/** The number of recent jobs that are searched. An older job needs its short or full id. */
 const RECENT = 1_000;
+
+async function searchedJobs(client: GridClient, given: string): Promise<JobSummary[]> {
+  const prefix = given.slice(0, 8);
+  // A released coordinator ignores the prefix.
+  const lists = await Promise.all([client.jobs(RECENT), SHORT_ID.test(prefix) ? client.jobs(RECENT, undefined, prefix) : []]);
+  return [...new Map(lists.flat().map((job) => [job.id, job])).values()];
+}
 
 const matching =
   (given: string) =>
@@ -53,12 +61,14 @@ export const CONTROLLED = {
  */
 export async function findJob(client: GridClient, given: string, meaning?: Meaning, onOlder?: (line: string) => void): Promise<string> {
   if ((await idSchemas()).JobId.safeParse(given).success) return given;
-  const jobs = await client.jobs(RECENT);
+  const jobs = await searchedJobs(client, given);
   const id = chooseJob(given, jobs, meaning) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
   const [latest, ...older] = jobs.filter(matching(given));
   const chosen = older.find((job) => job.id === id);
   if (latest !== undefined && chosen !== undefined)
-    onOlder?.(`note: this is the older job ${id} (${aboutJob(chosen)}); a newer job of that name is ${latest.id} (${aboutJob(latest)})`);
+    onOlder?.(
+      `note: this is the older job ${shortId(id)} (${aboutJob(chosen)}); a newer job of that name is ${shortId(latest.id)} (${aboutJob(latest)})`,
+    );
   return id;
 }
 
@@ -86,7 +96,7 @@ export async function findEnvironment(client: GridClient, given: string): Promis
     name: given !== '' && built?.id.startsWith(given) === true ? given : name,
   }));
   if (!named.some(matching(given))) {
-    const isJob = (await idSchemas()).JobId.safeParse(given).success || (await client.jobs(RECENT)).some(matching(given));
+    const isJob = (await idSchemas()).JobId.safeParse(given).success || (await searchedJobs(client, given)).some(matching(given));
     const ofJob = isJob ? (await client.job(await findJob(client, given, newest))).environment?.id : undefined;
     if (ofJob !== undefined) return ofJob;
   }
@@ -96,6 +106,8 @@ export async function findEnvironment(client: GridClient, given: string): Promis
 /** The lock of what `findEnvironment` finds. For a job it is that of the job's own environment, even if the request was built again since. */
 export async function findLock(client: GridClient, given: string): Promise<EnvironmentLock> {
   if ((await idSchemas()).JobId.safeParse(given).success) return client.jobLock(given);
+  const isJob = SHORT_ID.test(given) && (await searchedJobs(client, given)).some(({ id }) => id.startsWith(given));
+  if (isJob) return client.jobLock(await findJob(client, given));
   return client.environmentLock(await findEnvironment(client, given));
 }
 
@@ -103,7 +115,7 @@ export async function findLock(client: GridClient, given: string): Promise<Envir
 export async function findErasure(client: GridClient, given: string): Promise<string> {
   if ((await idSchemas()).JobId.safeParse(given).success) return given;
   const named = (await client.erasures({ limit: RECENT })).map(({ id }) => ({ id, name: id }));
-  if (!named.some(matching(given)) && (await client.jobs(RECENT)).some(matching(given))) return findJob(client, given, newest);
+  if (!named.some(matching(given)) && (await searchedJobs(client, given)).some(matching(given))) return findJob(client, given, newest);
   return findOne(given, named, { what: 'erasure', list: 'corpgrid erasures' });
 }
 

@@ -121,6 +121,9 @@ export function storeDeploymentsContract(open: OpenStore): void {
         [],
         [{ id: JOB, isOpen: true }],
       ]);
+      const withPrefix = (prefix: string, tenant = 'acme') => store.listJobs({ tenant, limit: 9, prefix }, 1);
+      expect(await withPrefix(JOB.slice(0, 8))).toMatchObject([{ id: JOB }]);
+      expect([await withPrefix('fedcba98'), await withPrefix(JOB.slice(0, 8), 'other')]).toEqual([[], []]);
       await commit({ versions: null });
       expect([(await store.findDeployment(ID))?.versions, await store.purgeDeployment(owner)]).toEqual([null, false]);
       expect([await store.claimDeployment(owner), await store.findEntity(ID, named('a')), await store.pruneCalls(ID, 9, 9)]).toEqual([

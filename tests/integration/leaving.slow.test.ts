@@ -64,7 +64,7 @@ describe('leaving', () => {
       const run = await following(folder, ['run', '--out', 'my results', ...JOB]);
       run.child.kill('SIGHUP');
       expect(await run.closed).toBe(129);
-      expect(run.said()).toContain(`corpgrid results ${run.id} --wait --out 'my results'\n`);
+      expect(run.said()).toContain(`corpgrid results ${run.id.slice(0, 8)} --wait --out 'my results'\n`);
       expect(await corpgrid('results', run.id, '--out', 'early')).toMatchObject({ code: 1, stderr: expect.stringContaining('add --wait') });
 
       const watcher = await following(folder, ['results', run.id, '--wait']);
@@ -106,7 +106,9 @@ describe('leaving', () => {
       const { id } = JSON.parse(
         (await corpgrid('run', '--name', 'again', '--no-wait', '--json', '--', 'echo', 'new')).stdout,
       ) as JobSummary;
-      expect(succeeded(await corpgrid('results', 'again', '--out', 'got')).stderr).toContain(`a newer job of that name is ${id}`);
+      expect(succeeded(await corpgrid('results', 'again', '--out', 'got')).stderr).toContain(
+        `a newer job of that name is ${id.slice(0, 8)} `,
+      );
     });
     expect(await readFile(path.join(folder, 'got/shard-000000'), 'utf8')).toBe('old\n');
     expect(succeeded(await corpgrid('results', 'again', '--wait')).stdout).toBe('new\n');

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { findDevice, findEnvironment, findLock } from '#sdk/client/find-one.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
 
@@ -20,7 +21,7 @@ function printEnvironment({ id, name, tenant, platform, state, build, built, bui
   print(`  ${state}, for ${platform}, of the tenant ${tenant}; requested ${timeText(createdAt)}, last used ${timeText(usedAt)}`);
   if (built !== null)
     print(`  hash ${built.id}, ${sizeText(built.archive.size)} compressed${builder === null ? '' : `, built by ${builder}`}`);
-  print(`  logs: ${CLI} logs ${build} --stdout --stderr${built === null ? ' --follow' : ''}`);
+  print(`  logs: ${CLI} logs ${shortId(build)} --stdout --stderr${built === null ? ' --follow' : ''}`);
   if (built !== null) print(`  lock: ${CLI} environments lock ${short} > environment.lock`);
 }
 

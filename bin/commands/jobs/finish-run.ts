@@ -10,6 +10,7 @@ import { EXIT, note, print, printError, printJson } from '#bin/terminal/print.ts
 import { withProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { ResultsChanged } from '#sdk/client/job-updates.ts';
@@ -39,7 +40,8 @@ export async function finishRun(
     printJob(submitted);
     return print(`  results: ${returnCommand(submitted.id, options)}`);
   }
-  note(`job ${submitted.id}${isSingle(submitted) ? '' : `; live output: ${CLI} logs ${submitted.id} --follow`}`);
+  // The only full id of a run, for scripts and the API.
+  note(`job ${submitted.id}${isSingle(submitted) ? '' : `; live output: ${CLI} logs ${shortId(submitted.id)} --follow`}`);
   await deliver(client, submitted, { ...options, cancels: true });
 }
 
@@ -63,7 +65,12 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       const failures = await failureSummary(client, job, { localCommand: options.localCommand });
       const saves = staging !== undefined && (failures.hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
-      for (const line of [...jobLines(job), ...failures.lines, ...(results === undefined ? [] : resultsLines(results))]) note(line);
+      for (const line of [
+        ...jobLines({ ...job, id: shortId(job.id) }),
+        ...failures.lines,
+        ...(results === undefined ? [] : resultsLines(results)),
+      ])
+        note(line);
       const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
       for (const line of table === undefined ? [] : tableLines(table)) note(line);
       if (options.json === true) printJson({ ...job, results, table });

@@ -4,6 +4,7 @@ import { LogPrinter } from '#bin/terminal/log-printer.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
 import type { LogEntry } from '#contract/api/shard-reports.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { MAX_SHARDS } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { findJob, newest } from '#sdk/client/find-one.ts';
@@ -71,7 +72,9 @@ async function showOutput(client: GridClient, id: string, shard: number | undefi
   if (json) return printJson(entries.map((entry) => ({ ...entry, text: Buffer.from(entry.base64, 'base64').toString('utf8') })));
   if (count > 0) return;
   if ((job.reused ?? 0) > 0) return note('no output is recorded; the logs of reused shards belong to the jobs that `shards.json` names');
-  note(`no output is recorded${job.inherited === undefined ? '' : `; the logs of inherited shards belong to job ${job.inherited.job}`}`);
+  note(
+    `no output is recorded${job.inherited === undefined ? '' : `; the logs of inherited shards belong to job ${shortId(job.inherited.job)}`}`,
+  );
 }
 
 async function showEvents(

@@ -2,6 +2,7 @@ import path from 'node:path';
 
 import { resultsLines } from '#bin/terminal/job-summary.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
 import { notFinalError } from '#sdk/client/results/fetch-results.ts';
@@ -26,7 +27,7 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
     const job = await client.job(await findJob(client, given, newest));
     if (!wait && !isOver(job)) throw notFinalError(job);
     checkWritable(options, job.hasOutputs === true);
-    if (!isOver(job)) note(`following job ${job.id}; Ctrl-C leaves it running`);
+    if (!isOver(job)) note(`following job ${shortId(job.id)}; Ctrl-C leaves it running`);
     await deliver(client, job, { ...options, cancels: false });
     if (partial && process.exitCode === EXIT.failed) process.exitCode = EXIT.done;
     return;

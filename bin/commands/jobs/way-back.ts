@@ -1,6 +1,7 @@
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
@@ -37,7 +38,7 @@ export async function whileFollowing(
   options: Following,
   work: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
-  const command = returnCommand(job.id, options);
+  const command = returnCommand(shortId(job.id), options);
   // A terminal that has closed cannot show it any more.
   if (options.cancels && process.stderr.isTTY) note(`Ctrl-C cancels it. After a lost connection, return with: ${command}`);
   if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, return with: ${command}`));
@@ -48,7 +49,9 @@ export async function whileFollowing(
       if (signal.aborted) {
         const isHangup = Refusal.is(signal.reason) && signal.reason.code === 'SIGHUP';
         note(
-          options.cancels && !isHangup ? await cancel(client, job, command) : `job ${job.id} stays on the grid; return with: ${command}`,
+          options.cancels && !isHangup
+            ? await cancel(client, job, command)
+            : `job ${shortId(job.id)} stays on the grid; return with: ${command}`,
         );
       }
       if (!(cause instanceof GridError) || cause.status < 500) throw cause;
@@ -59,9 +62,10 @@ export async function whileFollowing(
 
 /** Returns the line that says what became of the job. */
 async function cancel(client: GridClient, { id }: JobSummary, command: string): Promise<string> {
+  const short = shortId(id);
   const job = await client.control(id, 'cancel').catch(() => client.job(id).catch(() => null));
-  if (job === null) return `the grid does not answer, so job ${id} was not cancelled; run \`${CLI} cancel ${id}\` when it is back`;
-  if (!isOver(job)) return `job ${id} continues; return with: ${command}`;
-  if (job.state === 'done') return `job ${id} is done; get its results with: ${command}`;
-  return `job ${id} is ${job.state}; \`${CLI} retry ${id} --failed\` runs the remaining shards`;
+  if (job === null) return `the grid does not answer, so job ${short} was not cancelled; run \`${CLI} cancel ${short}\` when it is back`;
+  if (!isOver(job)) return `job ${short} continues; return with: ${command}`;
+  if (job.state === 'done') return `job ${short} is done; get its results with: ${command}`;
+  return `job ${short} is ${job.state}; \`${CLI} retry ${short} --failed\` runs the remaining shards`;
 }

@@ -29,8 +29,8 @@ export function jobRoutes({ get, post, remove, open }: Verbs) {
     describeJob: (id: string) => get<JobDescription>(`${job(id)}/description`),
     /** A spec that `submit` takes, and that names the job's objects. */
     jobSpec: (id: string) => get<JobSpec>(`${job(id)}/spec`),
-    /** With `device`, only the jobs of which that device got a shard. */
-    jobs: (limit = 100, device?: string) => get<JobSummary[]>('/api/jobs', { limit, device }),
+    /** With `device`, only the jobs of which that device got a shard. With `prefix`, only those with that short id. */
+    jobs: (limit = 100, device?: string, prefix?: string) => get<JobSummary[]>('/api/jobs', { limit, device, prefix }),
     job: (id: string) => get<JobSummary>(job(id)),
     /** Waits for a change if the query has `seen`. A released coordinator answers NOT_FOUND. */
     jobUpdate: (id: string, query: UpdateQuery, signal?: AbortSignal) => get<JobUpdate>(`${job(id)}/updates`, { ...query }, signal),

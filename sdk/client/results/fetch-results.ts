@@ -4,6 +4,7 @@ import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
 import { partialRecord } from '#contract/jobs/results-layout.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { followJob } from '../follow-job.ts';
@@ -51,9 +52,9 @@ export function outputOpener(client: GridClient, job: string, signal?: AbortSign
 }
 
 export function notFinalError(job: JobSummary): GridError {
-  return new GridError('CONFLICT', `job ${job.id} is ${job.state}: results are final once it is done`, {
+  return new GridError('CONFLICT', `job ${shortId(job.id)} is ${job.state}: results are final once it is done`, {
     fix: isOver(job)
-      ? `\`corpgrid retry ${job.id} --failed\` runs what is missing; \`--partial\` fetches the outputs that it has`
+      ? `\`corpgrid retry ${shortId(job.id)} --failed\` runs what is missing; \`--partial\` fetches the outputs that it has`
       : 'add --wait to follow it until then',
   });
 }

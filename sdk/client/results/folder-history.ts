@@ -4,6 +4,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { KEPT_RECORD, RECORDS } from '#contract/jobs/results-layout.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { Sha256 } from '#contract/primitives.ts';
 import { Receipt } from '#contract/receipts/receipt.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -27,7 +28,7 @@ export interface Download {
 export function fileExistsError(folder: string, name: string, why = 'exists and was not written by CorpGrid', job = 'JOB'): GridError {
   return new GridError('BAD_REQUEST', `${path.join(folder, name)} ${why}`, {
     path: '--out',
-    fix: `move it away, or name another folder: corpgrid results ${job} --wait --out DIR`,
+    fix: `move it away, or name another folder: corpgrid results ${shortId(job)} --wait --out DIR`,
   });
 }
 

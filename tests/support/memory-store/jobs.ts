@@ -55,10 +55,10 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
         const job = tables.jobs.get(id);
         return job ? jobRow(job) : null;
       }),
-    listJobs: ({ tenant, limit, before, device, arePrivate = false }) =>
+    listJobs: ({ tenant, limit, before, device, prefix, arePrivate = false }) =>
       connection.read('listJobs', () =>
         [...tables.jobs.values()]
-          .filter(({ row }) => row.spec.deployment === undefined)
+          .filter(({ row }) => (prefix === undefined ? row.spec.deployment === undefined : row.id.startsWith(prefix)))
           .filter(({ row }) => isPrivateJob(row.id) === arePrivate && (tenant === null || row.tenant === tenant))
           .filter(({ row }) => before === undefined || bySubmission({ row }, { row: before }) < 0)
           .filter((job) => device === undefined || isOfDevice(tables, job, device))

@@ -1,5 +1,6 @@
 import { clientOf } from '#bin/commands/settings.ts';
 import { note } from '#bin/terminal/print.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { JobId } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { findJob, newest } from '#sdk/client/find-one.ts';
@@ -21,7 +22,7 @@ export async function findSources(options: RunOptions): Promise<string[]> {
           if (!(error instanceof GridError) || error.path !== 'ID') throw error;
           throw new GridError(error.code, error.message, { path: '--from', ...(error.fix !== undefined && { fix: error.fix }) });
         });
-    if (id !== given) note(`--from ${given} is job ${id}`);
+    if (!id.startsWith(given)) note(`--from ${given} is job ${shortId(id)}`);
     ids.push(id);
   }
   return ids;

@@ -9,6 +9,7 @@ import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { note } from '#bin/terminal/print.ts';
 import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
@@ -54,11 +55,11 @@ async function obtain(
   for (;;) {
     const { order, build } = await client.provideEnvironment(wanted);
     if (order !== undefined) return order;
-    note(`waiting for its build: ${CLI} logs ${build} --follow`);
+    note(`waiting for its build: ${CLI} logs ${shortId(build)} --follow`);
     const { state, reasons } = await showJobProgress(client, build, { signal, onlyWaiting: true });
     if (state === 'done') continue;
     throw new GridError('CONFLICT', `the environment could not be built: ${reasons[0]?.reason ?? `its build is ${state}`}`, {
-      fix: `its build: corpgrid logs ${build} --stdout --stderr`,
+      fix: `its build: corpgrid logs ${shortId(build)} --stdout --stderr`,
     });
   }
 }

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { chooseJob, CONTROLLED, findJob, findOne, newest, newestDone } from '#sdk/client/find-one.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { inventJob } from '#tests/support/invented-jobs.ts';
@@ -25,6 +26,12 @@ it('does not guess: it lists the candidates, or names the command that lists the
   expect(() => find('word count')).toThrow(expect.objectContaining({ fix: `give the id of one: ${jobs[0]?.id}, ${jobs[1]?.id}` }));
   expect(() => find('nope')).toThrow(expect.objectContaining({ code: 'NOT_FOUND', fix: '`corpgrid jobs` lists them' }));
   expect(() => find('')).toThrow(expect.objectContaining({ code: 'NOT_FOUND' }));
+});
+
+it('finds a job by its short id when it is not among the recent ones', async () => {
+  const old = { id: '77d0c0a2-dc9e-4361-ad2f-de6a1c3c42a9', name: 'render' } as JobSummary;
+  const list: GridClient['jobs'] = (_limit, _device, prefix) => Promise.resolve(prefix === '77d0c0a2' ? [old] : []);
+  expect(await findJob({ jobs: list } as GridClient, shortId(old.id))).toBe(old.id);
 });
 
 describe('a name that several jobs share', () => {
