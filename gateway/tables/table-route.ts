@@ -14,7 +14,7 @@ import { ById } from '../rest/job-routes.ts';
 import type { OpenStored } from './read-result.ts';
 
 /** Each table takes temporary disk space until it is sent. */
-const MAX_TABLES_PER_TENANT = 8;
+export const MAX_TABLES_PER_TENANT = 8;
 
 export const TableQuery = z.object({
   format: z.enum(['json', 'csv']).default('json'),

@@ -15,6 +15,7 @@ import { MAX_SECRET_BYTES } from '#contract/api/secrets.ts';
 import {
   MAX_ID_LENGTH,
   MAX_MAILBOX,
+  MAX_OPEN_ASKS,
   MAX_STATE_BYTES,
   MAX_TIMERS,
   MAX_TURN_BYTES,
@@ -42,12 +43,15 @@ import { MAX_COLUMNS, MAX_ROW_BYTES, MAX_TABLE_BYTES } from '#contract/jobs/shar
 import { MAX_INLINE_SHARDS, MAX_SHARDS, MODEL_LIMIT, OBJECT_LIMIT } from '#contract/primitives.ts';
 import { MAX_MODULE_BYTES } from '#contract/wasm/wasm-module.ts';
 import { MAX_JSON_DEPTH } from '#contract/json-depth.ts';
+import { MAX_FIELD_BYTES } from '#gateway/dialects/openai/audio-form.ts';
 import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#gateway/dialects/openai/batches/batch-object.ts';
 import { FILE_LIMIT } from '#gateway/dialects/openai/files.ts';
+import { MAX_PARTS } from '#gateway/dialects/openai/multipart.ts';
 import { MAX_CHOICES_PER_REQUEST } from '#gateway/dialects/openai/schema-others.ts';
 import { MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from '#gateway/http/limits.ts';
 import { MAX_BYTES } from '#gateway/inference/request/final-check.ts';
 import { MAX_STREAM_READERS } from '#gateway/inference/stream-routes.ts';
+import { MAX_TABLES_PER_TENANT } from '#gateway/tables/table-route.ts';
 import { MAX_ENTRIES, MAX_TREE_BYTES } from '#runtime/environments/manifest.ts';
 import { MAX_ARCHIVE_BYTES } from '#runtime/environments/write-archive.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
@@ -114,6 +118,10 @@ const LIMITS = {
   'timers of a deployed entity': MAX_TIMERS,
   'messages in all mailboxes of a deployment': MAX_QUEUED,
   'payloads of those messages, together': MAX_QUEUED_BYTES,
+  'open asks of one turn': MAX_OPEN_ASKS,
+  'tables of results that a coordinator builds for a tenant at a time': MAX_TABLES_PER_TENANT,
+  'parts of a form, as for a transcription': MAX_PARTS,
+  'text field of a transcription form': MAX_FIELD_BYTES,
   'GGUF header': GGUF_LIMITS.headerBytes,
   'upload to `/v1/files`': FILE_LIMIT,
   'lines of a batch': MAX_BATCH_LINES,

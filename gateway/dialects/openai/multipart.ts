@@ -7,7 +7,7 @@ export interface FormPart<Body = AsyncIterable<Buffer>> {
   readonly body: Body;
 }
 
-const MAX_PARTS = 32;
+export const MAX_PARTS = 32;
 const MAX_HEAD = 4_096;
 const BOUNDARY = /boundary=(?:"([^"]{1,70})"|([^\s;]{1,70}))/i;
 /** .NET's client leaves out the quotes. */
