@@ -2,6 +2,8 @@ import { Command } from 'commander';
 
 import { version } from '#runtime/programs/locations.js';
 
+import { warnOfSettings } from './advice/doubtful-settings.ts';
+import { withMeantCommand } from './advice/meant-command.ts';
 import { refuseUrls } from './terminal/refuse-urls.ts';
 
 /** The top-level commands that one module adds, and the import of the function that adds them. */
@@ -68,6 +70,17 @@ export const COMMANDS: CommandTable = {
   ],
 };
 
+const EVERYDAY = `Everyday commands:
+  run -- COMMAND   run a command on the grid, once for each file, row or index
+  jobs [JOB]       list the jobs, or show one
+  logs JOB -f      follow what a job prints
+  results JOB      get the outputs of a job
+  chat MODEL       chat with a model
+
+Example: count the errors in every log file, on as many machines as are free
+  corpgrid run --each 'logs/*.log' -- sh -c 'grep ERROR {file} | wc -l'
+`;
+
 async function loadCompletion(table: CommandTable): Promise<(program: Command) => void> {
   const { completionCommand } = await import('./commands/completion-command.ts');
   return (program) => completionCommand(program, () => createProgram(undefined, table));
@@ -88,14 +101,16 @@ function goToCaller(): void {
  * @param first the first argument of a call. If it names a command, the tree has only the commands of that command's module.
  */
 export async function createProgram(first?: string, table = COMMANDS): Promise<Command> {
-  const program = new Command('corpgrid')
+  const program: Command = new Command('corpgrid')
     .description('turn a company’s own machines into one trusted cluster')
     .version(version())
     .showHelpAfterError('(use --help for usage)')
     // Options after a command belong to that command: `agent` and `agent pause` both have a `--state`.
     .enablePositionalOptions()
+    .configureOutput({ outputError: (text, write) => write(withMeantCommand(text, program)) })
     .hook('preAction', goToCaller)
     .hook('preAction', (_program, command) => refuseUrls(command))
+    .hook('preAction', (_, called) => warnOfSettings(called))
     .exitOverride();
   if (first === '--version') return program;
   const all = Object.entries(table).flatMap(([heading, modules]) => modules.map(([names, load]) => ({ heading, names, load })));
@@ -104,6 +119,7 @@ export async function createProgram(first?: string, table = COMMANDS): Promise<C
     (named.length > 0 ? named : all).map(async ({ heading, load }) => ({ heading, add: await load(table) })),
   );
   for (const { heading, add } of loaded) add(program.commandsGroup(heading));
+  if (program.commands.some((command) => command.name() === 'run')) program.addHelpText('before', EVERYDAY);
   // Subcommands inherit only the settings that exist when they are created.
   for (const command of program.commands) for (const inner of [command, ...command.commands]) inner.exitOverride();
   return program;

@@ -17,7 +17,8 @@ export function unknownFields(keys: readonly string[], known: readonly string[])
   return `unknown field${keys.length === 1 ? '' : 's'} ${words.join(', ')}${more}${isClear ? '' : `; there are ${known.join(', ')}`}`;
 }
 
-function nearest(name: string, known: readonly string[]): string | undefined {
+/** The known name of which `name` is probably a misspelling. */
+export function nearest(name: string, known: readonly string[]): string | undefined {
   const given = name.toLowerCase();
   const max = given.length > 4 ? MAX_WRONG : MAX_WRONG_IN_SHORT;
   return known

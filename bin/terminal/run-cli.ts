@@ -1,8 +1,16 @@
 import { CommanderError } from 'commander';
 
+import { pathFix } from '#bin/advice/foreign-paths.ts';
+import { messageOf } from '#runtime/errors.ts';
 import { useProxy } from '#runtime/net/proxy.ts';
 
 import { EXIT, exitCodeOf, printError } from './print.ts';
+
+function isAboutMissingFile(error: unknown): error is Error {
+  return (
+    exitCodeOf(error) === EXIT.usage && /does not exist|cannot be read$|cannot read|no (such )?(file|folder)|ENOENT/.test(messageOf(error))
+  );
+}
 
 /** Runs a command line, prints its failure and sets the exit code. */
 export async function runCli(run: () => Promise<unknown>): Promise<void> {
@@ -20,7 +28,7 @@ export async function runCli(run: () => Promise<unknown>): Promise<void> {
       process.exitCode = error.exitCode === 0 ? EXIT.done : EXIT.usage;
       return;
     }
-    printError(error);
+    printError(error, isAboutMissingFile(error) ? pathFix(error.message, process.argv.slice(2)) : undefined);
     process.exitCode = exitCodeOf(error);
   }
 }

@@ -58,6 +58,20 @@ export function hoursProblem(hours: string): string | null {
   }
 }
 
+/** For valid hours whose comma may have been meant to join two entries: what they mean, and how to write the other meaning. Else null. */
+export function hoursDoubt(hours: string): string | null {
+  const entries = hours.split(',').map((entry) => entry.trim());
+  const parts = entries.map((entry) => ({ days: entry.replace(/\s*\d.*/s, ''), times: entry.replace(/^\D*/, '') }));
+  const joined = parts.flatMap(({ days, times }, n) => {
+    if (times === '' && parts[n + 1]?.days === '') return [];
+    const earlierDays = parts.slice(0, n).findLast((part) => part.days !== '')?.days ?? '';
+    const laterTimes = parts.slice(n + 1).find((part) => part.times !== '')?.times ?? '';
+    return days !== '' && times !== '' ? (entries[n] ?? '') : `${days || earlierDays} ${times || laterTimes}`.trim();
+  });
+  if (joined.join() === entries.join()) return null;
+  return `they mean ${describeHours(hours)}. If you meant '${joined.join()}', write that; otherwise put daily times first and whole days last`;
+}
+
 /** Valid hours for display. Days without times are marked, because `Mon,Wed 19:00-07:00` includes the whole of Monday. */
 export function describeHours(hours: string): string {
   return hours

@@ -1,6 +1,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
+import { VARIABLE_NAMES } from '#bin/advice/variable-names.ts';
 import { DEFAULT_URL, ROOT } from '#bin/commands/settings.ts';
 
 import { table } from './markdown.ts';
@@ -172,10 +173,14 @@ function checkVariables(): void {
     ...Array.from(source.matchAll(READ), (match) => match[1] ?? match[2] ?? match[3] ?? ''),
     ...[...source.matchAll(DESTRUCTURED)].flatMap(([, names = '']) => names.split(',').map((name) => name.trim())),
   ]);
+  const named = VARIABLE_NAMES.map((name) => `CORPGRID_${name}`);
   const problems = [
     ...[...read]
       .filter((name) => !described.includes(name) && !NOT_SETTINGS.test(name) && !OF_PACKAGE_MANAGERS.test(name))
       .map((name) => `add ${name}`),
+    ...[...described.filter((name) => name.startsWith('CORPGRID_')), ...named]
+      .filter((name) => described.includes(name) !== named.includes(name))
+      .map((name) => `update ${name} in bin/advice/variable-names.ts`),
     ...described.filter((name) => !source.includes(name)).map((name) => `remove ${name}`),
   ];
   if (problems.length > 0) throw new Error(`the table in scripts/docs/configuration.ts differs from the source: ${problems.join(', ')}`);

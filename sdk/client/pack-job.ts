@@ -126,7 +126,7 @@ export async function packDefinition(job: unknown, folder: string, id: string, o
     throw new GridError('NOT_FOUND', `${folder} is not a folder`, { path: 'cwd', fix: 'check the path' });
   }
   const file = checked(JobFile, { version: 1, name: 'job', ...job });
-  return packJob(file, folder, JobId.parse(id), { outFolders: [path.resolve(folder, 'results')], ...options });
+  return packJob(file, folder, JobId.parse(id), { outFolders: [path.resolve(folder, 'results')], hasNoFile: true, ...options });
 }
 
 /** A name that is not in the file must be the id of an existing job. */

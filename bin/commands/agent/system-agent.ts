@@ -36,7 +36,12 @@ export function adminLimitsOf(environment: NodeJS.ProcessEnv): MachineLimits {
     try {
       if (environment[variable]) limits = limitsAfter(limits, limitChangeOf({ [option]: environment[variable] }));
     } catch (cause) {
-      throw new GridError('BAD_CONFIGURATION', messageOf(cause), { path: variable, fix: `correct it in ${CONFIGURATION_FILE}`, cause });
+      const comment = environment[variable]?.includes('#') === true ? '; a comment needs a line of its own' : '';
+      throw new GridError('BAD_CONFIGURATION', messageOf(cause), {
+        path: variable,
+        fix: `correct it in ${CONFIGURATION_FILE}${comment}`,
+        cause,
+      });
     }
   }
   return limits;

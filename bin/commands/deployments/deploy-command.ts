@@ -3,6 +3,8 @@ import type { Command } from 'commander';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import type { DeploymentDetail } from '#contract/api/deployments.ts';
+import { GridError } from '#runtime/errors.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import type { DeployOptions } from '#sdk/deployments/deployments.ts';
 
@@ -34,6 +36,11 @@ export function printDeployed(detail: DeploymentDetail, { json }: GridOptions): 
 }
 
 async function deploy(module: string, flags: DeployFlags): Promise<void> {
+  if (/\.(py|sh|ya?ml)$/i.test(module)) {
+    const fix = `to run it as a job: corpgrid submit ${shellWord(module)}`;
+    const other = await (await import('#bin/advice/other-files.ts')).otherKindError(module);
+    throw new GridError('BAD_SPEC', `${module} is not a JavaScript or TypeScript module`, { fix: other?.fix ?? fix });
+  }
   const [{ jobOfFlags, namingFlags }, { deployModule }] = await Promise.all([
     import('#sdk/client/run-flags/job-of-flags.ts'),
     import('#sdk/deployments/deployment-handle.ts'),

@@ -5,9 +5,11 @@ import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
+import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
 import { fileNameOf, foldedName } from '#contract/jobs/results-layout.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -16,6 +18,7 @@ import { type FetchedResults } from '#sdk/client/results/fetch-results.ts';
 import { download } from './finish-run.ts';
 import { outlivesTerminal } from './hangup.ts';
 import { interruptible } from '../interruptible.ts';
+import { noteFields } from './submit-packed.ts';
 import { returnCommand } from './way-back.ts';
 
 export interface PipelineDelivery {
@@ -44,7 +47,7 @@ function lastSteps(steps: readonly JobSummary[], out: string): Map<string, strin
 /** Follows the jobs of a file to their ends, and downloads the outputs of the last ones if there is a folder. An interruption leaves them running. */
 export async function finishPipeline(client: GridClient, submitted: readonly JobSummary[], options: PipelineDelivery): Promise<void> {
   const folders = lastSteps(submitted, options.out ?? 'results');
-  const commands = Array.from(folders, ([id, out]) => returnCommand(id, { out }));
+  const commands = Array.from(folders, ([id, out]) => returnCommand(options.wait ? shortId(id) : id, { out }));
   const wayBack = `return with: ${commands.join('; ')}`;
   const asJson = (jobs: readonly object[]): void => printJson(jobs.length === 1 ? jobs[0] : { jobs });
   if (!options.wait && options.json === true) return asJson(submitted);
@@ -56,6 +59,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       const steps = await showPipelineProgress(client, submitted, signal);
       const say = options.json === true ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
+      noteFields(steps.flatMap((job) => failureOfJob(job)?.message ?? []));
       const results = new Map<string, FetchedResults>();
       for (const step of steps) {
         const out = folders.get(step.id);

@@ -3,15 +3,15 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { withGrid } from './job-commands.ts';
 import type { RunOptions } from './run/run-options.ts';
 
-const EXAMPLES = `
-Placeholders in the command, --env and --output: {shard} and {shards}, and those of the shard source.
-No shell is involved unless the command is one. Without --output, the shards' standard output is printed in order.
-
-Examples:
+const EXAMPLES = `Examples:
   corpgrid run --array 1-10 -- python3 simulate.py --seed {index}
   corpgrid run --each 'logs/*.log' -- sh -c 'grep ERROR {file} | wc -l'
   corpgrid run --csv rows.csv --output 'out/*' -- ./train.sh {rate} {mode}
-  corpgrid run --conda python=3.12,numpy --csv params.csv --output '*.png' -- python simulate.py {rate}`;
+  corpgrid run --conda python=3.12,numpy --csv params.csv --output '*.png' -- python simulate.py {rate}
+
+Placeholders in the command, --env and --output: {shard} and {shards}, and those of the shard source.
+No shell is involved unless the command is one. Without --output, the shards' standard output is printed in order.
+`;
 
 export function repeated(value: string, earlier: readonly string[] = []): string[] {
   return [...earlier, value];
@@ -30,7 +30,7 @@ export function runCommand(program: Command): void {
     .argument('[command...]', 'the program and its arguments')
     .description('run a command on the grid, once for each file, row or index, and download its outputs')
     .showHelpAfterError('(the command comes after --; --help shows the options)')
-    .addHelpText('after', EXAMPLES)
+    .addHelpText('before', EXAMPLES)
     .optionsGroup('Shards (one source; default: a single shard):')
     .option('--each <glob...>', 'one shard per matching file, or folder if it ends in /, as {file}, {name} and {stem}; repeatable')
     .option('--csv <file>', 'one shard per row, with each column as {column}', once)

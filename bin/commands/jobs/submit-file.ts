@@ -1,10 +1,12 @@
 import { randomUUID } from 'node:crypto';
+import { statSync } from 'node:fs';
 import path from 'node:path';
 
 import { printOutcome } from '#bin/terminal/job-outcome.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, printJob } from '#bin/terminal/job-summary.ts';
 import { note, printJson } from '#bin/terminal/print.ts';
+import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
@@ -14,7 +16,7 @@ import { finishPipeline } from './finish-pipeline.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
 import { standardInput } from './run/standard-input.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
-import { showPacking, showSubmission } from './submit-packed.ts';
+import { noteFields, showPacking, showSubmission } from './submit-packed.ts';
 
 export interface SubmitOptions extends GridOptions {
   readonly name?: string;
@@ -39,7 +41,12 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
   const outFolders = [path.resolve(path.dirname(file), 'results'), path.resolve('results'), ...writtenPaths({ out })];
   const jobs = await showPacking((onProgress) =>
     packJobs(file, randomUUID, overrides, { outFolders, variables: process.env, standardInput, onProgress }),
-  );
+  ).catch(async (error: unknown) => {
+    // Reading a pipe again would wait for ever.
+    const mayBeOther = error instanceof GridError && ['BAD_SPEC', 'TOO_LARGE'].includes(error.code) && statSync(file).isFile();
+    throw (mayBeOther && (await (await import('#bin/advice/other-files.ts')).otherKindError(file))) || error;
+  });
+  noteFields(jobs.flatMap(({ warnings }) => warnings));
   const isPipeline = jobs.length > 1 && jobs.some(({ spec }) => spec.from !== undefined);
   const submitted = await showSubmission(client, jobs).catch(async (error: unknown) => {
     if (isPipeline && error instanceof GridError && error.status < 500) await withdraw(client, jobs);
@@ -56,6 +63,7 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
       else await printOutcome(client, summary);
     }
   }
+  noteFields(summaries.flatMap((job) => failureOfJob(job)?.message ?? []));
   for (const summary of summaries) exitFor(summary);
 }
 

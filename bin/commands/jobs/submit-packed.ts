@@ -8,6 +8,7 @@ import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
 import { leftOutLines } from '#sdk/client/pack/packing.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
+import { fieldsOfFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { submitPacked, type Uploaded } from '#sdk/client/submit-job.ts';
 
 /** Packing and uploading as `run` and `submit` show them on stderr. */
@@ -44,6 +45,12 @@ export async function showPacking<Jobs extends readonly PackedJob[]>(
   const lines = jobs.flatMap((job) => [...leftOutLines(job.leftOut), ...job.warnings.map((text) => `warning: ${text}`)]);
   for (const line of new Set(lines)) note(onOneLine(line));
   return jobs;
+}
+
+/** Warnings and the reasons of agents recommend options of `run`. This gives the user of a job file the field for each. */
+export function noteFields(texts: readonly string[]): void {
+  const fields = fieldsOfFlags(texts.join('\n')).map(([field, flag]) => `${flag} is \`${field}\``);
+  if (fields.length > 0) note(`note: in a job file, ${fields.join(', ')}`);
 }
 
 /** Uploads and submits with a progress line, and reports what had to be sent. */

@@ -6,6 +6,7 @@ import { join } from '#agent/grid-membership.ts';
 import { writeDurably } from '#agent/session/durable-file.ts';
 import { readMembership } from '#agent/session/enrol.ts';
 import { openStateFolder } from '#agent/session/state-folder.ts';
+import { lineWarnings, printWarnings } from '#bin/advice/doubtful-settings.ts';
 import { agentCommand } from '#bin/commands/agent/agent-command.ts';
 import { adminLimitsOf, CONFIGURATION_FILE, SERVICE } from '#bin/commands/agent/system-agent.ts';
 import { parseOptionsOf, textOption } from '#bin/service/service-arguments.ts';
@@ -105,6 +106,7 @@ async function readStoredMarks(file: string): Promise<MachineMarks> {
  */
 export async function enrolMachine(args: readonly string[]): Promise<void> {
   const marks = await readMarks();
+  printWarnings(lineWarnings(CONFIGURATION_FILE, await readFile(CONFIGURATION_FILE, 'utf8').catch(() => '')));
   process.setgroups?.([]);
   process.setgid?.(SERVICE);
   process.setuid?.(SERVICE);

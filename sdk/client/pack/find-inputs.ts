@@ -121,12 +121,11 @@ export async function findFiles(packing: Packing, root: string, { include, exclu
   return files;
 }
 
-function noMatch({ leftOut, options }: Packing, message: string, field: string, from: number): GridError {
+function noMatch({ leftOut, base }: Packing, message: string, field: string, from: number): GridError {
   const misses = leftOut.slice(from).map((entry) => `${entry.path} ${entry.reason}`);
-  const base = field === 'shards.each' ? (options.fromFlags === true ? 'the current folder' : 'the job file') : 'the root';
   const hasFolders = field === 'shards.each' && leftOut.slice(from).some(({ reason }) => reason === REASONS.folder);
   const fix = hasFolders
     ? 'for one shard for each folder, end the pattern with /'
-    : `patterns are relative to ${base}; * does not match / or a leading dot, and ** matches any number of folders`;
+    : `patterns are relative to ${field === 'shards.each' ? base : 'the root'}; * does not match / or a leading dot, and ** matches any number of folders`;
   return new GridError('BAD_SPEC', misses.length === 0 ? message : `${message} (${listed(misses, 2)})`, { path: field, fix });
 }

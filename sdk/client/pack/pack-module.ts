@@ -55,7 +55,7 @@ async function packModule(packing: Packing, files: readonly string[], field: str
       if (!(error instanceof GridError)) throw error;
       throw new GridError(error.code, error.message, {
         path: field,
-        fix: error.code === 'TOO_LARGE' ? fix : 'paths are relative to the job file',
+        fix: error.code === 'TOO_LARGE' ? fix : `paths are relative to ${packing.base}`,
       });
     });
     const verdict = judge(bytes, limits, [languageOfFile(file)]);

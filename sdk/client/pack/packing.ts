@@ -11,6 +11,8 @@ export interface PackOptions {
   readonly outFolders?: readonly string[];
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
   readonly fromFlags?: boolean;
+  /** A program has passed the job as an object. */
+  readonly hasNoFile?: boolean;
   /** The variables of the user's shell, which a shard does not get. */
   readonly variables?: Readonly<Record<string, string | undefined>>;
   /** Opens what `stdin: -` stands for. */
@@ -76,6 +78,11 @@ export class Packing {
     this.options = options;
   }
 
+  /** What relative paths start from, as a message names it. */
+  get base(): string {
+    return this.options.fromFlags === true ? 'the current folder' : this.options.hasNoFile === true ? this.folder : 'the job file';
+  }
+
   /** Temporary storage that lasts until `close`. */
   spool(): Spool {
     const spool = new Spool();
@@ -97,7 +104,7 @@ export class Packing {
 
   /** The error for a path that the user named and that cannot be opened. */
   unreadable(given: string, field: string, cause: unknown): GridError {
-    const fix = this.options.fromFlags === true ? 'check the path' : 'paths are relative to the job file';
+    const fix = this.options.fromFlags === true ? 'check the path' : `paths are relative to ${this.base}`;
     return new GridError('NOT_FOUND', `${given} ${unreadableReason(cause)}`, { path: field, fix, cause });
   }
 

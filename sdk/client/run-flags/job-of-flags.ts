@@ -60,6 +60,12 @@ function flagOf(field: string): string | undefined {
   return FLAG_OF.find(([prefix]) => `${field}.`.replace('[', '.').startsWith(`${prefix}.`))?.[1];
 }
 
+/** The job-file fields for the flags that the text recommends without their field. */
+export function fieldsOfFlags(text: string): (readonly [field: string, flag: string])[] {
+  const named: readonly string[] = text.match(/--[a-z-]+/g) ?? [];
+  return FLAG_OF.filter(([field, flag]) => named.includes(flag) && !(field.includes('.') && text.includes(field)));
+}
+
 /** The same error with the flag in place of the job-file field. Any other error is returned unchanged. */
 export function namingFlags(error: unknown): unknown {
   const flag = error instanceof GridError && error.path !== undefined ? flagOf(error.path) : undefined;

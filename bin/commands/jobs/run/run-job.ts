@@ -7,6 +7,7 @@ import { showPacking, showSubmission } from '#bin/commands/jobs/submit-packed.ts
 import { note, printJson } from '#bin/terminal/print.ts';
 import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
 import { GridError } from '#runtime/errors.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
@@ -23,6 +24,8 @@ const USAGE = "put the options first, then --, then the command: corpgrid run --
 /** `corpgrid run`. `operands` are all words that are not options; `typed` are all words as they were typed. */
 export async function runJob(operands: readonly string[], typed: readonly string[], options: RunOptions): Promise<void> {
   const command = commandOf(operands, typed, options);
+  if (/(^|\/)(Docker|Container)file$/.test(options.image ?? ''))
+    throw badFlag('--image', 'the grid does not build Dockerfiles', 'build the image, push it to a registry, and give its name there');
   const { written, job } = jobOfFlags(command, { ...options, ...(options.from && { from: await findSources(options) }) });
   const json = options.json === true;
   if (options.print === true) {
@@ -74,7 +77,9 @@ export async function runJob(operands: readonly string[], typed: readonly string
 function commandOf(operands: readonly string[], typed: readonly string[], { image }: RunOptions): readonly string[] {
   const command = typed.includes('--') ? typed.slice(typed.indexOf('--') + 1) : [];
   if (image !== undefined && operands.length === 0) return [IMAGE_ENTRYPOINT];
-  if (command.length === 0) throw new GridError('BAD_REQUEST', 'there is no command after --', { fix: USAGE });
+  const jobFile = operands.length === 1 && operands.find((word) => /\.(ya?ml|json)$/i.test(word));
+  const fix = jobFile ? `to run a job file: corpgrid submit ${shellWord(jobFile)}` : USAGE;
+  if (command.length === 0) throw new GridError('BAD_REQUEST', 'there is no command after --', { fix });
   const stray = operands.slice(0, -command.length);
   if (stray.length === 0) return command;
   throw new GridError('BAD_REQUEST', `unexpected before --: ${listed(stray)}`, {

@@ -1,4 +1,4 @@
-import { parse } from 'smol-toml';
+import { parse, TomlError } from 'smol-toml';
 import { z } from 'zod';
 
 import { GridError } from '#runtime/errors.ts';
@@ -52,7 +52,7 @@ export function readScriptHeader(
   }
   const toml = comments.slice(0, end).map((line) => line.slice(2));
   if (rest.includes(START)) throw new GridError('BAD_SPEC', `${name} has more than one header`, { fix: 'merge them into one' });
-  const value = tomlOf(toml.join('\n'), where);
+  const value = tomlOf(toml.join('\n'), where, start + 1);
   const { 'requires-python': range, dependencies, tool } = parsed(Metadata, value, where);
   warnOfUnknown(value, Object.keys(Metadata.shape), where, warn);
   for (const setting of Object.keys(tool?.uv ?? {})) {
@@ -73,12 +73,18 @@ export function pythonOf(range: string | undefined, where: string): string | und
   return range === undefined ? undefined : condaPackage(`python${range.replaceAll(/\s/g, '').replace(/^(?=\d)/, '=')}`, where);
 }
 
-export function tomlOf(text: string, where: string): unknown {
+/** @param linesBefore the lines of the file that precede the text */
+export function tomlOf(text: string, where: string, linesBefore = 0): unknown {
   try {
     return parse(text);
   } catch (cause) {
-    const [problem] = (cause as Error).message.split('\n');
-    throw new GridError('BAD_SPEC', `${where} cannot be read: ${problem}`, { cause, fix: 'write it as in: dependencies = ["numpy>=2"]' });
+    if (!(cause instanceof TomlError)) throw cause;
+    const problem = cause.message.replace(/^Invalid TOML document: |\n.*/gs, '');
+    const fix = 'check the quotes, commas and brackets there and in the line before, as in: dependencies = ["numpy>=2", "pandas"]';
+    throw new GridError('BAD_SPEC', `${where} cannot be read: line ${linesBefore + cause.line} is not valid TOML: ${problem}`, {
+      cause,
+      fix,
+    });
   }
 }
 

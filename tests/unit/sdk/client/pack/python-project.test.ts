@@ -55,6 +55,7 @@ describe('a project’s own package', () => {
 
   it.each<[Files, string, object, string]>([
     [{}, '.', {}, 'not a Python project'],
+    [{ 'pyproject.toml': '[project]\nname = "a"\nversion = 1.0.0\n' }, '.', {}, 'line 3 is not valid TOML'],
     [PROJECT, '.[gpu]', {}, 'has no extra "gpu"'],
     [PROJECT, '.', { workdir: false }, 'is not in the working directory'],
     [{ ...PROJECT, 'job/a': '' }, '.', { workdir: 'job' }, 'is not in the working directory'],
