@@ -53,14 +53,14 @@ MALFORMED = {
     "sparse rows that go back": forged("scipy.sparse", "csr_matrix", (2, 1), ONE, np.array([0]), np.array([0, 9**9, 1])),
     "another function of SciPy": forged("scipy.sparse", "load_npz", (1, 1), ONE, ONE, ONE),
     "a category out of range": forged("pandas.Categorical", np.array([5]), ONE, False),
-    "a level out of range": forged("pandas.MultiIndex", [ONE], [np.array([5])], [None]),
+    "a level out of range": forged("pandas.MultiIndex", [(ONE, None)], [np.array([5])], [None]),
     "a range as a column": forged("pandas.Index", range(2**40), None, None),
     "a short column under a long index": forged("pandas.Series", ONE, forged("pandas.RangeIndex", range(2**40), None), None, {}),
     "a file as a time zone": forged("pandas.Timestamp", np.datetime64(1, "s"), "dateutil//etc/localtime"),
     "a module as a time zone": forged("ZoneInfo", "this/UTC"),
     "a long fraction": forged("Fraction", 3**100_000, 2**100_000),
     "large masked items without their bytes": forged(
-        "numpy.masked", np.zeros(0, [("a", "S1000000")]), np.zeros(0, [("a", "?")]), np.array(0)
+        "numpy.masked", np.zeros(0, [("a", "S1000000")]), np.zeros(0, [("a", "?")]), np.array(0), False
     ),
     "a bytearray of a size": forged("bytearray", 2**40),
 }

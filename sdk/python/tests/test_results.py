@@ -35,7 +35,12 @@ class Color(enum.Enum):
 
 @dataclasses.dataclass
 class Model:
+    """Its finalizer keeps it from travelling."""
+
     weight: float = 1
+
+    def __del__(self) -> None:
+        pass
 
 
 def travel(value: Any) -> Any:

@@ -88,7 +88,8 @@ class RemoteTraceback(Exception):
 def not_data(what: str) -> ResultError:
     """The error for a result that contains `what`, which only a pickle could carry."""
     message = f"The result contains {what}. Only data is accepted from a worker, because loading a pickle runs code that its author chose."
-    fix = "Return plain data, arrays or data frames, or use Executor(pickle_results=True), which runs the calls on trusted devices only."
+    pickled = "Executor(pickle_results=True), which runs the calls on trusted devices only"
+    fix = f"Return plain data, arrays, data frames or objects of your own classes, or use {pickled}."
     return ResultError("RESULT_NOT_DATA", message, fix=fix)
 
 

@@ -33,7 +33,12 @@ MODEL = None
 
 @dataclasses.dataclass
 class Fitted:
+    """Its finalizer keeps it from travelling as data."""
+
     weight: float
+
+    def __del__(self) -> None:
+        pass
 
 
 @pytest.fixture(scope="module")

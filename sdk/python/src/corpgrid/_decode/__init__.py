@@ -1,7 +1,7 @@
 """Rebuilds a result that a machine without trust has written (`corpgrid._worker.encode` describes the format).
 
 No byte chooses a function to call or a module to import: a tag selects one of the builders of this package, which checks its parts.
-Time and memory are proportional to the number of bytes.
+Time and memory are proportional to the number of bytes. Decision 0070 has the argument, and its limits.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ from typing import Any
 from .._console import printable
 from .._errors import ResultError
 from .._worker.encode import MAX_DEPTH
-from . import classes, scientific, standard
-from .checks import require
+from .._worker.objects import describes_memory, is_shared
+from . import arrow, classes, objects, scientific, standard
+from .checks import Scope, require, scope
 
-_BUILDERS = {**standard.BUILDERS, **classes.BUILDERS, **scientific.BUILDERS}
+_BUILDERS = {**standard.BUILDERS, **classes.BUILDERS, **objects.BUILDERS, **scientific.BUILDERS, **arrow.BUILDERS}
 _COUNT = struct.Struct("<I").unpack_from
 _INTEGER = struct.Struct("<q").unpack_from
 _FLOAT = struct.Struct("<d").unpack_from
@@ -26,7 +27,7 @@ _MAX_EQUAL_HASHES = 256
 
 def decode(data: bytes) -> Any:
     """The value that `data` describes. Raises ResultError, and nothing else, if it is malformed or cannot be rebuilt here."""
-    scope = classes.by_name.set({})
+    token = scope.set(Scope())
     try:
         value, end = _read(data, 0, 0, False)
         require(end == len(data), "bytes follow the value")
@@ -38,7 +39,7 @@ def decode(data: bytes) -> Any:
         reason = "it ends early" if isinstance(error, struct.error) else str(error)[:200]
         raise malformed(reason) from None
     finally:
-        classes.by_name.reset(scope)
+        scope.reset(token)
     return value
 
 
@@ -70,16 +71,26 @@ def _read(data: bytes, at: int, depth: int, is_shown: bool) -> tuple[Any, int]:
         return list(struct.unpack_from(f"<{count}{tag.lower()}", data, at)), at + 8 * count
     require(tag in "ltSZdx", "a tag is unknown")
     require(depth < MAX_DEPTH, "it has too many levels")
-    name = ""
+    name, start = "", at - 5
     if tag == "x":
         end = at + 1 + data[at]
         name, at = data[at + 1 : end].decode(), end
         require(name in _BUILDERS, "a kind of value is unknown")
     items = []
     for _ in range(2 * count if tag == "d" else count):
-        item, at = _read(data, at, depth + 1, is_shown or name == "exception")
+        item, at = _read(data, at, depth + 1, is_shown or name in ("exception", "ValidationError"))
         items.append(item)
-    value: Any = _BUILDERS[name](*items) if tag == "x" else _collection(tag, items)
+    try:
+        value: Any = _BUILDERS[name](*items) if tag == "x" else _collection(tag, items)
+    except (ResultError, ImportError):
+        if not is_shown:
+            raise
+        # The exception must arrive, so that it can be caught by its class.
+        value = f"<{name} that the client cannot rebuild>"
+        scope.get().objects[start] = value
+        return value, at
+    if name == "object" and is_shared(type(value)):
+        scope.get().objects[start] = value
     if is_shown and name == "numpy.array" and value.dtype.kind == "U":
         value.flat = [printable(text) for text in value.ravel().tolist()]
     return value, at
@@ -95,5 +106,7 @@ def _collection(tag: str, items: list[Any]) -> object:
     if len(keys) > _MAX_EQUAL_HASHES:
         require(max(collections.Counter(map(hash, keys)).values()) <= _MAX_EQUAL_HASHES, "too many keys have the same hash")
     if tag == "d":
-        return dict(zip(keys, items[1::2], strict=True))
+        value = dict(zip(keys, items[1::2], strict=True))
+        require(not describes_memory(value), "a dict describes memory")
+        return value
     return set(keys) if tag == "S" else frozenset(keys)

@@ -2,12 +2,40 @@
 
 from __future__ import annotations
 
+import importlib
 from collections.abc import Callable
+from contextvars import ContextVar
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 T = TypeVar("T")
 
 Builders = dict[str, Callable[..., object]]
+
+
+@dataclass
+class Scope:
+    """What one `decode` remembers."""
+
+    classes: dict[type, dict[tuple[str, str], list[type]]] = field(default_factory=dict)
+    """The subclasses of each root, by module and name."""
+    rules: dict[Any, tuple[Any, Any, dict[str, Any]]] = field(default_factory=dict)
+    """The class, the built-in base and the slots that belong to the name of an object's class."""
+    objects: dict[int, object] = field(default_factory=dict)
+    """Those to which later parts can refer, by their position in the bytes."""
+
+
+scope: ContextVar[Scope] = ContextVar("scope")
+
+
+class Library:
+    """Imports a library when a result first needs it."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __getattr__(self, attribute: str) -> Any:
+        return getattr(importlib.import_module(self._name), attribute)
 
 
 def require(condition: object, problem: str) -> None:

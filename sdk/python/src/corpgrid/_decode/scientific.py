@@ -6,27 +6,15 @@ range is expanded. Every part is therefore checked before a library sees it.
 
 from __future__ import annotations
 
-import importlib
 import math
 import re
 from typing import Any
 
 from .._worker.scientific import FREQUENCY, SPARSE_CLASSES
-from .checks import Builders, exact, require
+from .checks import Builders, Library, exact, require
 from .standard import checked_zone
 
-
-class _Library:
-    """Imports a library when a result first needs it."""
-
-    def __init__(self, name: str) -> None:
-        self._name = name
-
-    def __getattr__(self, attribute: str) -> Any:
-        return getattr(importlib.import_module(self._name), attribute)
-
-
-np, pd, sparse = _Library("numpy"), _Library("pandas"), _Library("scipy.sparse")
+np, pd, sparse, optimize = Library("numpy"), Library("pandas"), Library("scipy.sparse"), Library("scipy.optimize")
 
 _PLAIN_DTYPE = re.compile(r"[<>|](?:[biufcSUV][1-9][0-9]{0,8}|[mM]8(?:\[(?:[1-9][0-9]{0,8})?[A-Za-z]{1,2}\])?)")
 
@@ -69,12 +57,12 @@ def _structured(shape: Any, fields: Any, aligned: Any) -> Any:
     return array
 
 
-def _masked(data: Any, mask: Any, fill: Any) -> Any:
+def _masked(data: Any, mask: Any, fill: Any, is_hard: Any) -> Any:
     # An empty array can declare any size for its items, and NumPy allocates one item as the fill value.
     received = max(_ndarray(data).nbytes, _ndarray(fill, "", 0).nbytes)
     require(data.itemsize <= max(received, 1024), "the items of a masked array are too large")
     require(_ndarray(mask).shape == data.shape and mask.dtype == np.ma.make_mask_descr(data.dtype), "a mask is invalid")
-    array = np.ma.MaskedArray(data, mask)
+    array = np.ma.MaskedArray(data, mask, hard_mask=exact(is_hard, bool))
     if fill.dtype == data.dtype:
         array.fill_value = fill
     return array
@@ -95,6 +83,16 @@ def _sparse(name: Any, shape: Any, data: Any, first: Any, second: Any) -> Any:
     require(within(first, minor) and len(_ndarray(second, "i", 1)) == major + 1, "a sparse index is out of range")
     require(second[0] == 0 and second[-1] == count and (second[:-1] <= second[1:]).all(), "a sparse index is out of range")
     return getattr(sparse, name)((data, first, second), shape=shape)
+
+
+def _inverse_hessian(steps: Any, changes: Any) -> Any:
+    require(_ndarray(steps, "f", 2).shape == _ndarray(changes, "f", 2).shape and len(steps) <= steps.size, "a Hessian is invalid")
+    return optimize.LbfgsInvHessProduct(steps, changes)
+
+
+def _scalar_type(dtype: Any) -> Any:
+    require(isinstance(dtype, np.dtype), "a dtype is invalid")
+    return dtype.type
 
 
 def _column(values: Any) -> Any:
@@ -125,7 +123,9 @@ def _frequency(name: Any) -> str:
 
 def _multi_index(levels: Any, codes: Any, names: Any) -> Any:
     codes = [_ndarray(level, "i", 1) for level in exact(codes, list)]
-    return pd.MultiIndex([_index(level) for level in exact(levels, list)], codes, names=exact(names, list), verify_integrity=True)
+    return pd.MultiIndex(
+        [_index(level, None, step) for level, step in exact(levels, list)], codes, names=exact(names, list), verify_integrity=True
+    )
 
 
 def _series(values: Any, index: Any, name: Any, attributes: Any) -> Any:
@@ -143,9 +143,15 @@ def _frame(columns: Any, index: Any, labels: Any, attributes: Any) -> Any:
     return frame
 
 
-def _strings(items: Any, nullable: Any) -> Any:
+def _strings(items: Any, nullable: Any, storage: Any) -> Any:
     require(all(item is None or type(item) is str for item in exact(items, list)), "a column of strings is invalid")
-    return pd.array(items, dtype=pd.StringDtype() if exact(nullable, bool) else pd.StringDtype(na_value=math.nan))
+    options = {} if exact(nullable, bool) else {"na_value": math.nan}
+    return pd.array(items, dtype=pd.StringDtype(exact(storage, str), **options))
+
+
+def _unique_labels(value: Any) -> Any:
+    require(type(value) in (pd.DataFrame, pd.Series), "a frame is invalid")
+    return value.set_flags(allows_duplicate_labels=False)
 
 
 def _nullable(values: Any, missing: Any) -> Any:
@@ -169,10 +175,15 @@ BUILDERS: Builders = {
     "numpy.scalar": lambda array: _ndarray(array, "", 0)[()],
     "numpy.text": lambda text: np.str_(text) if type(text) is str else np.bytes_(exact(text, bytes)),
     "numpy.dtype": lambda array: _ndarray(array).dtype,
+    "numpy.type": _scalar_type,
+    "numpy.metadata": lambda array, metadata: _ndarray(array).view(np.dtype(array.dtype, metadata=exact(metadata, dict))),
     "numpy.view": lambda name, array: _ndarray(array).view({"matrix": np.matrix, "recarray": np.recarray}[name]),
     "numpy.masked": _masked,
     "numpy.masked-constant": lambda: np.ma.masked,
     "scipy.sparse": _sparse,
+    "scipy.hessian": _inverse_hessian,
+    "pandas.dtype": lambda empty: pd.CategoricalDtype(None, empty) if type(empty) is bool else _column(empty).dtype,
+    "pandas.unique": _unique_labels,
     "pandas.DataFrame": _frame,
     "pandas.Series": _series,
     "pandas.Index": _index,

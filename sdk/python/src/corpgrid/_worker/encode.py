@@ -19,6 +19,7 @@ import datetime
 import decimal
 import enum
 import fractions
+import json
 import pathlib
 import struct
 import sys
@@ -26,7 +27,9 @@ import uuid
 from collections.abc import Callable, Collection
 from typing import Any
 
-from .scientific import Parts, UnsupportedError, scientific_parts, time_zone, type_name
+from .arrow import arrow_parts, polars_parts
+from .objects import CONSTANTS, describes_memory, is_own, is_shared, object_parts, slot_values
+from .scientific import Parts, UnsupportedError, numpy_parts, pandas_parts, scipy_parts, time_zone, type_name
 
 MAX_DEPTH = 200
 DEFAULT_FACTORIES = {kind.__name__: kind for kind in (list, set, dict, int, float, str)}
@@ -35,6 +38,13 @@ _COUNTED = struct.Struct("<cI").pack
 _INTEGER = struct.Struct("<cq").pack
 _FLOAT = struct.Struct("<cd").pack
 _COLLECTIONS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"S", frozenset: b"Z"}
+_LIBRARIES = {"numpy": numpy_parts, "scipy": scipy_parts, "pandas": pandas_parts, "pyarrow": arrow_parts, "polars": polars_parts}
+
+
+class _Output(bytearray):
+    def __init__(self) -> None:
+        self.objects: dict[int, tuple[int, object]] = {}
+        """By id: the position of each object that later parts can refer to, and the object, which keeps the id in use."""
 
 
 class OversizeError(Exception):
@@ -43,12 +53,12 @@ class OversizeError(Exception):
 
 def encode(value: object, limit: int) -> bytearray:
     """At most `limit` bytes. Raises UnsupportedError for a value that is not data, and OversizeError."""
-    out = bytearray()
+    out = _Output()
     _write(value, out, 0, limit)
     return out
 
 
-def _write(value: Any, out: bytearray, depth: int, limit: int) -> None:
+def _write(value: Any, out: _Output, depth: int, limit: int) -> None:
     kind = type(value)
     if value is None:
         out += b"N"
@@ -67,19 +77,24 @@ def _write(value: Any, out: bytearray, depth: int, limit: int) -> None:
     elif depth >= MAX_DEPTH:
         raise UnsupportedError(f"a value that contains itself or has more than {MAX_DEPTH} levels")
     elif kind is dict:
+        if describes_memory(value):
+            raise UnsupportedError('a dict with the keys "typestr" and "data", which NumPy could take for a memory address')
         out += _COUNTED(b"d", len(value))
         for key, item in value.items():
             _write(key, out, depth + 1, limit)
             _write(item, out, depth + 1, limit)
     elif kind is not list or not _write_numbers(value, out):
+        name, start = "", len(out)
         items: Collection[Any] = value
         if kind in _COLLECTIONS:
             out += _COUNTED(_COLLECTIONS[kind], len(items))
         else:
-            name, items = _parts(value, limit)
+            name, items = ("same", out.objects[id(value)][:1]) if id(value) in out.objects else _parts(value, limit)
             out += _COUNTED(b"x", len(items)) + bytes([len(name)]) + name.encode()
         for item in items:
             _write(item, out, depth + 1, limit)
+        if name == "object" and is_shared(kind):
+            out.objects[id(value)] = start, value
     if len(out) > limit:
         raise OversizeError
 
@@ -146,22 +161,39 @@ _PARTS: dict[type, Callable[[Any], Parts]] = {
 def _parts(value: Any, limit: int) -> Parts:
     kind = type(value)
     if kind in _PARTS:
+        if getattr(value, "__dict__", None):
+            raise UnsupportedError(f"an object of type {type_name(value)} with attributes of its own")
         return _PARTS[kind](value)
     if isinstance(value, BaseException):
         return _exception(value, limit)
     if isinstance(value, enum.Enum) and value.name in kind.__members__:
         return "enum", (class_name(kind), value.name)
-    if kind.__bases__ == (tuple,) and hasattr(kind, "_fields"):
+    if isinstance(value, enum.Flag):
+        return "flags", (class_name(kind), value.value)
+    if kind.__bases__ == (tuple,) and hasattr(kind, "_fields") and not kind.__dictoffset__:
         return "namedtuple", (class_name(kind), value._fields, tuple(value))
     if type_name(value) == "zoneinfo.ZoneInfo" and value.key is not None:
         return "ZoneInfo", (value.key,)
-    return scientific_parts(value)
+    library = _LIBRARIES.get(str((value if kind is type else kind).__module__).partition(".")[0])
+    if library and (parts := library(value)):
+        return parts
+    try:
+        return "object", (class_name(kind), *object_parts(value, lambda base: is_own(base) or _tracked(base) is not None))
+    except UnsupportedError:
+        for name, (module, attribute) in CONSTANTS.items():
+            if getattr(sys.modules.get(module), attribute, None) is value:
+                return "constant", (name,)
+        raise
+
+
+def _tracked(kind: type) -> str | None:
+    """The id that a class has in both processes if it was pickled by value."""
+    return getattr(sys.modules.get("cloudpickle.cloudpickle"), "_DYNAMIC_CLASS_TRACKER_BY_CLASS", {}).get(kind)
 
 
 def class_name(kind: type) -> tuple[str, str, str | None]:
-    """Module, name, and for a class that was pickled by value the id that it has in both processes, as its name may not be unique."""
-    tracked = getattr(sys.modules.get("cloudpickle.cloudpickle"), "_DYNAMIC_CLASS_TRACKER_BY_CLASS", {})
-    return str(kind.__module__), kind.__name__, tracked.get(kind)
+    """Module, name and id. The name may not be unique."""
+    return str(kind.__module__), kind.__qualname__, _tracked(kind)
 
 
 def builtin_base(kind: type[BaseException]) -> type[BaseException]:
@@ -172,7 +204,7 @@ def builtin_base(kind: type[BaseException]) -> type[BaseException]:
 
 def _exception(error: BaseException, limit: int) -> Parts:
     """Arguments and attributes that are not data are replaced by their `repr`, so that every exception can travel."""
-    complete = not any(vars(base).get("__slots__") for base in type(error).__mro__)
+    complete = True
 
     def as_data(value: object) -> object:
         nonlocal complete
@@ -183,10 +215,14 @@ def _exception(error: BaseException, limit: int) -> Parts:
             return _text(repr, value)
         return value
 
+    if type_name(error) == "pydantic_core._pydantic_core.ValidationError":
+        invalid: Any = error
+        problems = zip(json.loads(invalid.json(include_url=False)), invalid.errors(), strict=True)
+        return "ValidationError", (invalid.title, [{**problem, "input": as_data(whole["input"])} for problem, whole in problems])
     base = builtin_base(type(error))
     # The built-in class knows the fields that are not in `args` and `__dict__`, such as the file name of an OSError.
     reduced: Any = base.__reduce__(error)
-    state = {**vars(error), **(reduced[2] if len(reduced) > 2 and base is not AttributeError else {})}
+    state = {**vars(error), **slot_values(error), **(reduced[2] if len(reduced) > 2 and base is not AttributeError else {})}
     arguments = (error.message, list(error.exceptions)) if base.__name__.endswith("ExceptionGroup") else tuple(map(as_data, reduced[1]))  # type: ignore[attr-defined]
     # An exception among the attributes may refer back to this one.
     attributes = {str(name): as_data(_text(repr, value) if isinstance(value, BaseException) else value) for name, value in state.items()}

@@ -18,7 +18,10 @@ class UnsupportedError(Exception):
 
 
 def type_name(value: object) -> str:
-    kind = type(value)
+    return qualified_name(type(value))
+
+
+def qualified_name(kind: type) -> str:
     return kind.__qualname__ if kind.__module__ in ("builtins", "__main__") else f"{kind.__module__}.{kind.__qualname__}"
 
 
@@ -35,15 +38,7 @@ def time_zone(zone: datetime.tzinfo | None) -> datetime.tzinfo | None:
     raise UnsupportedError(f"a time zone of type {type_name(zone)}")
 
 
-def scientific_parts(value: Any) -> Parts:
-    library = _LIBRARIES.get(str(type(value).__module__).partition(".")[0])
-    parts = library and library(value)
-    if parts is None:
-        raise UnsupportedError(f"an object of type {type_name(value)}")
-    return parts
-
-
-def _numpy(value: Any) -> Parts | None:
+def numpy_parts(value: Any) -> Parts | None:
     import numpy as np
 
     kind = type(value)
@@ -53,12 +48,14 @@ def _numpy(value: Any) -> Parts | None:
         return "numpy.text", (value[:] if kind is np.bytes_ else str.__str__(value),)
     if isinstance(value, np.generic):
         return "numpy.scalar", (np.asarray(value),)
-    if isinstance(value, np.dtype):
+    if kind is type and issubclass(value, np.generic) and value in np.sctypeDict.values():
+        return "numpy.type", (np.empty(0, "V1" if value is np.void else value).dtype,)
+    if isinstance(value, np.dtype) and np.empty(0, value).dtype == value:
         return "numpy.dtype", (np.empty(0, value),)
     if kind in (np.matrix, np.recarray):
         return "numpy.view", (kind.__name__, np.asarray(value))
     if kind is np.ma.MaskedArray:
-        return "numpy.masked", (np.asarray(value.data), np.ma.getmaskarray(value), np.asarray(value.fill_value))
+        return "numpy.masked", (np.asarray(value.data), np.ma.getmaskarray(value), np.asarray(value.fill_value), bool(value.hardmask))
     return ("numpy.masked-constant", ()) if value is np.ma.masked else None
 
 
@@ -66,28 +63,37 @@ def _array(array: Any) -> Parts:
     import numpy as np
 
     dtype = array.dtype
-    if dtype.names is not None:
+    if dtype.metadata and dtype.names is None:
+        return "numpy.metadata", (array.view(np.dtype(dtype.str)), dict(dtype.metadata))
+    if dtype.names is not None and len(dtype.fields) == len(dtype.names) and not dtype.metadata:
         return "numpy.structured", (array.shape, {name: array[name] for name in dtype.names}, dtype.isalignedstruct)
-    if dtype.kind == "O" or (dtype.kind == "T" and not hasattr(dtype, "na_object")):
+    if dtype.kind == "O" or (dtype.kind == "T" and dtype == np.dtype("T")):
         return "numpy.objects", (array.shape, array.ravel().tolist(), dtype.kind == "T")
-    if dtype.kind not in "biufcSUVmM" or dtype.isbuiltin == 2 or dtype.itemsize == 0:
+    if dtype.kind not in "biufcSUVmM" or dtype.names is not None or dtype.isbuiltin == 2 or dtype.itemsize == 0:
         raise UnsupportedError(f"an array of dtype {dtype}")
     order = "F" if array.flags.f_contiguous and not array.flags.c_contiguous else "C"
     return "numpy.array", (array.shape, dtype.str, order, memoryview(array.ravel(order).view(np.uint8)))
 
 
-def _scipy(value: Any) -> Parts | None:
+def scipy_parts(value: Any) -> Parts | None:
     name = type(value).__name__
+    if name == "LbfgsInvHessProduct":
+        return "scipy.hessian", (value.sk, value.yk)
     if name not in SPARSE_CLASSES or value.ndim != 2:
         return None
     positions = (value.row, value.col) if value.format == "coo" else (value.indices, value.indptr)
     return "scipy.sparse", (name, tuple(map(int, value.shape)), value.data, *positions)
 
 
-def _pandas(value: Any) -> Parts | None:
+def pandas_parts(value: Any) -> Parts | None:
     import pandas as pd
 
     kind = type(value)
+    if kind in (pd.DataFrame, pd.Series) and not value.flags.allows_duplicate_labels:
+        return "pandas.unique", (value.set_flags(allows_duplicate_labels=True),)
+    if isinstance(value, pd.api.extensions.ExtensionDtype):
+        is_open = kind is pd.CategoricalDtype and value.categories is None
+        return "pandas.dtype", (bool(value.ordered) if is_open else pd.array([], dtype=value),)
     if kind is pd.DataFrame:
         return "pandas.DataFrame", ([_column(column) for _, column in value.items()], value.index, value.columns, dict(value.attrs))
     if kind is pd.Series:
@@ -95,10 +101,9 @@ def _pandas(value: Any) -> Parts | None:
     if kind is pd.RangeIndex:
         return "pandas.RangeIndex", (range(value.start, value.stop, value.step), value.name)
     if kind is pd.MultiIndex:
-        return "pandas.MultiIndex", ([_column(level) for level in value.levels], list(value.codes), list(value.names))
+        return "pandas.MultiIndex", ([(_column(level), _frequency(level)) for level in value.levels], list(value.codes), list(value.names))
     if isinstance(value, pd.Index):
-        step = getattr(value, "freqstr", None) if kind in (pd.DatetimeIndex, pd.TimedeltaIndex) else None
-        return "pandas.Index", (_column(value), value.name, step if step and FREQUENCY.fullmatch(step) else None)
+        return "pandas.Index", (_column(value), value.name, _frequency(value))
     if value is pd.NA or value is pd.NaT:
         return "pandas.missing", (value is pd.NA,)
     if kind is pd.Timestamp:
@@ -110,6 +115,13 @@ def _pandas(value: Any) -> Parts | None:
     if kind is pd.Interval:
         return "pandas.Interval", (value.left, value.right, value.closed)
     return _extension_array(value) if isinstance(value, pd.api.extensions.ExtensionArray) else None
+
+
+def _frequency(index: Any) -> str | None:
+    step = index.freqstr if type(index).__name__ in ("DatetimeIndex", "TimedeltaIndex") else None
+    if step and not FREQUENCY.fullmatch(step):
+        raise UnsupportedError(f"an index with the custom frequency {step} (`index.freq = None` removes it)")
+    return step or None
 
 
 def _column(values: Any) -> Any:
@@ -128,14 +140,13 @@ def _extension_array(array: Any) -> Parts:
     if isinstance(dtype, pd.DatetimeTZDtype):
         return "pandas.zoned", (array.tz_convert(None).to_numpy(), time_zone(dtype.tz))
     if isinstance(dtype, pd.StringDtype):
-        return "pandas.strings", (array.to_numpy(dtype=object, na_value=None).tolist(), dtype.na_value is pd.NA)
+        return "pandas.strings", (array.to_numpy(dtype=object, na_value=None).tolist(), dtype.na_value is pd.NA, dtype.storage)
     if isinstance(array, pd.arrays.IntegerArray | pd.arrays.FloatingArray | pd.arrays.BooleanArray):
         return "pandas.nullable", (array.to_numpy(dtype=dtype.numpy_dtype, na_value=dtype.numpy_dtype.type(0)), array.isna())
     if isinstance(dtype, pd.PeriodDtype):
         return "pandas.periods", (array.asi8, array.freqstr)
     if isinstance(dtype, pd.IntervalDtype):
         return "pandas.intervals", (_column(array.left), _column(array.right), array.closed)
+    if isinstance(dtype, pd.ArrowDtype):
+        return "pandas.arrow", (array.__arrow_array__(),)
     raise UnsupportedError(f"a pandas array of dtype {dtype}")
-
-
-_LIBRARIES = {"numpy": _numpy, "scipy": _scipy, "pandas": _pandas}

@@ -1,0 +1,121 @@
+"""Which objects travel as their attributes (decision 0070). The worker applies the rules too, but the client enforces them."""
+
+from __future__ import annotations
+
+import functools
+import os
+import re
+import sys
+import sysconfig
+import types
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from .scientific import UnsupportedError, qualified_name, type_name
+
+CONTAINERS = (dict, list, tuple, set, frozenset, str, int, float)
+CONSTANTS = {
+    "no_result": ("dask.bag.core", "no_result"),
+    "array_api_compat": ("scipy._lib.array_api_compat", "numpy"),
+    "numpy": ("scipy._lib._array_api", "np"),
+    "Ellipsis": ("builtins", "Ellipsis"),
+    **{name: ("builtins", name) for name in ("bool", "int", "float", "complex", "str", "bytes")},
+}
+"""Values that travel by their names: the module and the attribute of each."""
+
+_RESULT_CLASS = re.compile(
+    r"scipy\.(optimize|stats|integrate|_lib)\.[\w.]+:(\w*Result(s|Base)?|ConfidenceInterval)|sklearn\.utils\._bunch:Bunch|types:SimpleNamespace"
+)
+_NEUTRAL_BASE = re.compile(r"abc:ABC|typing:(Generic|Protocol)|collections\.abc:\w+|pydantic\.(main:BaseModel|root_model:RootModel)")
+_PYDANTIC_SLOTS = ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
+
+
+def is_own(kind: type) -> bool:
+    """Whether the user's program defines the class, as opposed to Python or an installed package."""
+    top = str(kind.__module__).partition(".")[0]
+    file = getattr(sys.modules.get(kind.__module__), "__file__", None)
+    return top in ("__main__", "__mp_main__") or (top != "corpgrid" and isinstance(file, str) and not _is_installed(file))
+
+
+@functools.cache
+def _is_installed(file: str) -> bool:
+    folders = Path(file).absolute().parents
+    if Path(sysconfig.get_path("stdlib")) in folders or any(folder.name in ("site-packages", "dist-packages") for folder in folders):
+        return True
+    roots = {Path(entry).absolute() for entry in sys.path}
+    root = next((folder for folder in folders if folder in roots), None)
+    # A file in an archive, or in a folder that `pip install --target` has filled.
+    return not os.path.isfile(file) or (root is not None and any(root.glob("*.dist-info")))
+
+
+def container_of(kind: type, own: Callable[[type], bool] = is_own) -> Any:
+    """The built-in class that creates the instances of `kind`. Raises UnsupportedError if they cannot travel."""
+    container: type = object
+    name = f"an object of type {qualified_name(kind)}"
+    for base in kind.__mro__[:-1] or [kind]:
+        label = f"{base.__module__}:{base.__name__}"
+        if base is not kind and (base in CONTAINERS or base is types.SimpleNamespace):
+            container = base
+        elif own(base):
+            for method in {"__del__", "__reduce__", "__reduce_ex__"} & vars(base).keys():
+                raise UnsupportedError(f"{name}, whose class defines {method}")
+        elif not _RESULT_CLASS.fullmatch(label) and (base is kind or not _NEUTRAL_BASE.fullmatch(label)):
+            raise UnsupportedError(name if base is kind else f"{name}, which extends {qualified_name(base)}")
+    return kind if kind is types.SimpleNamespace else container
+
+
+def slots_of(kind: type) -> dict[str, Any]:
+    """The descriptors of the slots that classes written in Python declare."""
+    return {
+        name: slot
+        for base in reversed(kind.__mro__)
+        for name, slot in (vars(base).items() if "__slots__" in vars(base) else ())
+        if type(slot) is types.MemberDescriptorType and (not name.startswith("__") or name in _PYDANTIC_SLOTS)
+    }
+
+
+def slot_values(value: object) -> dict[str, Any]:
+    values = {}
+    for name, slot in slots_of(type(value)).items():
+        try:
+            values[name] = slot.__get__(value)
+        except AttributeError:
+            continue
+    return values
+
+
+def may_set(kind: type, name: str) -> bool:
+    """An attribute must not hide a method. Python and libraries obey names such as `__array_interface__`, which holds a memory address."""
+    found = next((vars(base)[name] for base in kind.__mro__ if name in vars(base)), None)
+    is_method = isinstance(found, classmethod | functools.partialmethod | functools.singledispatchmethod) or callable(found)
+    return not name.startswith("__") and not is_method
+
+
+def is_shared(kind: type) -> bool:
+    """Whether two references to one instance stay so. A hash that depends on the attributes could take exponential time for shared ones."""
+    return next(vars(base)["__hash__"] for base in kind.__mro__ if "__hash__" in vars(base)) in (None, object.__hash__)
+
+
+def describes_memory(items: dict[Any, Any]) -> bool:
+    """NumPy reads the memory that such a dict describes, if a `__getattr__`, as that of a Series, returns it as `__array_interface__`."""
+    return "typestr" in items and "data" in items
+
+
+def object_parts(value: Any, own: Callable[[type], bool]) -> tuple[Any, dict[str, Any], dict[str, Any]]:
+    """The content of its built-in base, its attributes, and its slots."""
+    kind = type(value)
+    container = container_of(kind, own)
+    attributes = object.__getattribute__(value, "__dict__") if kind.__dictoffset__ else {}
+    if attributes is value:
+        raise UnsupportedError(f"an object of type {type_name(value)}, which is its own __dict__")
+    # `Box[int](1)` records its alias there, for type checkers.
+    attributes = {name: item for name, item in attributes.items() if name != "__orig_class__"}
+    for name in attributes:
+        if type(name) is not str or not may_set(kind, name):
+            raise UnsupportedError(f"an object of type {type_name(value)}, whose attribute {name!r} hides a method or has a reserved name")
+    if container in (str, int, float):
+        content = container.__getnewargs__(value)[0]
+    else:
+        content = container((dict.items if container is dict else container.__iter__)(value)) if container in CONTAINERS else None
+    return content, attributes, slot_values(value)
