@@ -17,6 +17,7 @@ import { failover } from './failover.ts';
 import { fairModels } from './fair-models.ts';
 import { failoverStream } from './failover-stream.ts';
 import { functions } from './functions.ts';
+import { firstCall } from './functions/first-call.ts';
 import { grammar } from './grammar.ts';
 import { inference } from './inference.ts';
 import { kernels } from './kernels.ts';
@@ -53,6 +54,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   failover,
   'fair-models': fairModels,
   'failover-stream': failoverStream,
+  'first-call': firstCall,
   functions,
   transcription,
   grammar,

@@ -4,6 +4,7 @@ import { startProxy } from '#tests/support/proxy.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded } from './benchmark.ts';
 import { type Contender, CORES, startOnGrid, startPeer } from './functions/contender.ts';
+import { firstCall } from './functions/first-call.ts';
 import { usageOf } from './support/process-usage.ts';
 
 const FULL = { calls: 20_000, rounds: 3, roundTrips: 500, searchSeconds: 60, streamed: 1_000_000 };
@@ -95,10 +96,13 @@ async function measureGrid(sizes: Sizes, note: BenchmarkOptions['note']) {
   }
 }
 
-async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
+async function run(options: BenchmarkOptions): Promise<Findings> {
+  const { quick, note } = options;
+  const first = await firstCall.run(options);
   const sizes = quick ? QUICK : FULL;
   const { calls, search, early, late, copies } = await measureGrid(sizes, note);
   const figures: Record<string, number> = {
+    ...first.figures,
     ...calls,
     ...search,
     mapCallsPerSecond: late.rate,
@@ -106,6 +110,7 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     agentMegabytes: late.agent,
   };
   const ratios: Record<string, number> = {
+    ...first.ratios,
     searchSpeedToJoblib: search.joblibSearchSeconds / search.searchSeconds,
     argumentCopiesPerMachine: copies,
     coordinatorMemoryGrowth: late.coordinator / early.coordinator,
@@ -128,6 +133,7 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
   const allRounded = (values: Record<string, number>) =>
     Object.fromEntries(Object.entries(values).map(([name, value]) => [name, rounded(value)]));
   const targets = {
+    ...first.targets,
     callsToDask: { atLeast: 2 },
     roundTripToDask: { atMost: 2 },
     searchSpeedToJoblib: { atLeast: 0.9 },
@@ -139,6 +145,7 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
 }
 
 export const functions: Benchmark = {
-  about: 'Python calls against Dask, Ray, ProcessPoolExecutor and joblib: rate, round trip, GridSearchCV, a large argument, memory',
+  about:
+    'Python calls against Dask, Ray, ProcessPoolExecutor and joblib: rate, round trip, GridSearchCV, a large argument, memory, first call',
   run,
 };

@@ -2,6 +2,11 @@ import { type EnvironmentRequest, imageOf } from '#contract/environments/environ
 
 export type BuildStep = 'pull' | 'solve' | 'conda' | 'pip' | 'npm' | 'finish' | 'pack';
 
+/** The relative times of the steps in a build of scientific Python packages, from which clients estimate the remaining time. */
+const WEIGHTS: Readonly<Record<BuildStep, number>> = { pull: 30, solve: 10, conda: 10, pip: 30, npm: 30, finish: 20, pack: 30 };
+
+const weightOf = (steps: readonly BuildStep[]): number => steps.reduce((sum, step) => sum + WEIGHTS[step], 0);
+
 function stepsOf(request: EnvironmentRequest): BuildStep[] {
   if (imageOf(request) !== undefined) return ['pull', 'pack'];
   const { lock, pip, npm } = request;
@@ -14,5 +19,6 @@ function stepsOf(request: EnvironmentRequest): BuildStep[] {
 /** The line of the log by which a build reports its progress after `step`. Empty if the request has no such step. */
 export function progressAfter(request: EnvironmentRequest, step: BuildStep): string {
   const steps = stepsOf(request);
-  return steps.includes(step) ? `progress ${steps.indexOf(step) + 1}/${steps.length} build steps\n` : '';
+  const done = steps.slice(0, steps.indexOf(step) + 1);
+  return done.length === 0 ? '' : `progress ${Math.round((100 * weightOf(done)) / weightOf(steps))}% of the build\n`;
 }

@@ -39,9 +39,13 @@ function start([command = '', ...args]: readonly string[], env: Readonly<Record<
   };
 }
 
-export function startOnGrid({ url, adminKey }: Grid): Contender {
-  const env = { CORPGRID_URL: url, CORPGRID_KEY: adminKey, CORPGRID_PIN: 'none', PYTHONPATH: path.join(PYTHON_CLIENT, 'src') };
-  return start([pythonWith('bench'), 'on_grid.py'], env);
+/** The variables with which a Python program finds the client and the grid. */
+export function loginTo({ url, adminKey }: Grid): Record<string, string> {
+  return { CORPGRID_URL: url, CORPGRID_KEY: adminKey, CORPGRID_PIN: 'none', PYTHONPATH: path.join(PYTHON_CLIENT, 'src') };
+}
+
+export function startOnGrid(grid: Grid): Contender {
+  return start([pythonWith('bench'), 'on_grid.py'], loginTo(grid));
 }
 
 /** Ray and Dask open ports, so a peer gets only loopback. Its processes and files end with it. */

@@ -13,8 +13,8 @@ import cloudpickle
 import packaging
 import pytest
 
-from corpgrid import GridError, NotReproducibleError
-from corpgrid._environment import _listed, make_plan
+from corpgrid import NotReproducibleError
+from corpgrid._environment import make_plan
 
 PYTHON = f"python=3.{sys.version_info.minor}"
 MANYLINUX = "manylinux_2_17_x86_64"
@@ -23,8 +23,8 @@ import json, sys
 from corpgrid._environment import make_plan
 {before}
 try:
-    plan = make_plan({pip!r}, {conda!r})
-    print(json.dumps({{**vars(plan), "package_files": list(plan.package_files), "own_files": sorted(plan.own_files)}}))
+    plan = make_plan({pip!r}, {conda!r}, *{more!r})
+    print(json.dumps({{**vars(plan), "package_files": list(plan.package_files), "own_files": sorted(plan.own_files)}}, default=str))
 except Exception as error:
     print(json.dumps({{"error": repr(error)}}))
 """
@@ -58,8 +58,16 @@ class Client:
         self.write(info, self.site / f"{name}-{version}.dist-info")
         self.write({file: "" for file in files if not (self.site / file).exists()}, self.site)
 
-    def plan(self, source: str = "", pip: tuple[str, ...] = (), conda: tuple[str, ...] = (), before: str = "", script: bool = True) -> Any:
-        code = source + PLAN.format(pip=list(pip), conda=list(conda), before=before)
+    def plan(
+        self,
+        source: str = "",
+        pip: tuple[str, ...] = (),
+        conda: tuple[str, ...] = (),
+        before: str = "",
+        script: bool = True,
+        more: tuple[Any, ...] = (),
+    ) -> Any:
+        code = source + PLAN.format(pip=list(pip), conda=list(conda), before=before, more=more)
         self.write({"main.py": code} if script else {})
         command = [sys.executable, "-S", *(["main.py"] if script else ["-c", code])]
         plan = json.loads(subprocess.run(command, cwd=self.project, env=self.env, stdout=subprocess.PIPE, check=True).stdout)
@@ -250,11 +258,27 @@ def test_another_python_is_refused() -> None:
         make_plan([], ["python=3.1"])
 
 
-def test_lists_of_packages(tmp_path: Path) -> None:
-    (tmp_path / "requirements.txt").write_text("# pins\nsix==1.16  # why\n\n")
-    assert _listed("pip", [str(tmp_path / "requirements.txt"), "numpy>=1,<2"]) == ["six==1.16", "numpy>=1,<2"]
-    with pytest.raises(GridError, match="is not a package"):
-        _listed("pip", "-e .")
+def test_constraints_and_hashes_reach_the_builder(client: Client) -> None:
+    client.install("pure")
+    client.install("native", tag=MANYLINUX)
+    plan = client.plan("import pure", pip=("pure", "new"), more=(["pure>1", "other<2"],))
+    assert (plan["request"]["pip"], "pure" in plan["copied"]) == (["new", "pure>1"], False)
+    assert "other<2" in plan["request"]["pipConstraints"]
+    plan = client.plan("import native", pip=("pure==1.0 --hash=sha256:00",))
+    assert (plan["request"]["pip"], list(plan["problems"])) == (["pure==1.0 --hash=sha256:00"], ["native 1.0"])
+
+
+def test_one_more_import_uses_the_environment_that_the_grid_has(client: Client) -> None:
+    for name, mib in {"first": 100, "second": 100, "large": 300}.items():
+        client.install(name, tag=MANYLINUX, size=mib * 2**19)
+    request = client.plan("import first")["request"]
+    built = [{"first==0.9", "second==1.0"}, set(request["pip"])]
+    plan = client.plan("import first, second", more=([], built, True))
+    assert (plan["request"], "second/fast.so" in plan["added_files"]) == (request, True)
+    both = ["first==1.0", "second==1.0"]
+    assert client.plan("import first, second", more=([], built, False))["request"]["pip"] == both, "another system's code is not copied"
+    assert client.plan("import first", more=([], [set(both)], False))["request"]["pip"] == both, "fewer imports need no build"
+    assert "large==1.0" in client.plan("import first, large", more=([], built, True))["request"]["pip"]
 
 
 FOLDER: dict[str, Any] = {"direct": {"url": "file:///src", "dir_info": {}}}

@@ -5,11 +5,14 @@ from __future__ import annotations
 import base64
 import codecs
 import contextlib
+import functools
+import math
 import re
 import shutil
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 _CONTROL = re.compile(r"(\x1b\[[0-9;]{0,40}m)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]")
@@ -33,12 +36,36 @@ def _write(stream: str, text: str) -> None:
         target.flush()
 
 
+@functools.cache
+def notice(text: str) -> None:
+    """Writes each text once."""
+    _write("stderr", f"corpgrid: {text}\n")
+
+
+@dataclass
+class Estimate:
+    """How much is left of a wait that reports its progress in steps."""
+
+    reason: str
+    start: float
+    done: float = 0
+    end: float = 0
+
+    def left(self, done: float, now: float) -> str:
+        if done != self.done:
+            self.done, self.end = done, self.start + (now - self.start) / done
+        seconds = self.end - now
+        span = f"{math.ceil(seconds / 5) * 5} s" if seconds < 100 else f"{seconds / 60:.0f} min"
+        return f"{1 - done:.0%} left, about {span}" if seconds > 0 else f"{1 - done:.0%} left"
+
+
 class Console:
     def __init__(self, progress: bool) -> None:
         self._progress = progress
         self._since: float | None = None
         self._shown = ("", 0.0)
         self._line_width = 0
+        self._estimate = Estimate("", 0.0)
         self._unfinished: dict[tuple[int, int, str], bytes] = {}
         """The first bytes of a character whose remainder is in the next entry of the log."""
 
@@ -51,9 +78,13 @@ class Console:
             self._unfinished[key] = data[used:]
         _write("stdout" if entry["stream"] == "stdout" else "stderr", printable(text))
 
-    def waiting(self, reason: str, detail: str, advice: Sequence[str] = ()) -> None:
+    def waiting(self, reason: str, detail: str, advice: Sequence[str] = (), done: float | None = None) -> None:
         """A terminal or a notebook gets one line that is rewritten. A file gets a line for each new reason, and at intervals."""
         now = time.monotonic()
+        if reason != self._estimate.reason:
+            self._estimate = Estimate(reason, now)
+        if done:
+            detail = f"{self._estimate.left(done, now)}; {detail}"
         self._since = self._since or now
         if not self._progress or now - self._since < _QUIET_SECONDS:
             return

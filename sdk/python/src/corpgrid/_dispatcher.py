@@ -364,11 +364,11 @@ class Dispatcher:
 
     def _explain_wait(self, waiting: Mapping[str, Any]) -> None:
         build = waiting.get("build") or {}
-        parts = [f"{build['progress']:.0%}" if build.get("progress") is not None else "", build.get("line") or ""]
-        self._explain(waiting["text"], ", ".join(filter(None, parts))[:200], [lack["text"] for lack in waiting.get("lacks", ())])
+        advice = [lack["text"] for lack in waiting.get("lacks", ())]
+        self._explain(waiting["text"], (build.get("line") or "")[:200], advice, build.get("progress"))
 
-    def _explain(self, reason: str, detail: str, advice: Sequence[str] = ()) -> None:
-        self._console.waiting(reason, detail or f"{self._finished:,} of {self._submitted:,} calls have finished", advice)
+    def _explain(self, reason: str, detail: str, advice: Sequence[str] = (), done: float | None = None) -> None:
+        self._console.waiting(reason, detail or f"{self._finished:,} of {self._submitted:,} calls have finished", advice, done)
 
     def _deliver_all(self, job: OpenJob, results: Iterable[Mapping[str, Any]]) -> None:
         has_read_log = False

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -55,6 +56,10 @@ class Options:
             raise TypeError("pickle_results must be True or False")
         if own := [field for field in self.job or {} if field in _OWN_FIELDS]:
             raise ValueError(f"job cannot set {own[0]!r}, which the executor sets")
+        # The default of an option must not replace the same setting in `job`.
+        for name, group, field in (("memory_mib", "limits", "memoryMiB"), ("cpus", "resources", "cores")):
+            if getattr(self, name) == getattr(Options, name) and field in (self.job or {}).get(group, {}):
+                object.__setattr__(self, name, (self.job or {})[group][field])
 
     def spec(self, environment: Mapping[str, Any], bundles: list[dict[str, Any]]) -> dict[str, Any]:
         """`environment` has the fields that start the worker program, and `bundles` are further files for it."""
@@ -94,5 +99,7 @@ def _merged(base: Mapping[str, Any], fields: Mapping[str, Any]) -> dict[str, Any
     merged = dict(base)
     for name, value in fields.items():
         if value is not None:
+            if not isinstance(value, dict) and merged.get(name, value) != value:
+                warnings.warn(f"the field {name!r} of job is ignored, because the executor sets it to {value!r}", stacklevel=1)
             merged[name] = _merged(merged.get(name, {}), value) if isinstance(value, dict) else value
     return merged

@@ -6,7 +6,7 @@ import platform
 import re
 import sys
 import warnings
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,8 @@ from .._file_set import upload_file_set
 from .installed import Package, installed_packages
 from .origin import WELL_KNOWN, private_reason
 from .own_code import OwnCode
+from .requirements import read_conda, read_pip
+from .reuse import built_environments, bytecode_of
 from .selection import Selector, conda_pin, never, pip_pin
 
 _PACKAGES = ".packages"
@@ -34,6 +36,8 @@ class Plan:
     request: dict[str, Any]
     """The `environment` of the job spec."""
     package_files: dict[str, Path]
+    added_files: dict[str, Path]
+    """Of the packages that would be built, if the grid did not have an environment with the others."""
     own_files: dict[str, Path]
     problems: dict[str, str]
     """The packages and modules to warn of, with the reason."""
@@ -60,12 +64,20 @@ def describe(
 
     `pip` and `conda` add packages, or replace the installed ones of the same names. The job runs `python -m corpgrid._worker`.
     """
-    plan = make_plan(_listed("pip", pip), _listed("conda", conda))
+    given, from_conda = read_pip(pip), read_conda(conda)
+    is_plain = not (given.packages or given.constraints or from_conda or gpu)
+    built, is_alike = built_environments(connection, _python_package([])) if is_plain else ([], False)
+    plan = make_plan(given.packages, from_conda, given.constraints, built, is_alike)
     if plan.problems:
         lines = "".join(f"\n  {name}: {why}" for name, why in sorted(plan.problems.items()))
         fix = 'Calls that import one of them will fail. If the grid\'s own index has it, name it: Executor(pip=["NAME==VERSION"]).'
         warnings.warn(f"the workers will not have:{lines}\n{fix}", NotReproducibleWarning, stacklevel=2)
-    sets = [{f"{_PACKAGES}/{path}": file for path, file in plan.package_files.items()}, plan.own_files]
+    # Separate sets, so that the machines download the large one once.
+    parts: list[Mapping[str, Path | bytes]] = [plan.package_files, plan.added_files, bytecode_of(plan.added_files)]
+    sets: list[Mapping[str, Path | bytes]] = [
+        *({f"{_PACKAGES}/{path}": file for path, file in part.items()} for part in parts),
+        plan.own_files,
+    ]
     spec = {
         "environment": {**plan.request, **({"cuda": "12"} if gpu else {})},
         "bundles": [{"object": upload_file_set(connection, files)} for files in sets if files],
@@ -75,10 +87,13 @@ def describe(
     return Environment(spec, plan.absent, plan.own_files)
 
 
-def make_plan(pip: list[str], conda: list[str]) -> Plan:
-    """Reads only this machine."""
+def make_plan(pip: list[str], conda: list[str], limits: Sequence[str] = (), built: Sequence[set[str]] = (), is_alike: bool = False) -> Plan:
+    """Reads only this machine. `limits` are pip's constraints; `built` and `is_alike` are the result of `built_environments`."""
     python = _python_package(conda)
     packages = installed_packages()
+    limited = {_name_of(line): line for line in limits}
+    unmet = _unmet(limited, packages)
+    pip = [*(line for line in pip if canonicalize_name(line) not in map(_name_of, unmet)), *unmet]
     pip, asked = _with_installed_versions(pip, packages)
     code = OwnCode(packages.values())
     code.find()
@@ -96,6 +111,7 @@ def make_plan(pip: list[str], conda: list[str]) -> Plan:
         # Their files would hide the versions that the given packages need.
         selector.add_spare(code.mentioned)
     chosen = selector.chosen
+    added = set() if chosen.extra else selector.reuse(built, is_alike)
     code.add_editable(chosen.copied)
     code.add_unimported()
 
@@ -108,10 +124,14 @@ def make_plan(pip: list[str], conda: list[str]) -> Plan:
         # The client does not know the dependencies of these.
         overrides |= {never(package.name) for package in private if package.name not in replaced} | {never("corpgrid")}
         constraints = [pip_pin(package) for package in chosen.copied if package not in private]
+    if any(" --hash" in line for line in pip):
+        # The builder then installs nothing that lacks a hash.
+        chosen.missing |= {package: "the requirements have hashes, and do not list it" for package in named if not package.conda}
+        named, chosen.extra = [package for package in named if package.conda], set()
     request = {
         "conda": [python, *(each for each in conda if _name_of(each) != "python"), *(conda_pin(each) for each in named if each.conda)],
         "pip": [*pip, *sorted(chosen.extra), *(pip_pin(each) for each in named if not each.conda)],
-        "pipConstraints": sorted(constraints),
+        "pipConstraints": sorted([*limits, *(pin for pin in constraints if _name_of(pin) not in limited)]),
         "pipOverrides": sorted(overrides),
     }
     request = {key: value for key, value in request.items() if value and (key == "conda" or request["pip"])}
@@ -130,7 +150,7 @@ def make_plan(pip: list[str], conda: list[str]) -> Plan:
         note = f"{package.name} was not sent to the workers: {why}. {fix}."
         absent.update((module, note) for module in package.modules if package.name not in replaced)
     problems = {**{f"{package.name} {package.version}": why for package, why in missing.items()}, **chosen.unknown, **code.problems}
-    return Plan(request, _files_of(chosen.copied, replaced), code.files, problems, absent)
+    return Plan(request, {**_files_of(chosen.copied - added), **_client_files(replaced)}, _files_of(added), code.files, problems, absent)
 
 
 def _python_package(conda: list[str]) -> str:
@@ -160,7 +180,7 @@ def _with_installed_versions(pip: list[str], packages: Mapping[str, Package]) ->
             lines.append(line)
             continue
         try:
-            need = Requirement(line)
+            need = Requirement(line.partition(" --hash")[0])
         except InvalidRequirement:
             raise grid_error("BAD_SPEC", f"pip: {line!r} is not a package with an optional version", path="pip") from None
         why, is_bare = private_reason(package), line == need.name
@@ -180,7 +200,13 @@ def _with_installed_versions(pip: list[str], packages: Mapping[str, Package]) ->
     return lines, asked
 
 
-def _files_of(packages: Iterable[Package], replaced: set[str]) -> dict[str, Path]:
+def _unmet(limits: Mapping[str, str], packages: Mapping[str, Package]) -> list[str]:
+    """The constraints that installed packages violate. They replace those packages, as given ones do."""
+    needs = {name: Requirement(line.partition(" --hash")[0]) for name, line in limits.items() if name in packages}
+    return [limits[name] for name, need in needs.items() if not need.specifier.contains(packages[name].version, prereleases=True)]
+
+
+def _files_of(packages: Iterable[Package]) -> dict[str, Path]:
     files: dict[str, Path] = {}
     for package in sorted(packages, key=lambda package: package.name):
         site = package.info.parent
@@ -188,31 +214,16 @@ def _files_of(packages: Iterable[Package], replaced: set[str]) -> dict[str, Path
         # direct_url.json may hold a password, and RECORD differs between equal installations.
         for name in ("METADATA", "PKG-INFO", "entry_points.txt", "top_level.txt"):
             files[f"{package.info.name}/{name}"] = package.info / name
-    # These may be on the path without being installed.
-    for name, folder in {"corpgrid": Path(__file__).parent.parent, "cloudpickle": Path(cloudpickle.__file__).parent}.items():
-        if name not in replaced:
-            files.update((f"{name}/{file.relative_to(folder).as_posix()}", file) for file in folder.rglob("*.py"))
     return {path: file for path, file in files.items() if file.is_file()}
 
 
-def _listed(field: str, given: str | Iterable[str] | None) -> list[str]:
-    """The packages of an argument. For `pip`, a name that ends in .txt is a requirements file."""
-    lines: list[str] = []
-    for each in [given] if isinstance(given, str) else given or []:
-        if not isinstance(each, str):
-            raise TypeError(f"{field} takes strings, not {type(each).__name__}")
-        if field == "pip" and each.endswith(".txt"):
-            if re.match(r"[A-Za-z][\w+.-]+://", each):
-                raise ValueError("pip: a URL is not a local path. Download the requirements file first.")
-            lines += [re.sub(r"(^|\s)#.*", "", line) for line in Path(each).read_text(encoding="utf-8-sig").splitlines()]
-        else:
-            lines.append(each)
-    lines = [line.strip() for line in lines if line.strip()]
-    for line in lines:
-        if not line[0].isalnum() or " --hash" in line or (re.search(r"\.ya?ml$", line) and not line.startswith("ruamel")):
-            fix = "list names and versions; your own modules and the packages that are installed from folders are sent without being named"
-            raise grid_error("BAD_SPEC", f"{field}: {line!r} is not a package with an optional version", path=field, fix=fix)
-    return lines
+def _client_files(replaced: set[str]) -> dict[str, Path]:
+    """These packages may be on the path without being installed."""
+    files: dict[str, Path] = {}
+    for name, folder in {"corpgrid": Path(__file__).parent.parent, "cloudpickle": Path(cloudpickle.__file__).parent}.items():
+        if name not in replaced:
+            files.update((f"{name}/{file.relative_to(folder).as_posix()}", file) for file in folder.rglob("*.py"))
+    return files
 
 
 def _name_of(requirement: str) -> str:

@@ -69,12 +69,16 @@ def is_for_other_system(package: Package) -> bool:
     return sys.platform != "linux" and not package.is_pure and (lacks_linux or bool(_OTHER_SYSTEMS.match(package.name)))
 
 
+def is_manylinux(package: Package) -> bool:
+    """Whether its wheel runs with the oldest C library that agents have."""
+    return any(re.match(r"manylinux(\d|_2_(\d|1\d|2[0-8])_)", tag) for tag in package.tags)
+
+
 def is_portable(package: Package) -> bool:
     """Whether the builder will certainly find a build of it, which runs with the oldest C library that agents have."""
-    is_manylinux = any(re.match(r"manylinux(\d|_2_(\d|1\d|2[0-8])_)", tag) for tag in package.tags)
     is_wheel = package.conda is not None or (bool(package.tags) and not any(tag.startswith("linux_") for tag in package.tags))
     # psycopg2 has wheels only for Windows.
-    return is_manylinux or (is_wheel and package.name in WELL_KNOWN - {"psycopg2"})
+    return is_manylinux(package) or (is_wheel and package.name in WELL_KNOWN - {"psycopg2"})
 
 
 class Sources:

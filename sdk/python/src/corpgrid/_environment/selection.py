@@ -11,6 +11,7 @@ from packaging.utils import canonicalize_name
 
 from .installed import Package
 from .origin import WELL_KNOWN, Sources, conda_name, is_for_other_system, is_portable, private_reason
+from .reuse import cheapest_base
 
 SPARE_FILE_BYTES = 32 * 2**20
 """The room for files of packages that the program does not import. It may import them later, or by a computed name."""
@@ -72,6 +73,18 @@ class Selector:
             if is_safe and fits:
                 self._merge(more)
                 file_room, build_room = file_room - to_copy, max(0, build_room - to_build)
+
+    def reuse(self, built: Iterable[set[str]], is_alike: bool) -> set[Package]:
+        """Names the packages of one of these environments instead, if the others can be copied. Returns those others."""
+        by_pin = {pip_pin(package): package for package in self._packages.values() if package.conda is None}
+        locks = [{by_pin[pin] for pin in pins} for pins in built if pins <= by_pin.keys()]
+        # A lock lacks the dependencies that came with conda's Python.
+        bases = [named for lock in locks if lock <= (named := self._closure(lock).named)]
+        if (base := cheapest_base(self.chosen.named, bases, is_alike)) is None:
+            return set()
+        added = self.chosen.named - base
+        self.chosen.named, self.chosen.copied = base, (self.chosen.copied | added) - base
+        return added
 
     def overrides(self) -> set[str]:
         """What the builder must use in place of the dependencies that the named packages declare."""

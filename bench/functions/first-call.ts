@@ -1,0 +1,68 @@
+import { execFile } from 'node:child_process';
+import path from 'node:path';
+import { promisify } from 'node:util';
+
+import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import { installProgram } from '#runtime/programs/programs.js';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+
+import { pythonWith } from '../../scripts/python.ts';
+import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from '../benchmark.ts';
+import { CORES, loginTo } from './contender.ts';
+
+/** The `dev` installation is too large to be built whole, so the imports of a program choose its packages. */
+const FULL = { first: ['sklearn.linear_model'], more: 'pandas' };
+const QUICK = { first: ['numpy'], more: 'scipy.linalg' };
+
+async function secondsOf(program: string, args: readonly string[], env: Readonly<Record<string, string>>): Promise<number> {
+  const started = performance.now();
+  await promisify(execFile)(program, args, { cwd: import.meta.dirname, env: { ...process.env, ...env } });
+  return (performance.now() - started) / 1000;
+}
+
+/** uv installs the locked packages without its cache, as the builder does. It neither fetches a Python nor compiles bytecode. */
+async function uvSeconds(uv: string, grid: Grid, environment: string): Promise<number> {
+  const { pip = [] } = await grid.client.get<EnvironmentLock>(`/api/environments/${environment}/lock`);
+  const env = { UV_NATIVE_TLS: '1', UV_NO_CACHE: '1', VIRTUAL_ENV: path.join(grid.folder, 'venv') };
+  const created = await secondsOf(uv, ['venv', '--python', pythonWith('dev'), env.VIRTUAL_ENV], env);
+  return created + (await secondsOf(uv, ['pip', 'install', ...pip.map((line) => line.replace(/ .*/, ''))], env));
+}
+
+async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
+  const { first, more } = quick ? QUICK : FULL;
+  const [python, uv] = [pythonWith('dev'), installProgram('uv')];
+  if (uv === undefined) throw new Error('uv could not be installed');
+  const grid = await startGrid();
+  try {
+    const { device } = await grid.startAgent('machine-0', { slots: CORES, dedicated: true });
+    await grid.client.put(`/api/builders/${device}`, {});
+    const program = (...modules: string[]) => secondsOf(python, ['first_call.py', ...modules], loginTo(grid));
+    note('the first call on a new grid');
+    const firstCall = await program(...first);
+    const [built] = await grid.client.environments();
+    if (built === undefined) throw new Error('the grid has built no environment');
+    note('one more import');
+    const [oneMore, again] = [await program(...first, more), await program(...first)];
+    note('uv');
+    const baseline = await uvSeconds(path.join(uv, 'bin', 'uv'), grid, built.id);
+    return {
+      figures: {
+        firstCallSeconds: rounded(firstCall),
+        oneMoreImportSeconds: rounded(oneMore),
+        sameImportsSeconds: rounded(again),
+        uvSeconds: rounded(baseline),
+        builds: (await grid.client.environments()).length,
+      },
+      ratios: { oneMoreImportToFirstCall: rounded(oneMore / firstCall), firstCallToUv: rounded(firstCall / baseline) },
+      targets: { firstCallSeconds: { atMost: 30 }, oneMoreImportToFirstCall: { atMost: 0.333 } },
+      absent: {},
+    };
+  } finally {
+    await grid.end();
+  }
+}
+
+export const firstCall: Benchmark = {
+  about: 'a Python program with one call on a new grid, and after one more import, against uv; also a part of `functions`',
+  run,
+};
