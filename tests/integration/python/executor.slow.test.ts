@@ -51,8 +51,16 @@ it('the Python executor passes CPython’s tests of the Executor interface', asy
 });
 
 it('scikit-learn, Dask and a notebook compute with the Python executor', async () => {
-  await expectToPass('test_libraries.py', 4);
+  await expectToPass('test_libraries.py', 6);
 });
+
+it('every estimator of scikit-learn with n_jobs gives its local result', async () => {
+  await expectToPass('test_estimators.py', 50);
+}, 900_000);
+
+it('Dask’s own tests of bags, shuffles and merges pass on the grid', async () => {
+  await expectToPass('test_dask_suite.py', 3);
+}, 1_800_000);
 
 /** The Python processes below this one, without the sandboxes that have the same words in their command lines. */
 function workersBelow(parent: number): number[] {

@@ -19,6 +19,7 @@ from typing import Any, Literal, ParamSpec, TypeVar
 
 from ._batches import Call, Receiver
 from ._connection import Connection
+from ._dask import is_dask_batch, submit_batch
 from ._dispatcher import Dispatcher
 from ._errors import TooLargeError, UnpicklableError
 from ._futures import Future, Slot
@@ -108,6 +109,8 @@ class Executor(concurrent.futures.Executor):
 
         Raises a GridError if the grid cannot be used. The future has all other errors.
         """
+        if is_dask_batch(fn):
+            return submit_batch(self.submit, args[0])
         future: Future[T] = Future(self._dispatcher.abort)
         try:
             self._add(self._pack_function(fn), _kind_of(fn), args, kwargs, future)
@@ -211,8 +214,9 @@ def _kind_of(fn: Any) -> Hashable:
     return name if isinstance(name, CodeType | str) else type(fn).__qualname__
 
 
-def _reusable(packages: str | Iterable[str] | None) -> str | list[str] | None:
-    return packages if packages is None or isinstance(packages, str) else list(packages)
+def _reusable(packages: Any) -> list[str]:
+    items = [packages] if isinstance(packages, str | os.PathLike) else packages or []
+    return [os.fspath(each) if isinstance(each, os.PathLike) else each for each in items]
 
 
 def _program_name() -> str:

@@ -48,6 +48,24 @@ def test_a_joblib_loop_runs_on_the_grid_and_recovers_from_an_exception() -> None
     assert found == [(index, "1") for index in range(300)]
 
 
+def test_the_options_of_a_loop_take_effect() -> None:
+    calls = [joblib.delayed(abs)(-1)] * 2
+    with pytest.raises(corpgrid.GridError, match="no-such-pool"):
+        joblib.Parallel(2, backend="corpgrid", pool="no-such-pool")(calls)
+    with joblib.parallel_config(backend="corpgrid", pool="no-such-pool"), pytest.raises(corpgrid.GridError, match="no-such-pool"):
+        joblib.Parallel(2, backend="corpgrid")(calls)
+    with pytest.raises(TypeError, match="memroy"):
+        joblib.Parallel(2, backend="corpgrid", memroy="1G")(calls)
+
+
+def test_a_loop_whose_results_are_not_data_runs_locally_and_says_so_once(capsys: pytest.CaptureFixture[str]) -> None:
+    with joblib.parallel_config(backend="corpgrid", **SMALL):
+        for _ in range(2):
+            found = joblib.Parallel(n_jobs=-1)(joblib.delayed(RandomForestClassifier)(trees) for trees in range(1, 20))
+            assert [forest.n_estimators for forest in found] == list(range(1, 20))
+    assert capsys.readouterr().err.count("RandomForestClassifier runs on this machine") == 1
+
+
 def test_dask_computes_with_it_as_the_scheduler() -> None:
     values = np.arange(400.0).reshape(20, 20)
     array: Any = da.from_array(values, chunks=10)  # type: ignore[no-untyped-call]

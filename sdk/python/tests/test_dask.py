@@ -1,0 +1,74 @@
+"""Dask computes with an executor whose calls share no folder, and whose results are not trusted."""
+
+from __future__ import annotations
+
+import pickle
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any
+
+import cloudpickle
+import dask
+import dask.bag
+import dask.dataframe
+import numpy as np
+import pandas as pd
+import pytest
+from test_results import travel
+
+import corpgrid
+
+bags: Any = dask.bag
+frames: Any = dask.dataframe
+library: Any = dask
+
+
+class InProcess(corpgrid.Executor):
+    """Runs each call at once, with the copies that a worker and the client would make."""
+
+    answer: object = None
+
+    def _pack_function(self, fn: Callable[..., object]) -> Any:
+        return fn
+
+    def _add(self, function: Any, kind: object, args: tuple[Any, ...], kwargs: dict[str, Any], receiver: Any, *_: Any) -> None:
+        future: Future[Any] = receiver
+        try:
+            future.set_result(self.answer or travel(function(*pickle.loads(cloudpickle.dumps(args)))))
+        except Exception as error:
+            future.set_exception(travel(error))
+
+
+WAYS: dict[str, Callable[[Any], dict[str, Any]]] = {
+    "scheduler": lambda grid: {"scheduler": grid},
+    "threads": lambda grid: {"scheduler": "threads", "pool": grid},
+    "processes": lambda grid: {"scheduler": "processes", "pool": grid},
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_a_disk_shuffle_loses_nothing(way: str, partitions: int) -> None:
+    table = pd.DataFrame({"key": np.arange(30) % 7, "kind": pd.Categorical(list("abc") * 10), "value": range(30)})
+    with library.config.set(WAYS[way](InProcess(2))):
+        groups = bags.from_sequence(range(80), npartitions=partitions).groupby(lambda number: str(number % 2), shuffle="disk").compute()
+        shuffled = frames.from_pandas(table, partitions).shuffle("key", npartitions=9, shuffle_method="disk").compute()
+    assert {key: sorted(members) for key, members in groups} == {"0": list(range(0, 80, 2)), "1": list(range(1, 80, 2))}
+    pd.testing.assert_frame_equal(shuffled.sort_index(), table)
+
+
+def test_a_lazy_partition_arrives() -> None:
+    groups = bags.from_sequence(range(6), npartitions=3).groupby(bool, shuffle="tasks").compute(scheduler=InProcess(2))
+    assert dict(groups) == {False: [0], True: [1, 2, 3, 4, 5]}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_an_exception_keeps_its_class(way: str) -> None:
+    with pytest.raises(ZeroDivisionError):
+        library.delayed(divmod)(1, 0).compute(**WAYS[way](InProcess(2)))
+
+
+def test_the_processes_scheduler_loads_no_pickle_of_a_worker() -> None:
+    grid, forged = InProcess(2), pickle.dumps(("loaded", 0))
+    grid.answer = None, forged, False, 0, {}
+    assert library.delayed(abs)(1).compute(**WAYS["processes"](grid)) == forged
