@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
-import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
+import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import { installProgram } from '#runtime/programs/programs.js';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
@@ -22,7 +22,7 @@ async function secondsOf(program: string, args: readonly string[], env: Readonly
 
 /** uv installs the locked packages without its cache, as the builder does. It neither fetches a Python nor compiles bytecode. */
 async function uvSeconds(uv: string, grid: Grid, environment: string): Promise<number> {
-  const { pip = [] } = await grid.client.get<EnvironmentLock>(`/api/environments/${environment}/lock`);
+  const { pip = [] } = EnvironmentLock.parse(await grid.client.get(`/api/environments/${environment}/lock`));
   const env = { UV_NATIVE_TLS: '1', UV_NO_CACHE: '1', VIRTUAL_ENV: path.join(grid.folder, 'venv') };
   const created = await secondsOf(uv, ['venv', '--python', pythonWith('dev'), env.VIRTUAL_ENV], env);
   return created + (await secondsOf(uv, ['pip', 'install', ...pip.map((line) => line.replace(/ .*/, ''))], env));
