@@ -37,12 +37,13 @@ export async function fetchModel(pull: RunningPull, wanted: NamedPull, source: M
   try {
     return await fetchFile(pull, { source: wanted.source, name: row.name, asProjector: true }, projector);
   } catch (error) {
-    if (session.signal.aborted) throw cancelled(`${row.name} is stored without its projector`);
+    const fix = `pull it again with --projector ${wanted.source}`;
+    if (session.signal.aborted) throw cancelled({ outcome: `${row.name} is stored without its projector`, fix });
     if (!(error instanceof GridError)) throw error;
     const reason = `${row.name} is stored without its projector ${projector.file}: ${error.message}`;
     // The projector may be unsupported, for example one for audio. The model still serves text.
     if (error.code === 'BAD_MODEL') update({ reason });
-    else throw new GridError(error.code, reason, { fix: `pull it again with --projector ${wanted.source}`, cause: error });
+    else throw new GridError(error.code, reason, { fix, cause: error });
     return row;
   }
 }

@@ -103,6 +103,8 @@ function isRunning({ state }: PullReport): boolean {
   return state === 'downloading' || state === 'checking';
 }
 
-export function cancelled(outcome?: string): GridError {
-  return new GridError('MODEL_FAILED', `the pull was cancelled${outcome === undefined ? '' : `; ${outcome}`}`);
+/** The error has a `fix` only if the pull has `left` something. */
+export function cancelled(left?: { readonly outcome: string; readonly fix: string }): GridError {
+  if (left === undefined) return new GridError('MODEL_FAILED', 'the pull was cancelled');
+  return new GridError('MODEL_FAILED', `the pull was cancelled; ${left.outcome}`, { fix: left.fix });
 }

@@ -79,7 +79,7 @@
           {:else}
             <Button aria-label="Dismiss the pull of {pull.name}" onclick={() => dismissed.add(pull.id)}>Dismiss</Button>
           {/if}
-          {#if pull.reason !== null && pull.reason !== 'the pull was cancelled'}
+          {#if pull.reason !== null && (!pull.cancelled || pull.fix !== null)}
             <p class="reason" role="alert"><Sentence text={pull.reason} /> {#if pull.fix}<Sentence text={pull.fix} />{/if}</p>
           {/if}
         </li>
