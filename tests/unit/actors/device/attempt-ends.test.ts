@@ -25,4 +25,6 @@ it('the text of a failure with a code is not read', () => {
 
 it('a code of a later release counts as any other failure', () => {
   expect(FailureCause.parse({ code: 'later', detail: 1 })).toEqual({ code: 'other' });
+  const failure = { cause: 'exit', message: 'x', quote: { stream: 'later', text: 'y' } };
+  expect(FailureCause.parse({ code: 'transfer', failure })).toEqual({ code: 'transfer' });
 });
