@@ -18,8 +18,9 @@ const Verdict = z.union([
     reason: z.string(),
     checkpointRefused: z.boolean().optional(),
     machineFailed: z.boolean().optional(),
-    /** A WASM module ended itself, with an exit code or by a trap. */
-    ending: z.enum(['exit', 'trap']).optional(),
+    notInstalled: z.boolean().optional(),
+    /** A WASM module ended itself, with an exit code or by a trap, or the memory watch of a kernel process ended it. */
+    ending: z.enum(['exit', 'trap', 'memory']).optional(),
     ...MEASURED,
   }),
 ]);

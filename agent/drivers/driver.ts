@@ -230,6 +230,8 @@ type DriverOutcome =
       checkpointRefused?: boolean | undefined;
       /** A fault of the machine, not of the job or its checkpoint: the process could not start, the disk is full, or it was killed from outside. */
       machineFailed?: boolean | undefined;
+      /** The machine lacks a GPU library that the attempt needs. */
+      notInstalled?: boolean | undefined;
       /** What the driver has passed to `explain`. A `JobRunner` adds it. */
       facts?: Partial<ShardFailure> | undefined;
     };

@@ -2,7 +2,6 @@ import { tmpdir } from 'node:os';
 
 import type { DriverContext } from '#agent/drivers/driver.ts';
 import { type BackendReport, listKernelBackends, runKnownKernel } from '#agent/drivers/kernel/backends.ts';
-import { NOT_INSTALLED } from '#agent/drivers/kernel/child/kernel-error.ts';
 import { gpuAccess, type MachineGpus } from '#agent/sandbox/gpu-access.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { KernelBackend } from '#contract/jobs/kernel-sources.ts';
@@ -25,9 +24,9 @@ async function checkBackend(context: DriverContext, report: BackendReport): Prom
   const parts: string[] = [];
   let hasFault = false;
   for (const language of report.languages) {
-    const reason = await runKnownKernel(context, language);
-    parts.push(reason === null ? `.${language} runs` : `.${language} does not run: ${reason}`);
-    hasFault ||= reason !== null && !reason.includes(NOT_INSTALLED);
+    const problem = await runKnownKernel(context, language);
+    parts.push(problem === null ? `.${language} runs` : `.${language} does not run: ${problem.missing}`);
+    hasFault ||= problem?.isFault === true;
   }
   if (report.backend !== 'webgpu') parts.push('an agent accepts them with --native-kernels');
   const detail = `${report.devices.join(', ')}: ${parts.join('; ')}`;

@@ -8,7 +8,7 @@ import { installCommand } from '#agent/engines/engines.ts';
 import { backendOf, type KernelBackend, KernelLanguage } from '#contract/jobs/kernel-sources.ts';
 import { messageOf } from '#runtime/errors.ts';
 
-import { NOT_INSTALLED } from './child/kernel-error.ts';
+import type { Failure } from './child/verdict.ts';
 import { runKernelProcess, WEBGPU } from './kernel-process.ts';
 import { KNOWN_ARGS, KNOWN_INPUT, KNOWN_LAUNCH, KNOWN_OUTPUT, KNOWN_SOURCES } from './known-kernel.ts';
 import { runKernel } from './run-kernel.ts';
@@ -19,10 +19,9 @@ const BACKENDS: readonly KernelBackend[] = ['webgpu', 'cuda', 'metal'];
 const LIMITS = { memoryMiB: 256, timeoutSeconds: 30, outputMiB: 1 };
 const GPUS_OFF = 'jobs may not use the GPUs of this machine';
 
-type Devices =
-  | { readonly devices: readonly string[] }
-  /** `isFault`: the back end is installed and does not work. */
-  | { readonly missing: string; readonly isFault: boolean };
+/** `isFault`: the back end is installed and does not work. */
+type Missing = { readonly missing: string; readonly isFault: boolean };
+type Devices = { readonly devices: readonly string[] } | Missing;
 
 export type BackendReport = Devices & { readonly backend: KernelBackend; readonly languages: readonly KernelLanguage[] };
 
@@ -61,11 +60,13 @@ async function findDevices(context: DriverContext, backend: KernelBackend): Prom
     signal: new AbortController().signal,
     onEvent: (event) => void ('devices' in event && (devices = event.devices)),
   });
-  if (!result.ok) return { missing: withoutCode(result.reason), isFault: !result.reason.includes(NOT_INSTALLED) };
+  if (!result.ok) return missingOf(result);
   return devices.length > 0 ? { devices } : { missing: 'this back end finds no GPU', isFault: true };
 }
 
-const withoutCode = (reason: string): string => reason.replace(/^KERNEL_UNAVAILABLE: /, '');
+function missingOf({ reason, notInstalled }: Pick<Failure, 'reason' | 'notInstalled'>): Missing {
+  return { missing: reason.replace(/^KERNEL_UNAVAILABLE: /, ''), isFault: notInstalled !== true };
+}
 
 /**
  * Runs a small kernel of this language in the sandbox, as a job would run, and compares its output with the known result. Returns the
@@ -73,10 +74,10 @@ const withoutCode = (reason: string): string => reason.replace(/^KERNEL_UNAVAILA
  *
  * @param gpu the place of a GPU in `context.gpus`; left out: the back end's first choice
  */
-export async function runKnownKernel(context: DriverContext, language: KernelLanguage, gpu?: number): Promise<string | null> {
+export async function runKnownKernel(context: DriverContext, language: KernelLanguage, gpu?: number): Promise<Missing | null> {
   const { gpus } = context;
   const obstacle = knownProblem(context, backendOf(language));
-  if (gpus === null || obstacle !== null) return obstacle;
+  if (gpus === null || obstacle !== null) return { missing: obstacle ?? GPUS_OFF, isFault: false };
   const folder = await mkdtemp(path.join(context.trialFolder, 'kernel-'));
   try {
     const request = {
@@ -92,9 +93,9 @@ export async function runKnownKernel(context: DriverContext, language: KernelLan
     await writeFile(request.modulePath, KNOWN_SOURCES[language]);
     await writeFile(request.inputPath, Uint32Array.from(KNOWN_INPUT));
     const result = await completeOutput(request, () => runKernel({ ...context, gpus }, language, request));
-    if (!result.ok) return withoutCode(result.reason);
+    if (!result.ok) return missingOf(result);
     const [actual, expected] = [new Uint32Array(new Uint8Array(await readFile(request.outputPath)).buffer).join(), KNOWN_OUTPUT.join()];
-    return actual === expected ? null : `its GPU computes wrongly: ${actual} instead of ${expected}`;
+    return actual === expected ? null : { missing: `its GPU computes wrongly: ${actual} instead of ${expected}`, isFault: true };
   } finally {
     await rm(folder, { recursive: true, force: true });
   }

@@ -36,8 +36,8 @@ export function createKernelDriver(context: DriverContext): Driver {
     async fingerprint() {
       const tried = available();
       for (const language of tried) {
-        const reason = await runKnownKernel(context, language);
-        if (reason !== null) reasons.set(language, reason);
+        const problem = await runKnownKernel(context, language);
+        if (problem !== null) reasons.set(language, problem.missing);
       }
       if (available().length > 0) return { state: 'healthy', features: [KERNELS_2, ...available().map(languageFeature)] };
       const relevant: readonly KernelLanguage[] = tried.length > 0 ? tried : ['wgsl'];

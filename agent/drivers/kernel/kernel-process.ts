@@ -6,6 +6,7 @@ import { z } from 'zod';
 
 import { factsOfExit, parseLine, parseVerdict, type Verdict, verdictOfExit } from '#agent/drivers/child-verdict.ts';
 import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
+import { exceeded } from '#agent/drivers/limit-reasons.ts';
 import { type Ended, runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
 import { engineFolder } from '#agent/engines/engines.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
@@ -89,7 +90,10 @@ export async function runKernelProcess(place: Place, options: KernelProcess): Pr
     child.stdin?.write(`${JSON.stringify(request)}\n`);
     onSpawn?.(() => void child.stdin?.write('checkpoint\n'));
   });
-  if (ended.because === undefined && verdict !== null) return { ...verdict, seconds: ended.seconds };
+  if (ended.because === undefined && verdict !== null) {
+    if (!verdict.ok && verdict.ending === 'memory') options.explain?.(exceeded('memoryMiB', memoryMiB));
+    return { ...verdict, seconds: ended.seconds };
+  }
   options.explain?.(factsOfExit(ended, limits));
   return { ...verdictOfEnd(ended), seconds: ended.seconds };
 }

@@ -2,7 +2,7 @@ import type { LibraryHandle } from 'koffi';
 
 import { loadKoffi } from '#runtime/os/koffi.ts';
 
-import { KernelError, type KernelErrorCode, messageOf, NOT_INSTALLED } from './kernel-error.ts';
+import { KernelError, type KernelErrorCode, messageOf, NotInstalled } from './kernel-error.ts';
 
 /** Helpers for the back ends that call native libraries. */
 
@@ -33,7 +33,7 @@ export function loadLibrary(what: string, names: readonly string[]): LibraryHand
       errors.push(messageOf(error));
     }
   }
-  throw new KernelError('KERNEL_UNAVAILABLE', `${what} ${NOT_INSTALLED}: tried ${names.join(', ')} (${errors[0]})`);
+  throw new NotInstalled('KERNEL_UNAVAILABLE', `${what} is not installed: tried ${names.join(', ')} (${errors[0]})`);
 }
 
 /** The text before the first NUL. */

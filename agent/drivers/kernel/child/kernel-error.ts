@@ -18,8 +18,8 @@ export class KernelError extends Error {
   }
 }
 
-/** Part of the reason when a library is absent, which is normal on most machines. */
-export const NOT_INSTALLED = 'is not installed';
+/** A library is absent, which is normal on most machines. */
+export class NotInstalled extends KernelError {}
 
 export const SPLIT_INTO_STEPS = 'GPU drivers abort a launch that takes several seconds: split long work into steps (kernel.steps)';
 

@@ -8,7 +8,7 @@ import { watchMemory } from '#runtime/os/memory-watch.ts';
 
 import type { Backend } from './device.ts';
 import { execute } from './execute.ts';
-import { KernelError, messageOf } from './kernel-error.ts';
+import { KernelError, messageOf, NotInstalled } from './kernel-error.ts';
 import type { KernelEvent, KernelRequest } from './protocol.ts';
 import { failure, failureOf } from './verdict.ts';
 
@@ -39,10 +39,10 @@ async function run(request: KernelRequest): Promise<void> {
   watchMemory({
     // Many GPUs keep their buffers in main memory.
     limit: () => processMiB * 1024 * 1024 + bufferBytes,
-    exceeded: (used) => end(failure('KERNEL_MEMORY', memoryLimitExceeded(used, memoryMiB).reason)),
+    exceeded: (used) => end({ ...failure('KERNEL_MEMORY', memoryLimitExceeded(used, memoryMiB).reason), ending: 'memory' }),
   });
   const backend = await loadBackend(request).catch((error: unknown) => {
-    throw new KernelError('KERNEL_UNAVAILABLE', messageOf(error));
+    throw error instanceof NotInstalled ? error : new KernelError('KERNEL_UNAVAILABLE', messageOf(error));
   });
   if (task === undefined) return print({ devices: await backend.devices() });
   const device = await backend.open({

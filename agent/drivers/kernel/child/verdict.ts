@@ -1,7 +1,7 @@
 import type { Verdict } from '#agent/drivers/child-verdict.ts';
 import { oneLine } from '#agent/drivers/one-line.ts';
 
-import { KernelError, type KernelErrorCode, messageOf } from './kernel-error.ts';
+import { KernelError, type KernelErrorCode, messageOf, NotInstalled } from './kernel-error.ts';
 
 export type Failure = Extract<Verdict, { ok: false }>;
 
@@ -17,6 +17,7 @@ export function failure(code: KernelErrorCode, message: string): Failure {
 
 /** A failed system call, such as a write to a full disk, is a fault of the machine. */
 export function failureOf(error: unknown): Failure {
+  if (error instanceof NotInstalled) return { ...failure(error.code, error.message), notInstalled: true };
   if (error instanceof KernelError) return failure(error.code, error.message);
   return failure(error instanceof Error && 'syscall' in error ? 'KERNEL_UNAVAILABLE' : 'KERNEL_FAULT', messageOf(error));
 }

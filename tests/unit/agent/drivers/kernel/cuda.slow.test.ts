@@ -52,10 +52,13 @@ describe('the CUDA back end, in the sandbox', () => {
   });
 
   it('runs PTX without NVRTC, and names what is missing', async () => {
+    const absent = (text: RegExp) => ({ missing: expect.stringMatching(text) as string, isFault: false });
     const withoutToolkit = { ...machine, gpus: gpuAccess({ LD_LIBRARY_PATH: machine.folder }) };
     expect(await runKnownKernel(withoutToolkit, 'ptx')).toBeNull();
-    expect(await runKnownKernel(withoutToolkit, 'cu')).toMatch(/^NVRTC, which compiles \.cu sources, is not installed/);
-    expect(await runKnownKernel({ ...machine, gpus: gpuAccess({}) }, 'ptx')).toMatch(/^the NVIDIA driver is not installed: tried libcuda/);
+    expect(await runKnownKernel(withoutToolkit, 'cu')).toEqual(absent(/^NVRTC, which compiles \.cu sources, is not installed/));
+    expect(await runKnownKernel({ ...machine, gpus: gpuAccess({}) }, 'ptx')).toEqual(
+      absent(/^the NVIDIA driver is not installed: tried libcuda/),
+    );
   });
 
   it('is reported by doctor, with the missing NVRTC as no fault', async () => {
@@ -66,7 +69,10 @@ describe('the CUDA back end, in the sandbox', () => {
 
   it('does not start under the policy for other programs', async () => {
     const sandbox: Sandbox = { ...machine.sandbox, spawn: (program) => machine.sandbox.spawn({ ...program, loadsCuda: false }) };
-    expect(await runKnownKernel({ ...machine, sandbox }, 'ptx')).toBe('the NVIDIA driver does not start: CUDA_ERROR_OPERATING_SYSTEM');
+    expect(await runKnownKernel({ ...machine, sandbox }, 'ptx')).toEqual({
+      missing: 'the NVIDIA driver does not start: CUDA_ERROR_OPERATING_SYSTEM',
+      isFault: true,
+    });
   });
 
   it('may name its threads, and cannot write the rest of /proc', async () => {

@@ -132,7 +132,7 @@ describe.runIf(hasSoftwareGpu)('a GPU kernel', async () => {
     [
       'its compiler or driver takes the memory of the machine',
       10,
-      /KERNEL_MEMORY: the attempt ran out of memory: its process used \d+ MiB with a limit of 5 MiB; raise limits\.memoryMiB/,
+      /KERNEL_MEMORY: the attempt ran out of memory: its process used \d+ MiB with a limit of 5 MiB; raise limits\.memoryMiB","ending":"memory"/,
     ],
     ['its agent is gone', 1_000, /^$/],
   ])('kills its own process when %s', async (_why, processMiB, answer) => {
