@@ -1,5 +1,6 @@
 import { hostname } from 'node:os';
 
+import { CLUSTER_FIX } from '#contract/api/coordinator-words.ts';
 import type { NodeRow } from '#runtime/cluster/cluster-store.ts';
 
 import { notShared } from './not-shared.ts';
@@ -22,8 +23,7 @@ export async function enterCluster(startup: Startup, { membership, tls }: Storag
     for (const peer of peers) pinPeer(peer.address, startup.tls, tls);
     const mark = `coordinator ${coordinatorId}`;
     const silent = await checkSharedObjects({ objects: services.objects, onDisk: startup.s3 === null, others: peers, mark });
-    if (silent.length > 0)
-      log.warn({ silent }, 'these coordinators do not answer: they need the same S3 (S3_ENDPOINT …) as this one, or correct jobs fail');
+    if (silent.length > 0) log.warn({ silent }, 'these coordinators do not answer, so their object store was not compared with this one’s');
   };
   await checkObjects(before);
   shutdown.add('cluster', () => cluster.stop());
@@ -31,6 +31,7 @@ export async function enterCluster(startup: Startup, { membership, tls }: Storag
   const others = (await membership.nodes()).filter(({ id }) => id !== coordinatorId);
   // Of coordinators that started at the same time with different object stores, the one with the lowest id stays.
   await checkObjects(others.filter(({ id }) => id < coordinatorId && before.every((known) => known.id !== id)));
-  if (others.length > 0) log.info({ others: others.map((other) => other.address) }, 'joined the grid of these coordinators');
+  if (cluster.standby !== null) log.error({ fix: CLUSTER_FIX }, cluster.standby);
+  else if (others.length > 0) log.info({ others: others.map((other) => other.address) }, 'joined the grid of these coordinators');
   for (const warning of notShared({ ...startup, address, host: hostname() }, others)) log.warn({}, warning);
 }

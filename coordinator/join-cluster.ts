@@ -12,15 +12,17 @@ import type { Protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { System } from '#runtime/actor/system.ts';
 import { askByName, tellByName } from '#runtime/cluster/call.ts';
-import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
+import type { ClusterStore, LinkFailure } from '#runtime/cluster/cluster-store.ts';
 import { createCluster, type Cluster } from '#runtime/cluster/cluster.ts';
 import type { EntityHost } from '#runtime/cluster/entity-host.ts';
+import type { Dial } from '#runtime/cluster/peers.ts';
 import type { SlicedHost } from '#runtime/cluster/slices.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 import { openWebSocket } from '#runtime/net/open-web-socket.ts';
+import { tlsProblem } from '#runtime/net/pin.ts';
 import { proxyFor } from '#runtime/net/proxy.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { PARTITIONS } from '#store/store.ts';
@@ -48,8 +50,8 @@ export interface JoinClusterOptions {
   readonly deployments?: (() => DeploymentsRef) | undefined;
   /** Whether the presence store, if there is one, reports another coordinator as gone. */
   readonly isAbsent?: (node: string) => boolean;
-  /** Opens a socket to another coordinator, see `PeersOptions`; default: a WebSocket. */
-  readonly dial?: (address: string, onRefused: () => void) => SocketLike;
+  /** Opens a socket to another coordinator; default: a WebSocket. */
+  readonly dial?: Dial;
   /** Default: a new key for this process, which other coordinators verify through the database. */
   readonly key?: KeyPair;
 }
@@ -102,13 +104,15 @@ export function joinCluster(options: JoinClusterOptions): JoinedCluster {
   };
 }
 
-export function dialWebSocket(address: string, onRefused: () => void): SocketLike {
+export function dialWebSocket(address: string, onRefused: () => void, onFailed: (failure: LinkFailure) => void): SocketLike {
   const url = new URL(PEER_PATH, address);
   url.protocol = url.protocol === 'https:' ? 'wss:' : 'ws:';
   const ws = openWebSocket(url, { perMessageDeflate: false, maxPayload: largestFrame(), handshakeTimeout: 2_000 });
   ws.once('error', (error: NodeJS.ErrnoException) => {
     // A refused connection shows that the machine is up and the process is gone, unless a proxy refused it.
     if (error.code === 'ECONNREFUSED' && proxyFor(url) === undefined) onRefused();
+    if (error.syscall === 'getaddrinfo') onFailed('name');
+    else onFailed(tlsProblem(error, address) === null ? 'connection' : 'certificate');
   });
   return wsSocket(ws);
 }

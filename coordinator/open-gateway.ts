@@ -49,6 +49,7 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
     foundModels: grid.foundModels,
     usageLog: grid.usageLog,
     lives: (id) => cluster.answers(id),
+    cluster,
     serveObject,
     acceptPeer: (socket) => cluster.accept(socket),
     tls,

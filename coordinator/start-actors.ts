@@ -66,9 +66,9 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     log,
     jobs: () => grid.jobs,
     deployments: () => deployments,
-    dial(peer, onRefused) {
+    dial(peer, onRefused, onFailed) {
       pinPeer(peer, startup.tls, tls);
-      return dialWebSocket(peer, onRefused);
+      return dialWebSocket(peer, onRefused, onFailed);
     },
   });
   const { cluster } = joined;

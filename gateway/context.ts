@@ -21,6 +21,7 @@ import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { ActorCrash } from '#contract/api/actor-summary.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { System } from '#runtime/actor/system.ts';
+import type { Cluster } from '#runtime/cluster/cluster.ts';
 import type { GridError } from '#runtime/errors.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 import type { MayRead } from '#runtime/objects/object-handler.ts';
@@ -65,6 +66,8 @@ export interface GatewayArgs {
   readonly recentCrashes: () => readonly ActorCrash[];
   /** Serves the coordinator's own signed URLs of objects; undefined if it has none. */
   readonly serveObject: ((request: IncomingMessage, response: ServerResponse, mayRead: MayRead) => Promise<void>) | undefined;
+  /** Undefined if this coordinator runs alone. */
+  readonly cluster?: Pick<Cluster, 'nodes' | 'standby' | 'onStandby'>;
   /** Accepts the sockets of other coordinators; undefined if this one runs alone. */
   readonly acceptPeer?: (socket: SocketLike) => void;
   /** The error to report while the disk of the data folder is full; null while it is not. */

@@ -39,6 +39,7 @@ import { openApiRoute } from './openapi/openapi-route.ts';
 import { actorRoutes } from './rest/actor-routes.ts';
 import { adminRoutes } from './rest/admin-routes.ts';
 import { whoamiRoute } from './rest/whoami-route.ts';
+import { coordinatorRoutes } from './rest/coordinator-routes.ts';
 import { deploymentRoutes } from './rest/deployment-routes.ts';
 import { deviceRoutes } from './rest/device-routes.ts';
 import { enrolRoute } from './rest/enrol-route.ts';
@@ -118,6 +119,7 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
     done();
   });
 
+  coordinatorRoutes(app, args);
   healthRoutes(app, args);
   openApiRoute(app, args);
   serveObjects(app, args);
@@ -159,6 +161,8 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   await app.ready();
   const agents = openAgentSocket(app.server, args);
   const jobSocket = openJobSocket(app.server, args, audit);
+  // Open requests would wait for actors that have moved. Their clients continue elsewhere, as after a crash.
+  args.cluster?.onStandby(() => app.server.closeAllConnections());
   let port = 0;
   // The HTTP server does not know a connection before its TLS handshake is complete, and would wait for it when closing.
   const connections = new Set<Socket>();

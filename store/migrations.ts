@@ -46,6 +46,7 @@ import { GridHistory } from './migrations/2026-12-26-grid-history.ts';
 import { RolesAndAuditLog } from './migrations/2026-12-26-roles-and-audit-log.ts';
 import { UsageTotals } from './migrations/2026-12-29-usage-totals.ts';
 import { Failures } from './migrations/2026-12-30-failures.ts';
+import { NodeReach } from './migrations/2026-12-30-node-reach.ts';
 import { PoolLimits } from './migrations/2026-12-28-pool-limits.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
@@ -99,4 +100,5 @@ export const migrations = [
   { name: '2026-12-28-deployments', class: Deployments },
   { name: '2026-12-29-usage-totals', class: UsageTotals },
   { name: '2026-12-30-failures', class: Failures },
+  { name: '2026-12-30-node-reach', class: NodeReach },
 ];

@@ -1,6 +1,7 @@
 import path from 'node:path';
 
 import { checkAgent } from '#bin/doctor/agent.ts';
+import { checkCoordinators } from '#bin/doctor/coordinators.ts';
 import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
 import { checkJobAccess } from '#bin/doctor/job-access.ts';
@@ -55,6 +56,7 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
     checkAgent(),
     checkJobAccess(),
     checkGrids(urls),
+    checkCoordinators(connection),
   ]);
   reportFindings(findings.flat(), options);
 }

@@ -74,7 +74,7 @@ const ALLOWED: Readonly<Partial<Record<Role, ReadonlySet<string>>>> = {
     'GET /api/deployments/:name/entities', 'GET /api/deployments/:name/entities/:kind/:id',
     'GET /api/environments', 'GET /api/environments/:id', 'GET /api/environments/:id/lock', 'GET /api/builders',
     'GET /api/log', 'GET /api/log/growth', 'GET /api/log/keys', 'GET /api/receipts/:id',
-    'GET /api/cluster', 'GET /api/devices', 'GET /api/devices/:id', 'GET /api/devices/:id/trust',
+    'GET /api/cluster', 'GET /api/coordinators', 'GET /api/devices', 'GET /api/devices/:id', 'GET /api/devices/:id/trust',
     'GET /api/devices/:id/activity', 'GET /api/history', 'GET /api/pools',
     'GET /api/trust', 'GET /api/models/:name/fit',
     'GET /api/models', 'GET /api/models/:name/settings', 'GET /v1/models', 'GET /v1/models/*', ...REPORTS,

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { EnrolReply, EnrolRequest } from '#contract/agent/enrolment.ts';
 import { EngineRequest } from '#contract/agent/engine-request.ts';
 import { ClusterReport } from '#contract/api/cluster-report.ts';
+import { CoordinatorSummary } from '#contract/api/coordinators.ts';
 import * as deployed from '#contract/api/deployments.ts';
 import { Builder, EnvironmentSummary, ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import { ErasureDetail, ErasureQuery, ErasureSummary } from '#contract/api/erasures.ts';
@@ -166,6 +167,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
   },
   Devices: {
     'GET /api/cluster': { id: 'getCluster', summary: 'Get the capacity and load of the grid', response: ClusterReport },
+    'GET /api/coordinators': { id: 'listCoordinators', summary: 'List the coordinators, and which reach each other', response: z.array(CoordinatorSummary) },
     'GET /api/devices': { id: 'listDevices', summary: 'List devices', response: z.array(DeviceSummary) },
     'GET /api/devices/:id': { id: 'getDevice', summary: 'Get a device', ...device, response: DeviceSummary },
     'PUT /api/devices/:id': { id: 'changeDevice', summary: 'Rename a device, grant or withdraw its trust, or replace its pools', admin, ...device, body: DeviceChange, response: DeviceSummary },

@@ -24,7 +24,8 @@ export function createReadiness({
   services,
   host,
   diskFull,
-}: Pick<GatewayArgs, 'services' | 'host' | 'diskFull'>): () => Promise<Readiness> {
+  cluster,
+}: Pick<GatewayArgs, 'services' | 'host' | 'diskFull' | 'cluster'>): () => Promise<Readiness> {
   const { store, objects, presence, epochs } = services;
 
   function probe(part: MissingPart['part'], message: string, ask: () => Promise<unknown>): () => Promise<MissingPart | null> {
@@ -58,7 +59,8 @@ export function createReadiness({
     const isAlone = epochs.size === 0;
     const missing = asked.filter((one) => one !== null);
     if (full !== null) missing.unshift({ part: 'disk', message: full.message });
-    if (isAlone) missing.push({ part: 'cluster', message: 'no coordinator owns the work yet' });
+    if (cluster?.standby) missing.push({ part: 'cluster', message: cluster.standby });
+    else if (isAlone) missing.push({ part: 'cluster', message: 'no coordinator owns the work yet' });
     return { isReady: missing.every(({ part }) => part === 'presence'), missing };
   };
 }

@@ -31,7 +31,7 @@ const HANDSHAKE_BATCH_MS = 50;
 const BUSY = 'HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n';
 
 /** The agent endpoint: a WebSocket that starts with a mutual challenge and then carries the link. */
-export function openAgentSocket(server: Server, { services, host, devices, acceptPeer }: GatewayArgs): { close(): Promise<void> } {
+export function openAgentSocket(server: Server, { services, host, devices, cluster, acceptPeer }: GatewayArgs): { close(): Promise<void> } {
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_PAYLOAD, perMessageDeflate: false });
   const nextBatch = burstGate(host, HANDSHAKE_BATCH_MS);
   const link = createLinkServer<FromAgent, ToAgent>({
@@ -75,7 +75,7 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
     }
     if (closing || pathname !== AGENT_PATH) return void socket.destroy();
     // Opening a WebSocket only to close it would take the time that the running handshakes need.
-    if (!link.canAccept()) return void socket.on('error', () => {}).end(BUSY, () => socket.destroy());
+    if (cluster?.standby || !link.canAccept()) return void socket.on('error', () => {}).end(BUSY, () => socket.destroy());
     // Send the upgrade response and the challenge in one packet, which matters when a whole fleet reconnects.
     socket.cork();
     sockets.handleUpgrade(request, socket, head, (ws) => link.accept(wsSocket(ws)));
@@ -83,6 +83,7 @@ export function openAgentSocket(server: Server, { services, host, devices, accep
   }
   let closing = false;
   server.on('upgrade', upgrade);
+  cluster?.onStandby(() => link.endSessions('this coordinator is on standby'));
 
   return {
     async close() {

@@ -36,7 +36,7 @@ export function openJobSocket(
   args: GatewayArgs,
   audit: Pick<AuditLog, 'record'>,
 ): { audience: Audience; close(): Promise<void> } {
-  const { tenants, jobs, deviceService, services, host } = args;
+  const { tenants, jobs, deviceService, services, host, cluster } = args;
   const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_JSON_BYTES, destroyUpgrade: false });
   const letIn = limitUnauthenticated(io.engine);
   // A message is serialised before its recipients are determined, so senders check this first.
@@ -50,6 +50,9 @@ export function openJobSocket(
     send: (audience, delta) => void io.to(`map:${audience}`).emit('map', delta),
   });
 
+  // Clients reconnect by themselves after a closed transport.
+  cluster?.onStandby(() => io.of('/').sockets.forEach(({ conn }) => conn.close()));
+  io.engine.use((_request: unknown, _response: unknown, next: (error?: Error) => void) => next(cluster?.standby ? new Error(cluster.standby) : undefined));
   io.use((socket, next) => {
     const given: unknown = socket.handshake.auth['key'];
     const key = typeof given === 'string' && given !== '' ? given : bearerOf(socket.handshake);

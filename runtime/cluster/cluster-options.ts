@@ -2,12 +2,12 @@ import type { Host } from '#runtime/actor/host.ts';
 import type { Protocol } from '#runtime/actor/protocol.ts';
 import type { System } from '#runtime/actor/system.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
-import type { SocketLike } from '#runtime/link/socket.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { ClusterStore, NewNode } from './cluster-store.ts';
 import type { EntityHost } from './entity-host.ts';
 import type { EntityDeadLetter } from './courier.ts';
+import type { Dial } from './peers.ts';
 import type { SlicedHost } from './slices.ts';
 
 export interface ClusterTimes {
@@ -47,13 +47,13 @@ export interface ClusterOptions {
   readonly slices: Pick<SlicedHost, 'onSlice'>;
   readonly system: System;
   readonly store: ClusterStore;
-  readonly node: Omit<NewNode, 'publicKey'>;
+  readonly node: Omit<NewNode, 'publicKey' | 'reach'>;
   readonly key: KeyPair;
   readonly partitions: number;
   readonly hosts: ReadonlyMap<string, EntityHost>;
   /** The protocols of the actors whose refs travel inside messages. */
   readonly protocols: readonly Protocol[];
-  readonly dial: (address: string, onRefused: () => void) => SocketLike;
+  readonly dial: Dial;
   readonly log: Log;
   readonly onDeadLetter?: (letter: EntityDeadLetter) => void;
   /** A session of another node broke, so its messages to actors here may have been lost. */

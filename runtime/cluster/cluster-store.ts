@@ -14,6 +14,8 @@ export interface ClusterStore {
   join(node: NewNode, ttlMs: number): Promise<Joined>;
   /** Extends the lease. False means that another node has ended this incarnation, which must no longer use anything that it owns. */
   renew(member: NodeIncarnation, ttlMs: number): Promise<boolean>;
+  /** Replaces the node's record of its links. Without a rank it is draining, so that released nodes also take its partitions; with one it is up. */
+  report(member: NodeIncarnation, reach: Reach): Promise<void>;
   /** Marks the node as draining: it gets no further partitions and hands over those that it has. */
   drain(member: NodeIncarnation): Promise<void>;
   /** Ends the node's own incarnation, and frees its partitions. */
@@ -66,7 +68,26 @@ export interface NewNode {
   readonly publicKey: string;
   /** The node's share of the partitions, relative to the other nodes. */
   readonly weight: number;
+  /** Absent for a released node, which records nothing. It sets the status as in `report`. */
+  readonly reach?: Reach;
 }
+
+/** Why a node cannot reach another. `identity`: the server at that address has another key. */
+export type LinkFailure = 'name' | 'connection' | 'certificate' | 'identity';
+
+export interface PeerReach extends NodeIncarnation {
+  /** Null: the link works. */
+  readonly failure: LinkFailure | null;
+}
+
+export interface Reach {
+  /** Lower for a node that has served longer. Null: the node is on standby (serving-side.ts). */
+  readonly rank: number | null;
+  /** Without the peers whose link has neither worked nor failed yet. */
+  readonly peers: readonly PeerReach[];
+}
+
+export const statusWith = (reach: Reach | undefined): NodeRow['status'] => (reach?.rank === null ? 'draining' : 'up');
 
 export interface NodeRow extends NewNode, NodeIncarnation {
   readonly status: 'up' | 'draining';

@@ -6,16 +6,20 @@ import { createFailureDetector, type FailureDetector } from './failure-detector.
 import type { Membership } from './membership.ts';
 import { Messaging, type NodeObserver } from './messaging.ts';
 import { createOwnership, type Ownership } from './ownership.ts';
+import type { LinkStatus } from './peers.ts';
+import { isStandby } from './serving-side.ts';
+import { Standing } from './standing.ts';
 
 /**
  * What this node knows about the nodes and partitions. A member polls the database every second (less often when alone), and at once when
- * another node asks it to or connects. It then takes and hands over partitions, dials new nodes and declares dead ones.
+ * another node asks it to or connects. It then records its links, takes and hands over partitions, dials new nodes and declares dead ones.
  */
 export class ClusterView implements NodeObserver {
   readonly epochs = new Map<number, number>();
   readonly failures: FailureDetector;
   readonly messaging: Messaging;
   readonly ownership: Ownership;
+  readonly standing: Standing;
   readonly #options: ClusterOptions;
   readonly #times: ClusterTimes;
   readonly #membership: Membership;
@@ -33,6 +37,7 @@ export class ClusterView implements NodeObserver {
     this.#membership = membership;
     this.messaging = new Messaging(options, membership, this);
     const { peers, router } = this.messaging;
+    this.standing = new Standing(options, membership, this.messaging);
     this.failures = createFailureDetector({
       clock: host.clock,
       me: node.id,
@@ -41,6 +46,7 @@ export class ClusterView implements NodeObserver {
       times,
       isAbsent,
       mayJudge: (one) => membership.isMember && membership.lease === 'held' && this.#lists(one),
+      serving: () => this.#nodes.filter((one) => !isStandby(one)).map(({ id }) => id),
       broadcast: (message) => peers.sendAll(message),
       onSilent: () => this.#schedule(),
       onJudged: () => {
@@ -63,6 +69,15 @@ export class ClusterView implements NodeObserver {
   /** The poll in progress. */
   get polling(): Promise<void> | undefined {
     return this.#polling;
+  }
+
+  get nodes(): readonly NodeRow[] {
+    return this.#nodes;
+  }
+
+  linkChanged({ failure }: LinkStatus): void {
+    if (failure === null) this.poll();
+    else this.standing.review(this.#nodes);
   }
 
   sawEpoch(partition: number, epoch: number): void {
@@ -93,6 +108,7 @@ export class ClusterView implements NodeObserver {
       })
       .finally(() => {
         this.#polling = undefined;
+        this.standing.review(this.#nodes);
         this.#schedule();
         if (!this.#pollsAgain) return;
         this.#pollsAgain = false;
@@ -131,7 +147,11 @@ export class ClusterView implements NodeObserver {
     // A node that is no longer listed finds that out from its lease, and takes nothing until then.
     if (!this.#lists(current)) return;
     this.#reportOutdated(partitions);
-    await this.ownership.reconcile(current, nodes, partitions, this.epochs);
+    const { rows, candidates } = await this.standing.settle(current, nodes);
+    if (this.#membership.incarnation !== current) return;
+    this.#nodes = this.#nodes.map((one) => rows.find(({ id }) => id === one.id) ?? one);
+    this.standing.review(this.#nodes);
+    await this.ownership.reconcile(current, candidates, partitions, this.epochs);
     this.#isSettled = true;
   }
 

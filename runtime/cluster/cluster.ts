@@ -3,16 +3,20 @@ import type { Admission } from '#runtime/actor/ref.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
 import { CLUSTER_TIMES, type ClusterOptions } from './cluster-options.ts';
-import type { NodeIncarnation } from './cluster-store.ts';
+import type { NodeIncarnation, NodeRow } from './cluster-store.ts';
 import { ClusterView } from './cluster-view.ts';
 import { Membership } from './membership.ts';
 import type { RemoteActors } from './remote-actors.ts';
 import type { RouterCounts } from './router.ts';
 
+/** A starting node knows by then whether its links work, and whether the nodes that it cannot reach are dead. */
+const START_MS = 8_000;
+const START_POLL_MS = 20;
+
 /** This process as a node of a cluster. membership.ts describes its states. */
 export interface Cluster {
   readonly id: string;
-  /** Joins the cluster. Resolves when this node's initial partitions are active. */
+  /** Joins the cluster. Resolves when this node's initial partitions are active, or after 8 s on standby. */
   start(): Promise<void>;
   /** The epoch of every partition whose owner is known. Any node may make claims and other writes under an owner's epoch. */
   readonly epochs: ReadonlyMap<number, number>;
@@ -22,8 +26,14 @@ export interface Cluster {
   tell(kind: string, id: string, name: string, payload: unknown): Admission;
   ask(kind: string, id: string, name: string, payload: unknown, timeoutMs: number): Promise<unknown>;
   readonly actors: RemoteActors;
-  /** Ids of the other nodes. */
+  /** Ids of the other nodes, except those on standby and those that are cut off from this one. */
   readonly peers: readonly string[];
+  /** All nodes, as of the last poll. */
+  readonly nodes: readonly NodeRow[];
+  /** Why this node must not serve now; null while it may. */
+  readonly standby: string | null;
+  /** Calls back each time that this node goes on standby. */
+  onStandby(callback: () => void): void;
   /** Whether that node was alive and reachable from here within the last 1.5 s. */
   answers(node: string): boolean;
   /** A socket that another node opened. */
@@ -46,6 +56,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     lost: () => router.died(),
     expelled() {
       view.cancelNextPoll();
+      view.standing.review(view.nodes);
       return ownership.loseAll();
     },
     rejoined: () => view.poll(),
@@ -75,12 +86,22 @@ export function createCluster(options: ClusterOptions): Cluster {
       // A started node serves requests, so it must own its partitions by then.
       if (membership.graceLeftMs > 0) await pause(host, membership.graceLeftMs).then(() => view.poll());
       await view.polling;
+      const deadline = host.clock.now() + START_MS;
+      while (view.standing.standby !== null && !membership.isLeaving() && host.clock.now() < deadline) await pause(host, START_POLL_MS);
+      await view.polling;
     },
     tell: (kind, id, name, payload) => router.tell(kind, id, name, payload),
     ask: (kind, id, name, payload, timeoutMs) => router.ask(kind, id, name, payload, timeoutMs),
     get peers() {
-      return peers.ids;
+      return peers.ids.filter((id) => view.standing.peers.includes(id));
     },
+    get nodes() {
+      return view.nodes;
+    },
+    get standby() {
+      return view.standing.standby;
+    },
+    onStandby: (callback) => void view.standing.listeners.push(callback),
     answers: (peer) => peers.answers(peer),
     accept: (socket) => peers.accept(socket),
     get isHeld() {

@@ -9,6 +9,8 @@ import { createSuspicions } from './suspicion.ts';
 /**
  * Decides which other nodes are dead. An incarnation is ended when its established address refuses connections, when it is silent and
  * others confirm that (`Suspicions`), or when it does not renew its lease (`Renewals`). The database makes the final decision.
+ *
+ * A node on standby is expected to be unreachable, so it is judged only by its lease, and its own links prove nothing about the others.
  */
 export interface FailureDetector {
   /** Whether a node that was reachable has fallen silent. */
@@ -38,6 +40,8 @@ export interface FailureDetectorOptions {
   readonly isAbsent: ((node: string) => boolean) | undefined;
   /** Whether that incarnation is a member, and this node may judge it. */
   readonly mayJudge: (incarnation: NodeIncarnation) => boolean;
+  /** The ids of the nodes that are not on standby. */
+  readonly serving: () => readonly string[];
   readonly broadcast: (message: NodeMessage) => void;
   readonly onSilent: () => void;
   /** An incarnation was ended, or was found to have ended. */
@@ -47,14 +51,15 @@ export interface FailureDetectorOptions {
 export function createFailureDetector(options: FailureDetectorOptions): FailureDetector {
   const { clock, me, store, log, times, isAbsent, mayJudge, broadcast } = options;
   const renewals = createRenewals(clock);
-  const suspicions = createSuspicions({ clock, isAbsent });
+  const suspicions = createSuspicions({ clock, isAbsent, serving: () => options.serving().length });
+  const bothServe = (a: string, b: string): boolean => [a, b].every((id) => options.serving().includes(id));
   const silent = new Set<string>();
   const declared = new Set<string>();
   /** Nodes that were never reached and whose address refuses connections. */
   const refused = new Set<string>();
 
   function suspect(suspected: NodeIncarnation, witness: string): void {
-    if (suspected.id === me) return;
+    if (suspected.id === me || !bothServe(suspected.id, witness)) return;
     if (suspicions.silent(suspected, witness)) declareDead(suspected);
   }
 
@@ -95,7 +100,7 @@ export function createFailureDetector(options: FailureDetectorOptions): FailureD
       broadcast({ type: 'heard', life: { id: peer.id, incarnation: peer.incarnation } });
     },
     refused: (peer) => void refused.add(peer.id),
-    dead: (peer) => declareDead(peer),
+    dead: (peer) => (bothServe(peer.id, me) ? declareDead(peer) : void refused.add(peer.id)),
     receive(witness, { type, life: incarnation }) {
       if (type === 'silent') suspect(incarnation, witness);
       else suspicions.heard(incarnation, witness);

@@ -44,6 +44,10 @@ export class Membership {
     return this.#state === 'member';
   }
 
+  isLeaving(): boolean {
+    return this.#state === 'leaving';
+  }
+
   get incarnation(): NodeIncarnation | undefined {
     return this.#incarnation;
   }
@@ -83,17 +87,15 @@ export class Membership {
     this.#incarnation = undefined;
   }
 
-  #isLeaving(): boolean {
-    return this.#state === 'leaving';
-  }
-
   async #joinOnce(): Promise<void> {
     const { host, store, node, key, log } = this.#options;
     const { ttlMs, renewMs, marginMs } = this.#times;
     const since = host.clock.now();
     const { id, address, host: machine, weight } = node;
-    const { othersLapsed, ...joined } = await store.join({ id, address, host: machine, weight, publicKey: key.publicKey }, ttlMs);
-    if (this.#isLeaving()) return store.leave(joined);
+    // On standby, so that no node hands it partitions before the links are known to work.
+    const reach = { rank: null, peers: [] };
+    const { othersLapsed, ...joined } = await store.join({ id, address, host: machine, weight, publicKey: key.publicKey, reach }, ttlMs);
+    if (this.isLeaving()) return store.leave(joined);
     if (othersLapsed) this.startGrace();
     this.#incarnation = joined;
     this.#state = 'member';
@@ -118,7 +120,7 @@ export class Membership {
   async #restart(): Promise<void> {
     const { host, node, log } = this.#options;
     this.#events.lost();
-    if (this.#isLeaving()) return;
+    if (this.isLeaving()) return;
     log.warn({ node: node.id }, 'this node was declared dead and rejoins the cluster');
     this.#incarnation = undefined;
     this.#state = 'outside';
@@ -126,7 +128,7 @@ export class Membership {
     await this.#events
       .expelled()
       .catch((error: unknown) => log.error({ error }, 'the partitions of this node could not be stopped cleanly'));
-    if (this.#isLeaving()) return;
+    if (this.isLeaving()) return;
     this.#rejoin = host.scheduler.after(this.#times.rejoinMs, () => {
       this.join().then(
         () => this.#events.rejoined(),

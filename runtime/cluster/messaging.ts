@@ -4,7 +4,7 @@ import type { ClusterOptions } from './cluster-options.ts';
 import type { FailureDetector } from './failure-detector.ts';
 import type { Membership } from './membership.ts';
 import type { NodeMessage } from './node-message.ts';
-import { createPeers, type Peers } from './peers.ts';
+import { createPeers, type LinkStatus, type Peers } from './peers.ts';
 import { createPendingAsks, type PendingAsks } from './pending-asks.ts';
 import { errorOf } from './refusals.ts';
 import { createRemoteActors, type RemoteActors } from './remote-actors.ts';
@@ -19,6 +19,7 @@ export interface NodeObserver {
   readonly failures: FailureDetector;
   publicKeyOf(peer: string): Promise<string | undefined>;
   sawEpoch(partition: number, epoch: number): void;
+  linkChanged(status: LinkStatus): void;
   poll(): void;
 }
 
@@ -42,6 +43,7 @@ export class Messaging {
       publicKeyOf: (peer) => observer.publicKeyOf(peer),
       onMessage: (from, message) => this.#receive(from, message),
       onUp: (peer) => this.router.flush(peer),
+      onStatus: (status) => observer.linkChanged(status),
       onLost: (peer, messages) => this.#lost(peer, messages),
       onBroken: (peer) => {
         asks.nodeLost(peer);

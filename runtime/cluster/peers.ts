@@ -8,7 +8,7 @@ import { createLinkServer } from '#runtime/link/server.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
-import type { NodeRow } from './cluster-store.ts';
+import type { LinkFailure, NodeRow } from './cluster-store.ts';
 import { HELLO, NodeMessage, readableTo } from './node-message.ts';
 
 /**
@@ -27,22 +27,39 @@ export interface Peers {
   isUp(node: string): boolean;
   /** Whether the node has sent anything in the last 1.5 s, as every live and reachable node does. */
   answers(node: string): boolean;
+  status(node: string): LinkStatus;
+  /** Ends both sessions with the node, as if it had left, and dials it again. */
+  reset(node: string): void;
   /** Whether a current node has not yet acknowledged everything that was sent to it. */
   readonly isSending: boolean;
   readonly ids: readonly string[];
   close(): Promise<void>;
 }
 
+export interface LinkStatus {
+  /** Null while the link is open. */
+  readonly failure: LinkFailure | null;
+  /** When the link last opened or closed. Monotonic, ms. */
+  readonly since: number;
+}
+
+/**
+ * Opens a socket to another node. Calls `onRefused` if the host is reachable but no process listens, and `onFailed` if it knows why the
+ * socket did not open.
+ */
+export type Dial = (address: string, onRefused: () => void, onFailed: (failure: LinkFailure) => void) => SocketLike;
+
 export interface PeersOptions {
   readonly host: Host;
   readonly id: string;
   readonly key: KeyPair;
-  /** Opens a socket to another node. Calls `onRefused` if the host is reachable but no process listens. */
-  readonly dial: (address: string, onRefused: () => void) => SocketLike;
+  readonly dial: Dial;
   readonly publicKeyOf: (node: string) => Promise<string | undefined>;
   readonly onMessage: (from: string, message: NodeMessage) => void;
   /** The link to that node is up, so queued messages can be sent. */
   readonly onUp: (node: string) => void;
+  /** The link to a node has opened or closed. */
+  readonly onStatus?: (status: LinkStatus) => void;
   /** Receives the unacknowledged messages of an ended session. They may or may not have arrived. */
   readonly onLost: (node: string, messages: readonly NodeMessage[]) => void;
   /** A session from that node has ended, so its last messages may have been lost. */
@@ -80,6 +97,7 @@ const MAX_WAITING = 65_536;
 interface Dialled {
   /** The incarnation that the link now leads to. A node that starts a new one keeps its link. */
   node: NodeRow;
+  status: LinkStatus;
   readonly link: LinkClient<NodeMessage>;
   readonly backlog: Backlog<NodeMessage>;
 }
@@ -115,13 +133,20 @@ export function createPeers(options: PeersOptions): Peers {
 
   function dial(node: NodeRow): Dialled {
     let wasThere = false;
+    function setStatus(failure: LinkFailure | null): void {
+      peer.status = { failure, since: host.clock.now() };
+      options.onStatus?.(peer.status);
+    }
+    function onFailed(failure: LinkFailure): void {
+      if (peer.status.failure !== null) peer.status = { ...peer.status, failure };
+    }
     const link = createLinkClient<never, NodeMessage>({
       host,
       limits: LIMITS,
       connect() {
         // A refusal concerns the incarnation that was dialled; the next one may have started by the time that it arrives.
         const member = dialled.get(node.id)?.node ?? node;
-        return options.dial(member.address, () => (wasThere ? options.onDead(member) : options.onRefused(member)));
+        return options.dial(member.address, () => (wasThere ? options.onDead(member) : options.onRefused(member)), onFailed);
       },
       peer: id,
       key,
@@ -136,8 +161,11 @@ export function createPeers(options: PeersOptions): Peers {
         wasThere = true;
         options.onMessageFrom(peer.node);
         flushBacklog();
+        setStatus(null);
       },
+      onRefused: (reason) => onFailed(reason === 'wrong-server' ? 'identity' : 'connection'),
       onSuspended(reason) {
+        setStatus('connection');
         if (reason === 'silent') options.onSilent(peer.node);
       },
       onUnreachable() {
@@ -155,7 +183,7 @@ export function createPeers(options: PeersOptions): Peers {
         options.onUp(node.id);
       }
     }
-    const peer: Dialled = { node, link, backlog };
+    const peer: Dialled = { node, link, backlog, status: { failure: 'connection', since: host.clock.now() } };
     return peer;
   }
 
@@ -192,6 +220,13 @@ export function createPeers(options: PeersOptions): Peers {
       return state === 'open' || state === 'connecting';
     },
     answers: (node) => dialled.get(node)?.link.state() === 'open',
+    status: (node) => dialled.get(node)?.status ?? { failure: 'connection', since: host.clock.now() },
+    reset(node) {
+      const peer = dialled.get(node);
+      if (peer === undefined) return;
+      hangUp(peer);
+      dialled.set(node, dial(peer.node));
+    },
     get isSending() {
       return [...dialled.values()].some(({ link }) => link.state() === 'open' && link.unacknowledged() > 0);
     },

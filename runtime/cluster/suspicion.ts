@@ -7,8 +7,8 @@ import type { NodeIncarnation } from './cluster-store.ts';
  * costs one needless move.
  *
  * - Its address refuses connections: the process is gone. One witness is enough, because a frozen machine refuses nothing.
- * - It is silent: two witnesses must report that within a few seconds, or one witness and the presence store. A single node cannot tell
- *   which side is disconnected, so then the lease decides.
+ * - It is silent: most of the serving nodes, and at least two, must report that within a few seconds, or one witness and the presence
+ *   store. Fewer cannot tell which side is disconnected, so then the lease or serving-side.ts decides.
  */
 export interface Suspicions {
   /** Records that a witness finds this incarnation silent. Returns whether it now counts as dead. */
@@ -19,6 +19,8 @@ export interface Suspicions {
 
 export interface SuspicionsOptions {
   readonly clock: Clock;
+  /** The number of serving nodes. */
+  readonly serving?: () => number;
   /** Whether the node is missing from the presence store; undefined if there is no such store. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
 }
@@ -27,7 +29,7 @@ const WITNESSES = 2;
 /** How long a witness's report is valid. */
 const FRESH_MS = 5_000;
 
-export function createSuspicions({ clock, isAbsent }: SuspicionsOptions): Suspicions {
+export function createSuspicions({ clock, serving, isAbsent }: SuspicionsOptions): Suspicions {
   const reports = new Map<string, Map<string, number>>();
   const keyOf = ({ id, incarnation }: NodeIncarnation): string => `${incarnation} ${id}`;
 
@@ -36,7 +38,7 @@ export function createSuspicions({ clock, isAbsent }: SuspicionsOptions): Suspic
       const witnesses = reports.get(keyOf(member)) ?? new Map<string, number>();
       reports.set(keyOf(member), witnesses.set(witness, clock.now()));
       const fresh = [...witnesses.values()].filter((at) => clock.now() - at <= FRESH_MS).length;
-      return fresh >= WITNESSES || isAbsent?.(member.id) === true;
+      return (fresh >= WITNESSES && fresh > (serving?.() ?? 0) / 2) || isAbsent?.(member.id) === true;
     },
     heard(member, witness) {
       const witnesses = reports.get(keyOf(member));

@@ -32,6 +32,8 @@ export interface LinkServer {
   canAccept(): boolean;
   /** Takes a socket that just opened. */
   accept(socket: SocketLike): void;
+  /** Ends all handshakes and sessions. The server keeps accepting. */
+  endSessions(reason: string): void;
   /** Ends all sessions with the reason `shutdown` and resolves when all sockets are closed. */
   close(): Promise<void>;
 }
@@ -173,9 +175,13 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     }
   }
 
-  async function closeAll(): Promise<void> {
+  function endSessions(reason: string): void {
     for (const handshake of handshakes) handshake.cancel();
-    for (const session of sessions.values()) session.close('shutdown');
+    for (const session of sessions.values()) session.close(reason);
+  }
+
+  async function closeAll(): Promise<void> {
+    endSessions('shutdown');
     if (sockets.size === 0) return;
     await new Promise<void>((resolve) => {
       const deadline = host.scheduler.after(limits.closeTimeoutMs, () => {
@@ -192,6 +198,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
   return {
     canAccept,
     accept,
+    endSessions,
     close: () => (closing ??= closeAll()),
   };
 }

@@ -38,6 +38,8 @@ export const ClusterNode = defineEntity({
     weight: p.double(),
     status: p.text(),
     leaseUntil: p.datetime(),
+    /** Which other coordinators it reaches, and whether it serves. Null for a released coordinator. */
+    reach: p.json().nullable(),
   },
   checks: [{ name: 'cluster_nodes_status_check', expression: "status in ('up', 'draining', 'gone')" }],
 });

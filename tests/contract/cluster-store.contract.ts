@@ -53,6 +53,27 @@ export function clusterStoreContract(open: () => Promise<OpenedNodes>): void {
       ]);
     });
 
+    it('record whom they reach, and are draining while they have no rank', async () => {
+      const { store } = await opened();
+      const standby = { rank: null, peers: [] };
+      const serving = { rank: 3, peers: [{ id: 'b', incarnation: 1, failure: 'name' as const }] };
+      const a = await store.join(node('a', { reach: standby }), TTL);
+      await store.join(node('b'), TTL);
+      const recorded = async (): Promise<unknown> => (await store.nodes()).map(({ status, reach }) => [status, reach]);
+      const released = ['up', undefined];
+      expect(await recorded()).toEqual([['draining', standby], released]);
+      await store.report(a, serving);
+      expect(await recorded()).toEqual([['up', serving], released]);
+      await store.report(a, standby);
+      expect(await recorded()).toEqual([['draining', standby], released]);
+      await store.expire(a);
+      await store.report(a, serving);
+      expect(await recorded()).toEqual([released]);
+      await store.join(node('a'), TTL);
+      await store.report(a, serving);
+      expect(await recorded()).toEqual([released, released]);
+    });
+
     it('can be expired unless they have renewed their lease meanwhile', async () => {
       const { store, pass } = await opened();
       const a = await store.join(node('a'), TTL);

@@ -159,7 +159,8 @@ export class SimulatedCoordinator {
         refs.devices.opened({ session: holdSession(session), hello: AgentHello.parse(hello) });
       },
     });
-    network.listen(this.address, this.process, (socket) => link.accept(socket));
+    network.listen(this.address, this.process, (socket) => (cluster.standby === null ? link.accept(socket) : socket.close()));
+    cluster.onStandby(() => link.endSessions('this coordinator is on standby'));
     network.listen(`${this.address} peer`, this.process, (socket) => cluster.accept(socket));
     await cluster.start();
   }

@@ -7,11 +7,13 @@ import { ownerName } from '#bin/terminal/owner-name.ts';
 import { pauseWords, untilWords } from '#bin/terminal/pause-words.ts';
 import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
+import { reachWords } from '#contract/api/coordinator-words.ts';
 import { statusOf } from '#contract/api/device-status.ts';
 import { gpusInSum } from '#contract/api/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
 import { gib } from '#contract/gib.ts';
 import { GridError } from '#runtime/errors.ts';
+import { listCoordinators } from '#sdk/client/list-coordinators.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
 
 import { withGrid } from '../jobs/job-commands.ts';
@@ -165,14 +167,24 @@ export function deviceCommands(program: Command): void {
     },
   );
 
-  withGrid(program.command('cluster').description('show the total capacity of the grid')).action(async (options: GridOptions) => {
-    const cluster = await clientOf(options).cluster();
-    if (options.json) return printJson(cluster);
+  withGrid(program.command('cluster').description('show the grid’s capacity and its coordinators')).action(async (options: GridOptions) => {
+    const client = clientOf(options);
+    const cluster = await client.cluster();
+    const coordinators = await listCoordinators(client);
+    if (options.json) return printJson({ ...cluster, coordinators });
     const { devices, present, cores, coresClaimed, slots, running, memoryBytes, memoryClaimedBytes, gpus } = cluster;
     printTable(
       ['DEVICES', 'CONNECTED', 'CORES', 'CLAIMED', 'SLOTS', 'RUNNING', 'MEMORY', 'CLAIMED'],
       [[devices, present, cores, coresClaimed, slots, running, size(memoryBytes), size(memoryClaimedBytes)]],
     );
+    if (coordinators.length > 1) {
+      print('');
+      const rows = coordinators.map((one) => ({ ...one, ...reachWords(one) }));
+      printTable(
+        ['COORDINATOR', 'STATE', 'REACHES', 'CANNOT REACH'],
+        rows.map(({ address, state, reaches, misses }) => [address, state, reaches || null, misses || null]),
+      );
+    }
     if (gpus.length === 0) return;
     print('');
     printTable(

@@ -1,6 +1,7 @@
 import type { Clock } from '#runtime/actor/host.ts';
 
 import type { ClusterStore, DueTimer, EntityStore, NewNode, NodeIncarnation, NodeRow, PartitionRow, TimerStore } from '../cluster-store.ts';
+import { statusWith } from '../cluster-store.ts';
 
 /** The cluster's tables in memory, for the simulation and for `corpgrid/actors`. */
 export interface MemoryCluster {
@@ -54,7 +55,7 @@ export function createMemoryCluster(clock: Clock, count: number): MemoryCluster 
           if (id !== node.id && other.address === node.address && other.host === node.host) nodes.delete(id);
         }
         const incarnation = (nodes.get(node.id)?.incarnation ?? 0) + 1;
-        nodes.set(node.id, { ...node, incarnation, status: 'up', leaseUntil: clock.wall() + ttlMs });
+        nodes.set(node.id, { ...node, incarnation, status: statusWith(node.reach), leaseUntil: clock.wall() + ttlMs });
         const othersLapsed = partitions.some(({ owner }) => owner !== null && current(owner) !== undefined && alive(owner) === undefined);
         return { id: node.id, incarnation, othersLapsed };
       },
@@ -62,6 +63,10 @@ export function createMemoryCluster(clock: Clock, count: number): MemoryCluster 
         const node = current(member);
         if (node !== undefined) node.leaseUntil = clock.wall() + ttlMs;
         return node !== undefined;
+      },
+      async report(member, reach) {
+        const node = current(member);
+        if (node !== undefined) nodes.set(node.id, { ...node, reach, status: statusWith(reach) });
       },
       async drain(member) {
         const node = current(member);

@@ -1,6 +1,6 @@
 import { sql, type Kysely } from 'kysely';
 
-import type { ClusterStore, NodeRow, PartitionRow } from '../cluster-store.ts';
+import { type ClusterStore, type NodeRow, type PartitionRow, type Reach, statusWith } from '../cluster-store.ts';
 
 /** The name that a node's connections carry, so that the survivors can end them. PostgreSQL keeps 63 bytes of it. */
 export function connectionName(nodeId: string): string {
@@ -28,17 +28,19 @@ async function endConnections(db: Kysely<unknown>, nodes: readonly string[]): Pr
 /** The cluster store in PostgreSQL, in the tables `cluster_nodes` and `partitions`. Every method is one short transaction. */
 export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
   return {
-    async join({ id, address, host, publicKey, weight }, ttlMs) {
+    async join({ id, address, host, publicKey, weight, reach }, ttlMs) {
       return db.transaction().execute(async (tx) => {
         const isOver = sql`((address = ${address} and host = ${host}) or lease_until < now() - interval '1 hour')`;
         // Locks the nodes, including the taker, in one order for all takers, to avoid a deadlock.
         await sql`select id from cluster_nodes where id = ${id} or ${isOver} order by id for update`.execute(tx);
         await sql`delete from cluster_nodes where id <> ${id} and ${isOver}`.execute(tx);
         const { rows } = await sql<{ incarnation: number; othersLapsed: boolean }>`
-          insert into cluster_nodes as n (id, incarnation, address, host, public_key, weight, status, lease_until)
-          values (${id}, 1, ${address}, ${host}, ${publicKey}, ${weight}, 'up', clock_timestamp() + ${ttlMs}::int * interval '1 ms')
+          insert into cluster_nodes as n (id, incarnation, address, host, public_key, weight, status, reach, lease_until)
+          values (${id}, 1, ${address}, ${host}, ${publicKey}, ${weight}, ${statusWith(reach)},
+            ${reach === undefined ? null : JSON.stringify(reach)}::jsonb, clock_timestamp() + ${ttlMs}::int * interval '1 ms')
           on conflict (id) do update set incarnation = n.incarnation + 1, address = excluded.address, host = excluded.host,
-            public_key = excluded.public_key, weight = excluded.weight, status = 'up', lease_until = excluded.lease_until
+            public_key = excluded.public_key, weight = excluded.weight, status = excluded.status, reach = excluded.reach,
+            lease_until = excluded.lease_until
           returning incarnation, exists (
             select 1 from partitions p join cluster_nodes o on o.id = p.coordinator and o.incarnation = p.incarnation
             where o.id <> ${id} and o.status <> 'gone' and o.lease_until <= clock_timestamp()
@@ -55,6 +57,12 @@ export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
         where id = ${id} and incarnation = ${incarnation} and status <> 'gone'
       `.execute(db);
       return numAffectedRows === 1n;
+    },
+    async report({ id, incarnation }, reach) {
+      await sql`
+        update cluster_nodes set status = ${statusWith(reach)}, reach = ${JSON.stringify(reach)}::jsonb
+        where id = ${id} and incarnation = ${incarnation} and status <> 'gone'
+      `.execute(db);
     },
     async drain({ id, incarnation }) {
       await sql`
@@ -75,11 +83,11 @@ export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
       return numAffectedRows === 1n;
     },
     async nodes() {
-      const { rows } = await sql<Omit<NodeRow, 'publicKey'> & { public_key: string }>`
-        select id, incarnation, address, host, public_key, weight, status, lease_until::text as renewal
+      const { rows } = await sql<Omit<NodeRow, 'publicKey' | 'reach'> & { public_key: string; reach: Reach | null }>`
+        select id, incarnation, address, host, public_key, weight, status, reach, lease_until::text as renewal
         from cluster_nodes where status <> 'gone' and lease_until > clock_timestamp() order by id
       `.execute(db);
-      return rows.map(({ public_key: publicKey, ...row }) => ({ ...row, publicKey }));
+      return rows.map(({ public_key: publicKey, reach, ...row }) => ({ ...row, publicKey, ...(reach && { reach }) }));
     },
     async partitions() {
       const { rows } = await sql<{ id: number; epoch: number; coordinator: string | null; incarnation: number | null }>`

@@ -1,5 +1,6 @@
 import type { JoinScripts } from '#contract/agent/join-line.ts';
 import type { ClusterReport } from '#contract/api/cluster-report.ts';
+import type { CoordinatorSummary } from '#contract/api/coordinators.ts';
 import type { Builder } from '#contract/api/environments.ts';
 import type { DeviceActivity, DeviceAvailability } from '#contract/api/history.ts';
 import type { DeviceSummary, DeviceTrust } from '#contract/api/live.ts';
@@ -15,6 +16,7 @@ const device = (id: string): string => `/api/devices/${encodeURIComponent(id)}`;
 export function deviceRoutes({ get, post, put, remove }: Verbs) {
   return {
     cluster: () => get<ClusterReport>('/api/cluster'),
+    coordinators: (signal?: AbortSignal) => get<CoordinatorSummary[]>('/api/coordinators', {}, signal),
     devices: () => get<DeviceSummary[]>('/api/devices'),
     device: (id: string) => get<DeviceSummary>(device(id)),
     changeDevice: (id: string, change: DeviceChange) => put<DeviceSummary>(device(id), change),

@@ -133,6 +133,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/log/keys': { access: 'anyKey' },
 
   'GET /api/cluster': { access: 'anyKey' },
+  'GET /api/coordinators': { access: 'anyKey' },
   'GET /api/devices': { access: 'anyKey' },
   'GET /api/devices/:id': { access: 'anyKey', of: the.worker },
   'PUT /api/devices/:id': { access: 'admin', of: (scene) => the.spareDevice(scene), body: { name: 'renamed', trusted: false, pools: [] } },

@@ -15,9 +15,9 @@ import { account, type AccountState, auditAccounts, OPENING_BALANCE, type Transf
 import { createTrace } from '#tests/support/simulation-trace.ts';
 import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 
-import { anyOf, type Grid, type Workload } from './grid-model.ts';
+import { anyOf, type FaultPlan, type Grid, type Workload } from './grid-model.ts';
 import { endRun, raise, scheduleAllFaults } from './grid-world.ts';
-import { Violations, type World } from './world.ts';
+import { type Outcome, Violations, type World, type WorldOptions } from './world.ts';
 
 const BANK = { tenant: 'default', name: 'bank' };
 const ID = deploymentId(BANK);
@@ -38,20 +38,23 @@ interface Operation extends Transfer {
 }
 
 /** Deployed bank accounts transfer money under all faults of the scenario `grid`, while workers are ended and versions change. */
-export const bankWorld: World = async (seed, { keep = 0 } = {}) => {
+export const bankWorld: World = (seed, options) => playBank(seed, options);
+
+export async function playBank(seed: number, { keep = 0 }: WorldOptions = {}, plan?: FaultPlan): Promise<Outcome> {
   const host = virtualHost(seed, { isolated: true });
   const chance = seededRandom(seed ^ 0x5eed);
   const violations = new Violations();
   const trace = createTrace(() => host.clock.now(), keep);
   const bank = new Bank(seed, violations);
-  const { grid } = await raise(host, { seed, isOpen: false, workload: bank, chance, violations, trace });
+  const { grid } = await raise(host, { seed, isOpen: false, workload: bank, plan, chance, violations, trace });
   const start = host.clock.now();
-  const faultsMs = scheduleAllFaults(grid, seed);
+  const faultsMs = plan?.schedule(grid) ?? scheduleAllFaults(grid, seed);
   bank.begin(grid, faultsMs);
   while (!violations.any && !(grid.healed && bank.isAtEnd) && host.clock.now() - start < faultsMs + TIMEOUT_MS) await host.advance(100);
   bank.end();
+  await plan?.finish(grid, violations);
   return endRun(grid, violations, start);
-};
+}
 
 /** The workers on the machines, the clients, and the invariants. */
 class Bank implements Workload {

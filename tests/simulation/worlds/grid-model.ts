@@ -11,6 +11,7 @@ import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 import type { GridPromises } from './grid-invariants.ts';
 import type { SealPromises } from './grid-seals.ts';
 import type { VotePromises } from './grid-votes.ts';
+import type { Violations } from './world.ts';
 
 /** The current behaviour of the database and the object store. */
 export interface Weather {
@@ -78,4 +79,13 @@ export interface Grid {
 export function anyOf({ coordinators, host }: Grid): SimulatedCoordinator | undefined {
   const all = [...coordinators.values()];
   return all[Math.floor(host.random() * all.length)];
+}
+
+/** Replaces the random faults of a run. */
+export interface FaultPlan {
+  readonly coordinators: number;
+  /** Returns the time within which the faults begin. */
+  schedule(grid: Grid): number;
+  /** Called when the work has ended. */
+  finish(grid: Grid, violations: Violations): Promise<void>;
 }

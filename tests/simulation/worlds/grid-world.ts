@@ -36,7 +36,7 @@ import {
 } from './grid-chain.ts';
 import { scheduleFaults } from './grid-faults.ts';
 import { GridPromises } from './grid-invariants.ts';
-import { anyOf, type Grid, type Weather, type Workload } from './grid-model.ts';
+import { anyOf, type FaultPlan, type Grid, type Weather, type Workload } from './grid-model.ts';
 import { paceFor } from './grid-pace.ts';
 import { compute, planJobs, rightOutput, type PlannedJob } from './grid-plan.ts';
 import { SealPromises } from './grid-seals.ts';
@@ -55,19 +55,19 @@ const READ_MS = 2;
 const MODULE = buildModule();
 
 /** A few jobs, some with dependencies, on a few machines, with random faults for a while. */
-export const gridWorld: World = (seed, options) => play(seed, false, options);
+export const gridWorld: World = (seed, options) => playJobs(seed, false, options);
 
 /** The same machines and faults with open jobs, whose clients append shards and receive results meanwhile. */
-export const openJobsWorld: World = (seed, options) => play(seed, true, options);
+export const openJobsWorld: World = (seed, options) => playJobs(seed, true, options);
 
-async function play(seed: number, isOpen: boolean, { keep = 0 }: WorldOptions = {}): Promise<Outcome> {
+export async function playJobs(seed: number, isOpen: boolean, { keep = 0 }: WorldOptions = {}, plan?: FaultPlan): Promise<Outcome> {
   const host = virtualHost(seed, { isolated: true });
   const chance = seededRandom(seed ^ 0x5eed);
   const violations = new Violations();
   const trace = createTrace(() => host.clock.now(), keep);
-  const { grid, jobs } = await raise(host, { seed, isOpen, chance, violations, trace });
+  const { grid, jobs } = await raise(host, { seed, isOpen, plan, chance, violations, trace });
   const clients = isOpen ? jobs.map((job) => new OpenJobClient(grid, job, violations)) : [];
-  const faultsMs = scheduleAllFaults(grid, seed);
+  const faultsMs = plan?.schedule(grid) ?? scheduleAllFaults(grid, seed);
 
   const start = host.clock.now();
   const jobOf = (id: string) => grid.database.tables.jobs.get(id);
@@ -105,6 +105,7 @@ async function play(seed: number, isOpen: boolean, { keep = 0 }: WorldOptions = 
   }
   for (const client of clients) client.end();
   grid.votes.end();
+  await plan?.finish(grid, violations);
   return endRun(grid, violations, start);
 }
 
@@ -161,6 +162,7 @@ interface Stage {
   readonly seed: number;
   readonly isOpen: boolean;
   readonly workload?: Workload;
+  readonly plan?: FaultPlan | undefined;
   readonly chance: () => number;
   readonly violations: Violations;
   readonly trace: Trace;
@@ -169,7 +171,7 @@ interface Stage {
 /** Everything is set up, and the run starts. */
 export async function raise(
   host: VirtualHost,
-  { seed, isOpen, workload, chance, violations, trace }: Stage,
+  { seed, isOpen, workload, plan, chance, violations, trace }: Stage,
 ): Promise<{ grid: Grid; jobs: readonly PlannedJob[] }> {
   const random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(host.random() * 256));
   const database = createMemoryDatabase({ randomBytes: random, history: 60 });
@@ -193,7 +195,8 @@ export async function raise(
   const weather: Weather = { failures: 0, down: false, statementMs: 2, diskFull: false, unreachableFrom: null };
   const onEnd = (system: System): void => promises.balanced(system);
   const presence = new SimulatedPresence(host.clock);
-  const addresses = ['grid-1', 'grid-2', 'grid-3'].slice(0, chance() < 0.4 ? 1 : chance() < 0.5 ? 2 : 3);
+  const coordinators = plan?.coordinators ?? (chance() < 0.4 ? 1 : chance() < 0.5 ? 2 : 3);
+  const addresses = Array.from({ length: coordinators }, (_, n) => `grid-${n + 1}`);
   const hearLate = lateCommands();
   const drift = driftFor(seed);
   const calendar = virtualProcess(host, 'database');

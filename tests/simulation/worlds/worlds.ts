@@ -3,6 +3,7 @@ import { clusterWorld } from './cluster-world.ts';
 import { gridWorld, openJobsWorld } from './grid-world.ts';
 import { hourWorld } from './hour-world.ts';
 import { linkWorld } from './link-world.ts';
+import { partitionsWorld } from './partitions-world.ts';
 import type { World } from './world.ts';
 
 /** The scenarios with faults. Many seeds of each are run. */
@@ -12,6 +13,7 @@ export const WORLDS: Readonly<Record<string, World>> = {
   bank: bankWorld,
   link: linkWorld,
   cluster: clusterWorld,
+  partitions: partitionsWorld,
 };
 
 /** Includes the scenario without faults, which is run separately. */

@@ -1,5 +1,5 @@
 import type { Clock } from '#runtime/actor/host.ts';
-import type { ClusterStore, NodeIncarnation, NodeRow, PartitionRow } from '#runtime/cluster/cluster-store.ts';
+import { type ClusterStore, type NodeIncarnation, type NodeRow, type PartitionRow, statusWith } from '#runtime/cluster/cluster-store.ts';
 
 import type { MemoryNode, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
@@ -74,10 +74,11 @@ export function memoryClusterStore(connection: Connection, tables: Tables, clock
         await tx.statement();
         await tx.lock('node', [node.id], 'no key update');
         const incarnation = (nodes.get(node.id)?.incarnation ?? 0) + 1;
-        tx.put(nodes, node.id, { ...node, incarnation, status: 'up', leaseUntil: clock.wall() + ttlMs });
+        tx.put(nodes, node.id, { ...node, incarnation, status: statusWith(node.reach), leaseUntil: clock.wall() + ttlMs });
         return { id: node.id, incarnation, othersLapsed: [...owners.values()].some(isLapsed) };
       }),
     renew: (member, ttlMs) => change('renew', member, (node) => ({ ...node, leaseUntil: clock.wall() + ttlMs })),
+    report: async (member, reach) => void (await change('report', member, (node) => ({ ...node, reach, status: statusWith(reach) }))),
     drain: async (member) => void (await change('drain', member, (node) => ({ ...node, status: 'draining' }))),
     leave: async (member) => void (await change('leave', member, (node) => ({ ...node, status: 'gone' }))),
     expire: (member, renewal) =>

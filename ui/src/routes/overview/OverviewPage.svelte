@@ -16,6 +16,7 @@
   import FleetBand from './FleetBand.svelte';
   import { attentionItems, type GridState, healthSentence, splitOpenJobs } from './attention.ts';
   import Attention from './Attention.svelte';
+  import Coordinators from './Coordinators.svelte';
   import FirstRun from './FirstRun.svelte';
   import History from './History.svelte';
   import OpenJobs from './OpenJobs.svelte';
@@ -76,11 +77,13 @@
   {#if problem}<Problem {problem} title="The state of the grid could not be read." again={isTransient(problem)} />{/if}
   {#if !isLoaded}
     {#if items.length > 0}<Attention {items} />{/if}
+    <Coordinators />
     {#if problem === null}<Skeleton label="The overview is loading" />{/if}
   {:else}
     {#if showsGuide}<FirstRun hasMachine={totals.devices > 0} {hasJob} {hasChat} hasModel={(models.value ?? []).length > 0} onhide={isEmpty ? null : hideGuide} />{/if}
     {#if totals.devices > 0}<FleetBand {totals} />{/if}
     {#if items.length > 0}<Attention {items} />{/if}
+    <Coordinators />
     {#if !isEmpty}
       <div class="work">
         <OpenJobs title="Running" jobs={open.running} empty={serving.length === 0 ? 'No job is running, and no model is loaded.' : null}>

@@ -1,0 +1,20 @@
+import { CLUSTER_FIX, reachWords } from '#contract/api/coordinator-words.ts';
+import type { Connection } from '#sdk/client/credentials.ts';
+import { createGridClient } from '#sdk/client/grid-client.ts';
+
+import { fail, type Finding, ok } from './finding.ts';
+
+const WITHIN_MS = 5_000;
+
+/** One finding for each of several coordinators. None without a key or a grid, which other checks report. */
+export async function checkCoordinators({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
+  const coordinators = await createGridClient({ url, key, pin })
+    .coordinators(AbortSignal.timeout(WITHIN_MS))
+    .catch(() => []);
+  if (coordinators.length < 2) return [];
+  return coordinators.map((one) => {
+    const { reaches, misses } = reachWords(one);
+    const detail = `${one.address}: ${one.state}${reaches && `, reaches ${reaches}`}${misses && `, cannot reach ${misses}`}`;
+    return { check: 'coordinator', ...(misses === '' && one.state !== 'standby' ? ok(detail) : fail(detail, CLUSTER_FIX)) };
+  });
+}

@@ -1,0 +1,22 @@
+import { z } from 'zod';
+
+/** A coordinator with a valid lease, as the responding coordinator last read it from the database. */
+export const CoordinatorSummary = z.strictObject({
+  id: z.string(),
+  /** Where the other coordinators reach it. */
+  address: z.string(),
+  /** `standby`: it refuses work, because it and the serving coordinators do not reach each other. */
+  state: z.enum(['serving', 'standby', 'leaving']),
+  /** Its links to the others, without those that it has not checked yet. Null: its version records none. */
+  links: z
+    .array(
+      z.strictObject({
+        /** The other coordinator's address. */
+        to: z.string(),
+        /** Null while the link works. */
+        failure: z.strictObject({ cause: z.enum(['name', 'connection', 'certificate', 'identity']), message: z.string() }).nullable(),
+      }),
+    )
+    .nullable(),
+});
+export type CoordinatorSummary = z.infer<typeof CoordinatorSummary>;

@@ -1,0 +1,40 @@
+import type { FastifyInstance } from 'fastify';
+
+import { CLUSTER_FIX, STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import type { CoordinatorSummary } from '#contract/api/coordinators.ts';
+import type { NodeRow } from '#runtime/cluster/cluster-store.ts';
+import { failureText, isStandby, linkOf } from '#runtime/cluster/serving-side.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import { authenticate, bearerOf } from '../http/requests.ts';
+
+const API = /^\/(?:api|v1)\//;
+/** What an operator needs to find out why the coordinator is on standby. */
+const ON_STANDBY = new Set<string | undefined>(['/api/coordinators', '/api/cluster', '/api/whoami']);
+
+/** Lists the coordinators, and refuses the API's other requests while this one is on standby. */
+export function coordinatorRoutes(app: FastifyInstance, { cluster, tenants }: GatewayArgs): void {
+  app.addHook('onRequest', (request, reply, done) => {
+    const reason = cluster?.standby ?? null;
+    if (reason === null || !API.test(request.url) || ON_STANDBY.has(request.routeOptions.url)) return done();
+    // A load balancer chooses again for a new connection.
+    void reply.headers({ [STANDBY_HEADER]: '1', connection: 'close' });
+    done(new GridError('UNREACHABLE', reason, { fix: `use another coordinator, or ${CLUSTER_FIX}` }));
+  });
+
+  app.get('/api/coordinators', async (request) => {
+    await authenticate(tenants, bearerOf(request));
+    const nodes = (cluster?.nodes ?? []).toSorted((a, b) => a.address.localeCompare(b.address));
+    return nodes.map((node) => summaryOf(node, nodes));
+  });
+}
+
+function summaryOf(node: NodeRow, nodes: readonly NodeRow[]): CoordinatorSummary {
+  const links = nodes.flatMap((other) => {
+    const cause = linkOf(node, other)?.failure;
+    return cause === undefined ? [] : [{ to: other.address, failure: cause && { cause, message: failureText(cause) } }];
+  });
+  const state = isStandby(node) ? 'standby' : node.status === 'up' ? 'serving' : 'leaving';
+  return { id: node.id, address: node.address, state, links: node.reach === undefined ? null : links };
+}

@@ -1,0 +1,93 @@
+import type { ClusterOptions } from './cluster-options.ts';
+import { type NodeIncarnation, type NodeRow, type Reach, statusWith } from './cluster-store.ts';
+import type { Membership } from './membership.ts';
+import type { Messaging } from './messaging.ts';
+import { ReachTracker } from './reach-tracker.ts';
+import { areCut, failuresOf, isStandby, servingSide } from './serving-side.ts';
+
+const textOf = (reach: Reach | undefined): string =>
+  JSON.stringify([reach?.rank, reach?.peers.map(({ id, incarnation, failure }) => [id, incarnation, failure])]);
+
+/**
+ * Whether this node serves.
+ *
+ *   standby ──`servingSide` includes it──▶ serving ──it does not, or the others have dropped this node──▶ standby
+ *
+ * Each incarnation starts on standby. There it keeps its lease and its links, and hands over its partitions.
+ */
+export class Standing {
+  /** Why this node must not serve now; null while it may. */
+  standby: string | null = null;
+  /** The other nodes that this one works with. */
+  peers: readonly string[] = [];
+  /** Called each time that this node goes on standby. */
+  readonly listeners: (() => void)[] = [];
+  readonly #options: ClusterOptions;
+  readonly #membership: Membership;
+  readonly #messaging: Messaging;
+  readonly #tracker = new ReachTracker();
+  #cut: readonly string[] = [];
+  #hasServed = false;
+
+  constructor(options: ClusterOptions, membership: Membership, messaging: Messaging) {
+    this.#options = options;
+    this.#membership = membership;
+    this.#messaging = messaging;
+  }
+
+  /**
+   * Records this node's links and whether it serves. Returns the rows after that, and as `candidates` the rows by which partitions are
+   * assigned. In those, a released node outside the serving side is draining, because it cannot go on standby itself.
+   */
+  async settle(me: NodeIncarnation, nodes: readonly NodeRow[]): Promise<{ rows: NodeRow[]; candidates: NodeRow[] }> {
+    const { host, store } = this.#options;
+    const links = this.#messaging.peers;
+    const stored = nodes.find(({ id }) => id === me.id)?.reach;
+    const others = nodes.filter(({ id }) => id !== me.id);
+    const peers = this.#tracker.update(others, (id) => links.status(id), host.clock.now());
+    const rowsWith = (reach: Reach): NodeRow[] => nodes.map((row) => (row.id === me.id ? { ...row, reach, status: statusWith(reach) } : row));
+    const side = servingSide(rowsWith({ rank: stored?.rank ?? null, peers }));
+    const nextRank = 1 + Math.max(0, ...others.map(({ reach }) => reach?.rank ?? 0));
+    const reach = { rank: side.has(me.id) ? (stored?.rank ?? nextRank) : null, peers };
+    if (textOf(reach) !== textOf(stored)) {
+      await store.report(me, reach);
+      links.sendAll({ type: 'look' });
+    }
+    const rows = rowsWith(reach);
+    return { rows, candidates: rows.map((row) => (row.reach !== undefined || side.has(row.id) ? row : { ...row, status: 'draining' })) };
+  }
+
+  /** Call it when the rows, the lease or a link have changed. */
+  review(nodes: readonly NodeRow[]): void {
+    const { node, log } = this.#options;
+    const mine = nodes.find(({ id }) => id === node.id);
+    const others = nodes.filter((row) => row !== mine);
+    const cut = others.filter((row) => mine !== undefined && areCut(mine, row)).map(({ id }) => id);
+    const newlyCut = cut.filter((id) => !this.#cut.includes(id));
+    this.#cut = cut;
+    this.peers = others.filter((row) => !isStandby(row) && !cut.includes(row.id)).map(({ id }) => id);
+    if (this.#membership.isLeaving()) return;
+    // As when a node dies: asks fail, and watchers learn that its actors are gone.
+    for (const id of newlyCut) {
+      this.#messaging.peers.reset(id);
+      this.#messaging.forget(id);
+    }
+    const before = this.standby;
+    const reason = this.#reasonForStandby(mine, others);
+    this.standby = reason && `this coordinator is on standby: ${reason}`;
+    if (this.#hasServed && this.standby !== before) log.warn({}, this.standby ?? 'this coordinator serves again');
+    this.#hasServed ||= mine !== undefined && this.standby === null;
+    if (before === null && this.standby !== null) for (const listener of this.listeners) listener();
+  }
+
+  #reasonForStandby(mine: NodeRow | undefined, others: readonly NodeRow[]): string | null {
+    const { incarnation, lease, graceLeftMs } = this.#membership;
+    if (mine !== undefined && isStandby(mine)) return failuresOf(mine, others).join('; ') || 'its links to the others are being checked';
+    const serving = others.filter(({ status }) => status === 'up');
+    if (serving.length === 0) return null;
+    if (mine === undefined || mine.incarnation !== incarnation?.incarnation) return 'it is joining the others';
+    // If the database is down for all, the links stay open, and each node keeps its agents.
+    const isDropped = lease === 'overdue' && graceLeftMs > 0 && !serving.some(({ id }) => this.#messaging.peers.answers(id));
+    return isDropped ? `it reaches neither PostgreSQL nor ${serving.map(({ address }) => address).join(' nor ')}` : null;
+  }
+}
