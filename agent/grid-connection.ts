@@ -56,6 +56,11 @@ export function gridConnection(membership: Membership, key: KeyPair, host: Host,
           loggedProblems.clear();
           events.onOpen(how);
         },
+        onSuspended(reason) {
+          // Another handshake there would only wait for its timeout.
+          if (reason === 'silent') addresses.leave();
+          events.onSuspended?.(reason);
+        },
         onUnreachable(error) {
           const reason = messageOf(error) + viaProxy(addresses.current());
           if (!loggedProblems.has(reason))

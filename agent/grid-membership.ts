@@ -9,7 +9,7 @@ import { trustAuthoritiesOf } from '#runtime/net/system-authorities.ts';
 import type { AgentOptions } from './agent-options.ts';
 
 /** Rotates through the coordinators, starting with the one that last responded. */
-export function coordinatorsOf({ url, more = [] }: Membership): { current(): string; next(): URL; keep(): void } {
+export function coordinatorsOf({ url, more = [] }: Membership): { current(): string; next(): URL; keep(): void; leave(): void } {
   const all = [url, ...more];
   let at = 0;
   let tried = -1;
@@ -25,6 +25,10 @@ export function coordinatorsOf({ url, more = [] }: Membership): { current(): str
     keep() {
       at = Math.max(tried, 0);
       tried = -1;
+    },
+    /** The next try goes to another coordinator. */
+    leave() {
+      tried = at;
     },
   };
 }

@@ -7,14 +7,14 @@ import { GridError } from '#runtime/errors.ts';
 import { tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedAgent, pinOrigins } from '#runtime/net/pinned.ts';
 import { trustAuthoritiesOf } from '#runtime/net/system-authorities.ts';
+import { Coordinators } from '#sdk/client/coordinators.ts';
 import type { Connection } from '#sdk/client/credentials.ts';
-import { checkGridUrls } from '#sdk/client/grid-client.ts';
+import { checkGridUrls, TIMERS } from '#sdk/client/grid-client.ts';
 
 /** Opens the proxy's requests to the grid, with the user's key. */
 export class GridUpstream {
   readonly #connection: () => Connection & { readonly url: string };
-  /** The coordinator that was reached last. */
-  #preferred: string | undefined;
+  #coordinators: Coordinators | undefined;
 
   /** @param connection called for each request, so that `corpgrid login` and `logout` take effect at once */
   constructor(connection: () => Connection & { readonly url: string }) {
@@ -36,15 +36,20 @@ export class GridUpstream {
     const urls = checkGridUrls(connection.url);
     pinOrigins(urls, pin);
     trustAuthoritiesOf(connection);
+    if (this.#coordinators?.urls.join() !== urls.join()) this.#coordinators = new Coordinators(urls, TIMERS);
+    const coordinators = this.#coordinators;
+    // The body is not kept, so the request cannot be repeated after a refusal.
+    await coordinators.leaveIfUnready(coordinators.current);
     let problem: GridError | undefined;
-    for (const origin of urls.toSorted((a, b) => Number(b === this.#preferred) - Number(a === this.#preferred))) {
+    for (const origin of new Set([coordinators.current, ...urls])) {
       const url = new URL(origin);
       const send = url.protocol === 'https:' ? httpsRequest : httpRequest;
       const request = send(url, { ...options, headers: { ...headers, authorization: `Bearer ${key}` }, agent: pinnedAgent(url) });
       try {
         await connected(request);
-        this.#preferred = origin;
-        return request;
+        coordinators.current = origin;
+        const watch = coordinators.watch(origin, false, () => request.destroy());
+        return request.once('close', () => watch.cancel());
       } catch (error) {
         problem ??= tlsProblem(error, origin) ?? undefined;
       }

@@ -1,5 +1,6 @@
 import { openAsBlob } from 'node:fs';
 
+import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -9,6 +10,7 @@ import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
 import { signInRoutes } from './api/sign-in.ts';
 import { type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
+import { Coordinators } from './coordinators.ts';
 import { throughRestarts } from './follow.ts';
 import { createGridApi, type GridApi } from './grid-api.ts';
 import { nodeRequest, type Reply } from './node-request.ts';
@@ -83,11 +85,9 @@ const NOT_DELIVERED = new Set([
   PIN_MISMATCH,
 ]);
 
-/** Whether a failed request may be retried on another coordinator: a GET always, and others only if they never arrived. */
-function isForOthers(error: unknown, { method = 'GET', body }: RequestInit): boolean {
-  if (method === 'GET') return true;
+function wasNotDelivered(error: unknown): boolean {
   const code = [error, error instanceof Error ? error.cause : null].find((one) => one instanceof Error && 'code' in one);
-  return !(body instanceof ReadableStream) && code !== undefined && NOT_DELIVERED.has(String((code as NodeJS.ErrnoException).code));
+  return code !== undefined && NOT_DELIVERED.has(String((code as NodeJS.ErrnoException).code));
 }
 
 export function brokenOff(cause: unknown): GridError {
@@ -121,8 +121,17 @@ async function jsonOf(response: Reply): Promise<unknown> {
 
 type Patience = Pick<ApiRequest, 'isSlow' | 'failoverMs'>;
 
+interface Attempt {
+  readonly url: string;
+  /** A path, or a whole signed URL. */
+  readonly at: string;
+  readonly init: RequestInit;
+  readonly timeoutMs: number;
+  readonly isRepeatable: boolean;
+}
+
 export interface GridClientOptions {
-  /** One URL, or several separated by commas. After a failover, the client stays with the coordinator that responded. */
+  /** One URL, or several separated by commas. The client stays with one coordinator until that is unreachable or not ready. */
   readonly url: string;
   readonly key: string | undefined;
   /** Pins the grid's TLS certificate, for every connection of this process to these URLs: `sha256//…`, as `corpgrid up` prints it. */
@@ -135,7 +144,7 @@ export interface GridClientOptions {
 export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch, scheduler = TIMERS }: GridClientOptions): GridClient {
   const urls = checkGridUrls(given);
   pinOrigins(urls, pin);
-  let [url] = urls;
+  const coordinators = new Coordinators(urls, scheduler);
   /** Before the first answer, a failure more likely means a wrong address than an outage. */
   let hasAnswered = false;
 
@@ -155,29 +164,42 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
     return key;
   }
 
-  /** Sends a request to the coordinator that responded last, and fails over to the others in turn. */
+  /** Sends a request to the current coordinator, and to the others in turn while that is safe. */
   async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, { isSlow, failoverMs }: Patience = {}): Promise<R> {
-    const others = urls.filter((one) => one !== url);
-    for (;;) {
-      const answer = await sendOnce(fetch, at, init, failoverMs ?? (isSlow === true ? LONG_TIMEOUT_MS : TIMEOUT_MS));
-      if (!(answer instanceof GridError)) return answer;
-      const mayRepeat = failoverMs !== undefined || isForOthers(answer.cause, init);
-      const next = init.signal?.aborted !== true && mayRepeat ? others.shift() : undefined;
-      if (next === undefined) throw answer;
+    const isRepeatable = failoverMs !== undefined || (init.method ?? 'GET') === 'GET';
+    const timeoutMs = failoverMs ?? (isSlow === true ? LONG_TIMEOUT_MS : TIMEOUT_MS);
+    const untried = new Set(urls);
+    for (let url = coordinators.current; ; coordinators.current = url) {
+      untried.delete(url);
+      const answer = await sendOnce(fetch, { url, at, init, timeoutMs, isRepeatable });
+      if (!(answer instanceof GridError) && answer.ok) return answer;
+      const error = answer instanceof GridError ? answer : await problemOf(answer, url);
+      let mayRepeat: boolean;
+      if (answer instanceof GridError) mayRepeat = isRepeatable || wasNotDelivered(answer.cause);
+      else if (answer.headers.get(STANDBY_HEADER) !== null) mayRepeat = true;
+      else mayRepeat = answer.status >= 502 && (await coordinators.leaveIfUnready(url)) !== null && isRepeatable;
+      const next = [coordinators.current, ...urls].find((one) => untried.has(one));
+      if (!mayRepeat || next === undefined || init.signal?.aborted === true || init.body instanceof ReadableStream) throw error;
       url = next;
     }
   }
 
   /** Returns the error instead of throwing it if the coordinator is unreachable. */
-  async function sendOnce<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, timeoutMs: number): Promise<R | GridError> {
+  async function sendOnce<R extends Reply>(fetch: Fetch<R>, { url, at, init, timeoutMs, isRepeatable }: Attempt): Promise<R | GridError> {
     const timeout = new AbortController();
-    const timer = scheduler.after(timeoutMs, () => {
+    const giveUp = (what: string) => (): void => {
       const fix = 'it may be busy and may still carry out the request: check before you retry';
-      timeout.abort(new GridError('UNREACHABLE', `the grid at ${url} has not answered for ${timeoutMs / 1_000} s`, { fix }));
-    });
+      timeout.abort(new GridError('UNREACHABLE', `the grid at ${url} ${what}`, { fix }));
+    };
+    const timer = scheduler.after(timeoutMs, giveUp(`has not answered for ${timeoutMs / 1_000} s`));
+    const target = new URL(at, url);
+    const watch = target.origin === url ? coordinators.watch(url, isRepeatable, giveUp('has stopped answering')) : undefined;
     const signal = init.signal ? AbortSignal.any([timeout.signal, init.signal]) : timeout.signal;
-    const sent = fetch(new URL(at, url), { ...init, signal }).finally(() => timer.cancel());
-    const response = await sent.catch((error: unknown): GridError => {
+    try {
+      const response = await fetch(target, { ...init, signal });
+      hasAnswered ||= response.ok;
+      return response;
+    } catch (error) {
       const late: unknown = timeout.signal.reason;
       if (late instanceof GridError) return late;
       if (isSilence(error)) throw brokenOff(error);
@@ -188,10 +210,10 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
         tlsProblem(error, url) ??
         new GridError('UNREACHABLE', `no grid answers at ${urls.join(' or ')}`, { path: '--url', fix, cause: error })
       );
-    });
-    if (!(response instanceof GridError) && !response.ok) throw await problemOf(response, url);
-    hasAnswered ||= !(response instanceof GridError);
-    return response;
+    } finally {
+      timer.cancel();
+      watch?.cancel();
+    }
   }
 
   async function json(request: ApiRequest): Promise<unknown> {
@@ -231,7 +253,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
     ...api,
     signIn: signInRoutes(async (request) => jsonOf(await send<Reply>(jsonWith, request.path, requestInit(request, key)))),
     get url() {
-      return url;
+      return coordinators.current;
     },
     upload: (ref, source, signal, onUnreachable) => repeated(() => upload(ref, source, signal), signal, onUnreachable),
     // The client chooses the job's id, so a repeated submission creates no second job.

@@ -4,7 +4,7 @@ import type { IncomingMessage } from 'node:http';
 import { pinnedAgent } from '#runtime/net/pinned.ts';
 
 /** What the client reads of a response with a JSON body. */
-export type Reply = Pick<Response, 'ok' | 'status' | 'text'>;
+export type Reply = Pick<Response, 'ok' | 'status' | 'text'> & { readonly headers: Pick<Headers, 'get'> };
 
 /** As with `fetch`, a body that has begun may pause for this long. */
 const BODY_TIMEOUT_MS = 300_000;
@@ -31,6 +31,7 @@ export async function nodeRequest(url: URL, { method, headers, body, signal }: R
   return {
     ok: status >= 200 && status < 300,
     status,
+    headers: { get: (name) => response.headers[name]?.toString() ?? null },
     async text() {
       let text = '';
       for await (const chunk of response.setEncoding('utf8')) text += chunk as string;

@@ -14,7 +14,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from corpgrid import BusyError, GridError, UnreachableError
+from corpgrid import BusyError, GridError, UnreachableError, _failover
 from corpgrid._connection import Connection
 
 
@@ -22,6 +22,7 @@ class Server(ThreadingHTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
+        self.fault: str | None = None
         self.requests: list[tuple[str, int]] = []
         self.waiting, self.hung_up = threading.Event(), threading.Event()
 
@@ -40,7 +41,11 @@ class Handler(BaseHTTPRequestHandler):
         self.server.requests.append((self.path, self.client_address[1]))
         is_first = [path for path, _ in self.server.requests].count(self.path) == 1
         self.close_connection = self.path in ("/last", "/broken", "/silent")
-        if self.path == "/silent":
+        if self.server.fault in ("standby", "database"):
+            problem = json.dumps({"code": "UNREACHABLE", "message": self.server.fault}).encode()
+            self.answer(503, problem, is_standby=self.server.fault == "standby")
+        elif self.path == "/silent" or self.server.fault == "frozen":
+            self.close_connection = True
             self.server.waiting.set()
             self.rfile.read(1)
         elif self.path == "/busy":
@@ -53,8 +58,10 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.do_POST()
 
-    def answer(self, status: int, body: bytes) -> None:
+    def answer(self, status: int, body: bytes, is_standby: bool = False) -> None:
         self.send_response(status)
+        if is_standby:
+            self.send_header(_failover.STANDBY_HEADER, "1")
         self.send_header("content-length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -132,6 +139,30 @@ def test_only_a_post_that_was_not_sent_fails_over(server: Server, dead_url: str)
         assert grid.url == server.url
         with pytest.raises(UnreachableError, match="broke before the response"):
             grid.request("POST", "/broken")
+
+
+@pytest.mark.parametrize(
+    ("fault", "method", "is_repeated"),
+    [
+        ("standby", "POST", True),
+        ("database", "GET", True),
+        ("database", "POST", False),
+        ("frozen", "GET", True),
+        ("frozen", "POST", False),
+    ],
+)
+def test_a_coordinator_that_is_not_ready_is_left(
+    server: Server, monkeypatch: pytest.MonkeyPatch, fault: str, method: str, is_repeated: bool
+) -> None:
+    monkeypatch.setattr(_failover, "WATCH_SECONDS", 0.02)
+    monkeypatch.setattr(_failover, "_PROBE_SECONDS", 0.3)
+    with Server() as faulty, Connection(f"{faulty.url},{server.url}", "cg_test", "none") as grid:
+        faulty.fault = fault
+        threading.Thread(target=faulty.serve_forever, args=(0.01,), daemon=True).start()
+        with contextlib.nullcontext() if is_repeated else pytest.raises(UnreachableError):
+            grid.request(method, "/echo")
+        faulty.shutdown()
+        assert (grid.url, "/echo" in dict(server.requests)) == (server.url, is_repeated)
 
 
 def test_closing_ends_a_request_in_progress(server: Server, grid: Connection) -> None:

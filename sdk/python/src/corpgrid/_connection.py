@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from ._credentials import find_credentials, origin_of
 from ._errors import GridError, TooLargeError, UnreachableError, error_of_problem, grid_error
+from ._failover import STANDBY_HEADER, Coordinators, interrupt
 from ._sockets import Channel, open_channel, proxy_for
 
 T = TypeVar("T")
@@ -41,14 +42,18 @@ class Connection:
 
     def __init__(self, url: str | None = None, key: str | None = None, pin: str | None = None) -> None:
         self._credentials = find_credentials(url, key, pin)
-        self.url = self._credentials.urls[0]
-        """The coordinator that answered last."""
+        self._coordinators = Coordinators(self._credentials.urls, self._credentials.pins)
         self._has_answered = False
         self._closed = threading.Event()
         self._lock = threading.Lock()
         self._process = os.getpid()
         self._idle: dict[str, list[Channel]] = {}
         self._busy: set[Channel] = set()
+
+    @property
+    def url(self) -> str:
+        """The coordinator that gets the next request."""
+        return self._coordinators.current
 
     def __enter__(self) -> Connection:
         return self
@@ -125,30 +130,40 @@ class Connection:
         with self._lock:
             self._closed.set()
             for channel in self._busy:
-                with contextlib.suppress(OSError, TypeError):
-                    # The method of the plain socket, because that of a TLS socket drops state that the reading thread uses.
-                    socket.socket.shutdown(channel.http.sock, socket.SHUT_RDWR)
+                interrupt(channel)
             for channels in self._idle.values():
                 while channels:
                     channels.pop().http.close()
 
     def _send(self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview | None, timeout: float) -> bytes:
-        """`target` is a path of the grid, or a whole signed URL. A GET may fail over, and any request that was not sent."""
+        """`target` is a path of the grid, or a whole signed URL. A GET may fail over, and any request that no coordinator has acted on."""
         if not target.startswith("/"):
             origin, parts = origin_of(target), urlsplit(target)
             return self._exchange(origin, self._take(origin), method, f"{parts.path}?{parts.query}", headers, body, timeout)
-        current = self.url
-        origins = [current, *(url for url in self._credentials.urls if url != current)]
+        self._leave_parent()
+        coordinators, is_repeatable = self._coordinators, method == "GET"
+        untried = list(coordinators.urls)
         while True:
-            origin, channel = origins.pop(0), None
+            origin, channel = coordinators.current if coordinators.current in untried else untried[0], None
+            untried.remove(origin)
             try:
                 channel = self._take(origin)
-                answer = self._exchange(origin, channel, method, target, headers, body, timeout)
-            except UnreachableError:
-                if not origins or (channel is not None and method != "GET"):
+                with coordinators.watching(origin, channel, is_repeatable):
+                    answer = self._exchange(origin, channel, method, target, headers, body, timeout)
+            except GridError as error:
+                if channel is None or channel.was_refused:
+                    may_repeat = isinstance(error, UnreachableError)
+                elif isinstance(error, UnreachableError) and not self._closed.is_set():
+                    coordinators.leave_if_unready(origin)
+                    may_repeat = is_repeatable
+                else:
+                    may_repeat = False
+                if not untried or not may_repeat:
                     raise
+                if coordinators.current == origin:
+                    coordinators.current = untried[0]
             else:
-                self.url, self._has_answered = origin, True
+                self._has_answered = True
                 return answer
 
     def _exchange(
@@ -167,6 +182,7 @@ class Connection:
             is_whole = _write(channel, method, path if channel.proxy_headers is None else origin + path, headers, body)
             response = channel.http.getresponse()
             answer = response.read()
+            channel.was_refused = response.getheader(STANDBY_HEADER) is not None
             # Proxies such as tinyproxy close the connection without announcing it.
             is_reusable = is_whole and not response.will_close and channel.proxy_headers is None
         except TimeoutError:
@@ -239,6 +255,7 @@ class Connection:
         """After a fork, the sockets belong to the parent, and one of its threads may have held the lock."""
         if self._process != os.getpid():
             self._process, self._lock, self._idle, self._busy = os.getpid(), threading.Lock(), {}, set()
+            self._coordinators = Coordinators(self._credentials.urls, self._credentials.pins)
 
 
 def _write(channel: Channel, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview | None) -> bool:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import hashlib
 import os
 import re
+import socket
 import ssl
 import warnings
 from dataclasses import dataclass
@@ -27,9 +29,11 @@ class Channel:
     proxy_headers: dict[str, str] | None = None
     """Set if an HTTP proxy forwards each request, which must then name its whole URL."""
     idle_since: float = 0
+    was_refused: bool = False
+    """A coordinator on standby has refused its last request, and has closed it."""
 
 
-def open_channel(origin: str, pins: tuple[str, ...]) -> Channel:
+def open_channel(origin: str, pins: tuple[str, ...], timeout: float = CONNECT_SECONDS) -> Channel:
     """Connects, and sends no request before the server has proved that it holds a pinned key.
 
     Raises OSError if there is no connection, and UnreachableError if the certificate is refused.
@@ -37,14 +41,16 @@ def open_channel(origin: str, pins: tuple[str, ...]) -> Channel:
     target, proxy = urlsplit(origin), proxy_for(origin)
     host, port = _address(proxy or target)
     if target.scheme == "http":
-        plain = HTTPConnection(host, port, timeout=CONNECT_SECONDS)
+        plain = HTTPConnection(host, port, timeout=timeout)
         plain.connect()
+        _keep_alive(plain.sock)
         return Channel(plain, _proxy_headers(proxy) if proxy else None)
-    secure = HTTPSConnection(host, port, timeout=CONNECT_SECONDS, context=_tls_context(pins))
+    secure = HTTPSConnection(host, port, timeout=timeout, context=_tls_context(pins))
     if proxy:
         secure.set_tunnel(*_address(target), headers=_proxy_headers(proxy))
     try:
         secure.connect()
+        _keep_alive(secure.sock)
         if pins and (found := pin_of(secure.sock.getpeercert(binary_form=True) or b"")) not in pins:
             message = f"the certificate of {origin} does not match the pin: the server has {found}"
             raise grid_error(
@@ -56,6 +62,14 @@ def open_channel(origin: str, pins: tuple[str, ...]) -> Channel:
             raise problem from None
         raise
     return Channel(secure)
+
+
+def _keep_alive(sock: socket.socket) -> None:
+    """Keeps an idle connection in firewalls' tables, and makes a dead one fail after 13 s. macOS calls the first option TCP_KEEPALIVE."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in (("TCP_KEEPIDLE", 3), ("TCP_KEEPALIVE", 3), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 10)):
+        with contextlib.suppress(AttributeError, OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 def proxy_for(origin: str) -> SplitResult | None:

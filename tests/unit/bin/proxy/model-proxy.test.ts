@@ -186,7 +186,10 @@ describe('the grid', () => {
     stopped.close();
     login.url = `${stopped.url},${upstream.url}`;
     expect((await send('POST /api/chat', {}, '{"a":1}')).status).toBe(200);
-    expect(seen).toMatchObject([{ body: '{"a":1}' }]);
+    expect(seen).toMatchObject([{ action: 'GET /readyz' }, { body: '{"a":1}' }]);
+    const standby = await listen((_incoming, response) => void response.writeHead(503).end());
+    login.url = `${standby.url},${upstream.url}`;
+    expect((await send('POST /api/chat', {}, '{"a":2}')).status).toBe(200);
     login.url = stopped.url;
     expect(await send('GET /api/tags')).toMatchObject({ status: 503, text: expect.stringContaining('No grid answers') });
     login.key = undefined;

@@ -2,9 +2,10 @@ import type { ServerResponse } from 'node:http';
 
 import { expect, it } from 'vitest';
 
+import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { bytesOf, createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
-import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
+import { bytesOf, createGridClient, type GridClient, TIMERS } from '#sdk/client/grid-client.ts';
+import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 const MINUTE = 60_000;
@@ -97,7 +98,7 @@ it('a coordinator that accepts a request and never responds is skipped for anoth
   const other = await scriptedHttp({ '/api/devices': json([]), '/api/keys': json({}) });
   const urls = `${frozen.url},${other.url}`;
   const late = async <T>(answer: Promise<T>, calls: number): Promise<T> => {
-    await waitUntil('the frozen one is asked', () => frozen.calls.length === calls);
+    await waitUntil('the frozen one is asked', () => frozen.calls.filter(({ path }) => path !== '/readyz').length === calls);
     await host.advance(MINUTE);
     return answer;
   };
@@ -116,13 +117,45 @@ it('calls of an entity go to another coordinator when one never responds, but on
   const [frozen, other] = [await scriptedHttp({ [path]: () => {} }), await scriptedHttp({ [path]: json({ outcomes: [{ reply: 1 }] }) })];
   const client = createGridClient({ url: `${frozen.url},${other.url}`, key: 'cg_test', scheduler: host.scheduler });
   async function call(key: string | undefined, waitMs: number): Promise<unknown> {
-    const before = frozen.calls.length;
+    const asked = (): number => frozen.calls.filter((one) => one.path === path).length;
+    const before = asked();
     const body = { calls: [{ message: 'add', key }], timeoutMs: 5_000 };
     const outcome = client.callEntity({ name: 'shop' }, { kind: 'cart', id: '7' }, body).catch((error: unknown) => error);
-    await waitUntil('the frozen one is asked', () => frozen.calls.length > before);
+    await waitUntil('the frozen one is asked', () => asked() > before);
     await host.advance(waitMs);
     return outcome;
   }
   expect([await call(undefined, MINUTE), other.calls]).toMatchObject([{ code: 'UNREACHABLE' }, []]);
   expect(await call('k', 15_000)).toEqual({ outcomes: [{ reply: 1 }] });
+});
+
+const NO_DATABASE = json({ code: 'DATABASE', message: 'PostgreSQL does not answer' }, 503);
+const STANDBY = json({ code: 'UNREACHABLE', message: 'this coordinator is on standby' }, 503, { [STANDBY_HEADER]: '1' });
+const SILENT: Reply = () => {};
+const GONE: Reply = (response) => void response.destroy();
+
+it.each([
+  { what: 'is on standby', reply: STANDBY, readyz: NO_DATABASE, method: 'post', isRepeated: true },
+  { what: 'has lost its database', reply: NO_DATABASE, readyz: NO_DATABASE, method: 'get', isRepeated: true },
+  { what: 'has lost its database', reply: NO_DATABASE, readyz: NO_DATABASE, method: 'post', isRepeated: false },
+  { what: 'waits for its database', reply: SILENT, readyz: NO_DATABASE, method: 'get', isRepeated: true },
+  { what: 'has vanished', reply: SILENT, readyz: GONE, method: 'get', isRepeated: true },
+  { what: 'has vanished', reply: SILENT, readyz: GONE, method: 'post', isRepeated: false },
+] as const)('a coordinator that $what is left, and a $method is repeated: $isRepeated', async ({ reply, readyz, method, isRepeated }) => {
+  const faulty = await scriptedHttp({ '/api/keys': reply, '/readyz': readyz });
+  const other = await scriptedHttp({ '/api/keys': json([]), '/readyz': json({}) });
+  // Only the checks of the coordinator are due, not the request's own timeout.
+  const scheduler: typeof TIMERS = { after: (ms, run) => TIMERS.after(ms < MINUTE ? 10 : ms, run) };
+  const client = createGridClient({ url: `${faulty.url},${other.url}`, key: 'cg_test', scheduler });
+  const outcome = await client[method]('/api/keys').catch((error: unknown) => error);
+  expect(outcome).toEqual(isRepeated ? [] : expect.objectContaining({ status: 503 }));
+  expect([client.url, other.calls.some(({ path }) => path === '/api/keys')]).toEqual([other.url, isRepeated]);
+});
+
+it('a ready coordinator is not left for an error of one request', async () => {
+  const one = await scriptedHttp({ '/api/keys': json({ code: 'MODEL_FAILED', message: 'it crashed' }, 503), '/readyz': json({}) });
+  const other = await scriptedHttp({});
+  const client = createGridClient({ url: `${one.url},${other.url}`, key: 'cg_test' });
+  await expect(client.get('/api/keys')).rejects.toMatchObject({ code: 'MODEL_FAILED' });
+  expect([client.url, other.calls]).toEqual([one.url, []]);
 });

@@ -1,0 +1,74 @@
+import type { Host } from '#runtime/actor/host.ts';
+
+import { nodeRequest } from './node-request.ts';
+
+/** A request that waits longer has its coordinator checked, and again at this interval. */
+const WATCH_MS = 2_000;
+const PROBE_MS = 2_000;
+/** A request that must not be repeated is given up only after this many unanswered checks in a row. */
+const MAX_SILENCES = 3;
+
+type Health = 'ready' | 'not ready' | 'silent';
+
+/** Chooses among the coordinators of a grid by their `/readyz`. With one address it sends nothing. */
+export class Coordinators {
+  /** The one that gets the next request. */
+  current: string;
+  readonly urls: readonly string[];
+  readonly #scheduler: Pick<Host['scheduler'], 'after'>;
+  /** Concurrent requests share a probe. */
+  readonly #probes = new Map<string, Promise<Health>>();
+
+  constructor(urls: readonly [string, ...string[]], scheduler: Pick<Host['scheduler'], 'after'>) {
+    this.urls = urls;
+    [this.current] = urls;
+    this.#scheduler = scheduler;
+  }
+
+  /** Moves to a ready coordinator if the one at `url` is not ready, and returns why. Null if it is ready, or no other is. */
+  async leaveIfUnready(url: string): Promise<Exclude<Health, 'ready'> | null> {
+    const health = this.urls.length === 1 ? 'ready' : await this.#probe(url);
+    if (health === 'ready') return null;
+    const others = this.urls.filter((other) => other !== url);
+    const ready = await Promise.any(others.map(async (other) => ((await this.#probe(other)) === 'ready' ? other : Promise.reject(new Error(other))))).catch(() => null);
+    if (ready === null) return null;
+    if (this.current === url) this.current = ready;
+    return health;
+  }
+
+  /** Calls `giveUp` when a request to `url` should no longer be waited for, because another coordinator is ready and this one is not. */
+  watch(url: string, isRepeatable: boolean, giveUp: () => void): { cancel(): void } {
+    let [isOver, silences] = [false, 0];
+    const check = async (): Promise<void> => {
+      const left = await this.leaveIfUnready(url);
+      silences = left === 'silent' ? silences + 1 : 0;
+      if (isOver) return;
+      if (isRepeatable ? left !== null : silences >= MAX_SILENCES) giveUp();
+      else timer = this.#scheduler.after(silences > 0 ? 0 : WATCH_MS, () => void check());
+    };
+    let timer = this.urls.length === 1 ? undefined : this.#scheduler.after(WATCH_MS, () => void check());
+    return {
+      cancel() {
+        isOver = true;
+        timer?.cancel();
+      },
+    };
+  }
+
+  #probe(url: string): Promise<Health> {
+    const probe = this.#probes.get(url) ?? healthOf(url).finally(() => this.#probes.delete(url));
+    this.#probes.set(url, probe);
+    return probe;
+  }
+}
+
+async function healthOf(url: string): Promise<Health> {
+  try {
+    const reply = await nodeRequest(new URL('/readyz', url), { signal: AbortSignal.timeout(PROBE_MS) });
+    await reply.text();
+    // A reverse proxy may hide the route.
+    return reply.status >= 500 ? 'not ready' : 'ready';
+  } catch {
+    return 'silent';
+  }
+}
