@@ -6,7 +6,7 @@ import { runSeeds, type Played, type Tally } from '#tests/simulation/run-seeds.t
 import { WORLDS } from '#tests/simulation/worlds/worlds.ts';
 
 /**
- * `npm run simulate -- --seeds 1..20000 [--world grid|link|cluster] [--threads N] [--trace N] [--json]`
+ * `npm run simulate -- --seeds 1..20000 [--world grid|link|cluster|partitions] [--threads N] [--trace N] [--json]`
  * `npm run simulate -- --hour [--seeds A..B]`
  *
  * Runs every seed of the range in every scenario, or in the one that `--world` names. It exits with 1 if an invariant was violated,

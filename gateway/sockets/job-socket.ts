@@ -52,7 +52,9 @@ export function openJobSocket(
 
   // Clients reconnect by themselves after a closed transport.
   cluster?.onStandby(() => io.of('/').sockets.forEach(({ conn }) => conn.close()));
-  io.engine.use((_request: unknown, _response: unknown, next: (error?: Error) => void) => next(cluster?.standby ? new Error(cluster.standby) : undefined));
+  io.engine.use((_request: unknown, _response: unknown, next: (error?: Error) => void) =>
+    next(cluster?.standby ? new Error(cluster.standby) : undefined),
+  );
   io.use((socket, next) => {
     const given: unknown = socket.handshake.auth['key'];
     const key = typeof given === 'string' && given !== '' ? given : bearerOf(socket.handshake);

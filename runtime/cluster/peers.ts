@@ -28,8 +28,11 @@ export interface Peers {
   /** Whether the node has sent anything in the last 1.5 s, as every live and reachable node does. */
   answers(node: string): boolean;
   status(node: string): LinkStatus;
-  /** Ends both sessions with the node, as if it had left, and dials it again. */
-  reset(node: string): void;
+  /**
+   * Names the nodes that are cut off from this one in either direction. Their sessions end as if they had left, and they are not up. They
+   * are still dialled, to notice the repair. Returns those that were not named before.
+   */
+  isolate(nodes: readonly string[]): string[];
   /** Whether a current node has not yet acknowledged everything that was sent to it. */
   readonly isSending: boolean;
   readonly ids: readonly string[];
@@ -109,6 +112,9 @@ export function createPeers(options: PeersOptions): Peers {
   const hangUps = new Set<Promise<void>>();
   const decode = (raw: unknown): NodeMessage => NodeMessage.parse(raw);
   let closing = false;
+  let isolated: readonly string[] = [];
+  /** A message for an isolated node would arrive long after its time. */
+  const takesMessages = ({ node, link }: Dialled): boolean => link.state() === 'open' || !isolated.includes(node.id);
 
   const server = createLinkServer<NodeMessage, never>({
     host,
@@ -209,23 +215,28 @@ export function createPeers(options: PeersOptions): Peers {
     },
     send(node, message) {
       const peer = dialled.get(node);
-      if (peer === undefined) return 'closed';
+      if (peer === undefined || !takesMessages(peer)) return 'closed';
       return (WAITING.has(message.type) ? peer.backlog : peer.link).send(readableTo(sessions.get(node)?.hello, message));
     },
     sendAll(message) {
-      for (const { link } of dialled.values()) link.send(message);
+      for (const peer of dialled.values()) if (takesMessages(peer)) peer.link.send(message);
     },
     isUp(node) {
       const state = dialled.get(node)?.link.state();
-      return state === 'open' || state === 'connecting';
+      return (state === 'open' || state === 'connecting') && !isolated.includes(node);
     },
     answers: (node) => dialled.get(node)?.link.state() === 'open',
     status: (node) => dialled.get(node)?.status ?? { failure: 'connection', since: host.clock.now() },
-    reset(node) {
-      const peer = dialled.get(node);
-      if (peer === undefined) return;
-      hangUp(peer);
-      dialled.set(node, dial(peer.node));
+    isolate(nodes) {
+      const before = isolated;
+      isolated = nodes;
+      for (const node of before) if (!nodes.includes(node)) options.onUp(node);
+      const added = nodes.filter((node) => !before.includes(node));
+      for (const peer of added.flatMap((node) => dialled.get(node) ?? [])) {
+        hangUp(peer);
+        dialled.set(peer.node.id, dial(peer.node));
+      }
+      return added;
     },
     get isSending() {
       return [...dialled.values()].some(({ link }) => link.state() === 'open' && link.unacknowledged() > 0);

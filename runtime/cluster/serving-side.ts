@@ -1,7 +1,7 @@
 import type { LinkFailure, NodeRow, PeerReach } from './cluster-store.ts';
 
 /**
- * Decides which nodes serve when not all can reach each other (decision 0067). Every node computes this from the same rows, and acts only on
+ * Decides which nodes serve when not all can reach each other (decision 0075). Every node computes this from the same rows, and acts only on
  * its own result. A node that does not serve is on standby.
  */
 

@@ -26,7 +26,6 @@ export class Standing {
   readonly #membership: Membership;
   readonly #messaging: Messaging;
   readonly #tracker = new ReachTracker();
-  #cut: readonly string[] = [];
   #hasServed = false;
 
   constructor(options: ClusterOptions, membership: Membership, messaging: Messaging) {
@@ -45,7 +44,8 @@ export class Standing {
     const stored = nodes.find(({ id }) => id === me.id)?.reach;
     const others = nodes.filter(({ id }) => id !== me.id);
     const peers = this.#tracker.update(others, (id) => links.status(id), host.clock.now());
-    const rowsWith = (reach: Reach): NodeRow[] => nodes.map((row) => (row.id === me.id ? { ...row, reach, status: statusWith(reach) } : row));
+    const rowsWith = (reach: Reach): NodeRow[] =>
+      nodes.map((row) => (row.id === me.id ? { ...row, reach, status: statusWith(reach) } : row));
     const side = servingSide(rowsWith({ rank: stored?.rank ?? null, peers }));
     const nextRank = 1 + Math.max(0, ...others.map(({ reach }) => reach?.rank ?? 0));
     const reach = { rank: side.has(me.id) ? (stored?.rank ?? nextRank) : null, peers };
@@ -63,15 +63,10 @@ export class Standing {
     const mine = nodes.find(({ id }) => id === node.id);
     const others = nodes.filter((row) => row !== mine);
     const cut = others.filter((row) => mine !== undefined && areCut(mine, row)).map(({ id }) => id);
-    const newlyCut = cut.filter((id) => !this.#cut.includes(id));
-    this.#cut = cut;
     this.peers = others.filter((row) => !isStandby(row) && !cut.includes(row.id)).map(({ id }) => id);
     if (this.#membership.isLeaving()) return;
     // As when a node dies: asks fail, and watchers learn that its actors are gone.
-    for (const id of newlyCut) {
-      this.#messaging.peers.reset(id);
-      this.#messaging.forget(id);
-    }
+    for (const id of this.#messaging.peers.isolate(cut)) this.#messaging.forget(id);
     const before = this.standby;
     const reason = this.#reasonForStandby(mine, others);
     this.standby = reason && `this coordinator is on standby: ${reason}`;

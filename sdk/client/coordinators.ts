@@ -30,7 +30,9 @@ export class Coordinators {
     const health = this.urls.length === 1 ? 'ready' : await this.#probe(url);
     if (health === 'ready') return null;
     const others = this.urls.filter((other) => other !== url);
-    const ready = await Promise.any(others.map(async (other) => ((await this.#probe(other)) === 'ready' ? other : Promise.reject(new Error(other))))).catch(() => null);
+    const ready = await Promise.any(
+      others.map(async (other) => ((await this.#probe(other)) === 'ready' ? other : Promise.reject(new Error(other)))),
+    ).catch(() => null);
     if (ready === null) return null;
     if (this.current === url) this.current = ready;
     return health;

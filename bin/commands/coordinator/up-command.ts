@@ -16,7 +16,10 @@ export function upCommand(program: Command): void {
     )
     .option('--tls-cert <file>', 'serve HTTPS with this PEM certificate chain (or CORPGRID_TLS_CERT)')
     .option('--tls-key <file>', 'the PEM private key of --tls-cert (or CORPGRID_TLS_KEY)')
-    .option('--advertise <url>', 'address at which other coordinators of this grid reach this one (default: the listen address, or the host name for 0.0.0.0)')
+    .option(
+      '--advertise <url>',
+      'address at which other coordinators of this grid reach this one (default: the listen address, or the host name for 0.0.0.0)',
+    )
     .option(
       '--trust-proxy <addresses>',
       'believe X-Forwarded-For from these reverse proxies, such as 127.0.0.1,10.0.4.0/24 (or CORPGRID_TRUST_PROXY)',
