@@ -15,6 +15,8 @@ import type { ShardResult } from './worker-job.ts';
 const DEFAULT_WORKERS = 4;
 /** An entity that has waited this long for its worker may move to another, or have one started. */
 const PATIENCE_MS = 500;
+/** A machine reports its own start time, so it must not delay further workers for ever. */
+const MAX_START_MS = 120_000;
 /** More than are kept. Jobs that were never submitted would otherwise stay in memory. */
 const REMEMBERED_JOBS = 200;
 const START_BACKOFF = { minMs: 250, maxMs: 30_000 };
@@ -31,6 +33,8 @@ export class Lanes {
   readonly #closed = new Map<string, ClosedJob>();
   #results: (readonly [Lane, ShardResult])[] = [];
   #failure: { readonly reason: string; readonly count: number; readonly until: number } | null = null;
+  /** How long the last worker took to start. */
+  #startMs = 0;
   #tidying: Promise<unknown> = Promise.resolve();
 
   constructor(parts: DeploymentParts, turns: Turns) {
@@ -122,7 +126,8 @@ export class Lanes {
     const lanes = this.#of(version);
     if (lanes.length === 0) return mailboxes.ready.size > 0;
     if (lanes.length >= (version.spec.maxParallel ?? DEFAULT_WORKERS) || lanes.some(({ phase }) => phase !== 'busy')) return false;
-    const since = context.clock.now() - PATIENCE_MS;
+    // Another worker would be ready no sooner, and would slow down a busy machine further.
+    const since = context.clock.now() - Math.max(PATIENCE_MS, this.#startMs);
     for (const entity of mailboxes.ready) if (this.#turns.startsAt(entity) <= since) return true;
     return false;
   }
@@ -162,6 +167,7 @@ export class Lanes {
     if (this.#isLoading(lane)) changes.setVersions(withOutcome(changes.row.versions ?? [], { kinds }));
     lane.version = changes.row.versions?.find(({ id }) => id === lane.version.id) ?? lane.version;
     lane.started(result.report, result.device);
+    this.#startMs = Math.min(result.seconds * 1_000, MAX_START_MS);
     this.#failure = null;
   }
 

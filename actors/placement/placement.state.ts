@@ -32,7 +32,7 @@ export class PlacementState extends Fleet {
   readonly #provisional: Provisional[] = [];
   /** Jobs that the last placement found no capacity for. */
   readonly #unplaced = new Set<string>();
-  /** For jobs with persistent workers: the machines that got an attempt. */
+  /** For jobs with persistent workers: the machines that got an attempt, or with `followsWorker` the one that voted last. */
   readonly #workers = new WeakMap<OpenJob, WeakSet<FleetNode>>();
   #coresPerGpu = 8;
   /** While demand exceeds capacity: the machines that are being filled, by `fillingOf`. */
@@ -130,6 +130,7 @@ export class PlacementState extends Fleet {
     if (held === undefined) return null;
     const { node, job, index } = held;
     if (outcome === 'accepted') this.failed.done(job, index);
+    if (outcome === 'accepted' && !held.vacated) this.#voted(held.open, node);
     if (outcome !== 'accepted' && outcome !== 'none' && this.jobs.has(job)) this.failed.add(job, index, node.device, at);
     if (outcome === 'accepted' && held.vacated && held.open?.demand.hasParallelLimit !== true) this.aside.voted(job);
     else this.aside.takeUp(job);
@@ -146,9 +147,15 @@ export class PlacementState extends Fleet {
     for (const fence of fences) {
       const held = this.held.vacate(fence);
       if (held === undefined) continue;
+      this.#voted(held.open, held.node);
       this.aside.seesAll = false;
       this.#retryStuckOn(held.node);
     }
+  }
+
+  /** A lease is no sign of a worker: that of a spare attempt is killed when a slow machine votes after all. */
+  #voted(job: OpenJob | null, node: FleetNode): void {
+    if (job?.demand.followsWorker === true) this.#workers.set(job, new WeakSet([node]));
   }
 
   /** Demand reached capacity in the last placement: work waits for slots, not slots for work. */
@@ -318,8 +325,8 @@ export class PlacementState extends Fleet {
       if (node === undefined) return;
       if (place !== null) this.#filling?.set(place, node);
       addAttempt(request, node);
-      if (demand.followsWorker === true) this.#workers.delete(job);
-      if (demand.hasWorker === true) this.#workers.set(job, (this.#workers.get(job) ?? new WeakSet()).add(node));
+      if (demand.hasWorker === true && demand.followsWorker !== true)
+        this.#workers.set(job, (this.#workers.get(job) ?? new WeakSet()).add(node));
       const claim = charge(node, job.demand);
       node.freeSlots -= 1;
       this.tenants.add(job, 1);

@@ -39,17 +39,25 @@ export async function hostedDeployment(module: Record<string, unknown>, bytesPer
     log: createLog('test', 'warn'),
     retrying: (work: () => unknown) => work(),
   } as unknown as Services;
-  const machine = { answer: (report: Report): unknown => report, outputs: [] as { sha256: string; size: number }[] };
+  const machine = {
+    answer: (report: Report): unknown => report,
+    startMs: 0,
+    shardMs: SHARD_MS,
+    outputs: [] as { sha256: string; size: number }[],
+  };
   const workers = new Map<string, { readonly runner: TurnRunner; page?: Promise<ResultsPage> }>();
 
   async function runShard(runner: TurnRunner, shard: number, { inputBase64 = '', input }: NewShard): Promise<ResultsPage> {
+    const ms = machine.shardMs + (shard === 0 ? machine.startMs : 0);
     const parts = input === undefined ? [Buffer.from(inputBase64, 'base64')] : await (await objects.open(input.sha256))?.stream.toArray();
-    await new Promise<void>((resolve) => host.scheduler.after(SHARD_MS, resolve));
+    await new Promise<void>((resolve) => host.scheduler.after(ms, resolve));
     const bytes = Buffer.from(JSON.stringify(machine.answer(await runner.run(JSON.parse(String(parts?.[0])) as Batch))));
     const output = objects.keep(bytes);
     machine.outputs.push(output);
     await store.recordObjects([output], host.clock.wall() - 1);
-    return { results: [{ state: 'done', shard, output, device: null, seconds: 0 }] } as unknown as ResultsPage;
+    return {
+      results: [{ state: 'done', shard, output, device: null, seconds: shard === 0 ? machine.startMs / 1_000 : 0 }],
+    } as unknown as ResultsPage;
   }
 
   const jobs = {
@@ -97,5 +105,5 @@ export async function hostedDeployment(module: Record<string, unknown>, bytesPer
   onTestFinished(() => run(system.shutdown()));
   await deploy();
   const views = { services, deployments: service };
-  return { id: ID, host, store, objects, machine, service, views, actor: () => actor, nextId, run, deploy, restart, send, call };
+  return { id: ID, host, store, objects, machine, workers, service, views, actor: () => actor, nextId, run, deploy, restart, send, call };
 }

@@ -61,6 +61,19 @@ const carts = defineActor({
 
 const crashed = (text: string) => ({ error: { code: 'ENTITY_CRASHED', message: expect.stringContaining(text) } });
 
+it('starts no further worker for a wait that is shorter than a start', async () => {
+  const { call, host, machine, workers, deploy, service, run } = await hostedDeployment({ carts });
+  Object.assign(machine, { startMs: 40_000, shardMs: 3_000 });
+  await deploy();
+  await host.advance(45_000);
+  const before = workers.size;
+  const first = service.call(SHOP, { kind: 'cart', id: 'a' }, [{ message: 'read' }], 30_000);
+  await host.advance(100);
+  expect(await call('b', 'read')).toEqual({ reply: [] });
+  await run(first);
+  expect(workers.size).toBe(before);
+});
+
 describe('a turn', () => {
   it('does not commit a tell early when it asks the same entity', async () => {
     const { call } = await hostedDeployment({ carts });

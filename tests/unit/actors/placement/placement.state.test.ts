@@ -21,6 +21,24 @@ describe('placement', () => {
     expect(state.place(next, NOW).map((p) => p.device)).toEqual(['c', 'a', 'b']);
   });
 
+  it('stays with the worker of a slow machine that voted, although a spare attempt went to another', () => {
+    const [slow, spare] = [node('slow'), node('spare')];
+    const state = stateOf(slow, spare);
+    const worker = job('j');
+    state.openJob({ ...worker, demand: { ...worker.demand, followsWorker: true } });
+    const lease = (barred: string[]) => {
+      const shards = [candidate('j', 1, barred)];
+      const leases = leasesOf(shards, state.place(shards, NOW));
+      state.settle(leases);
+      return leases;
+    };
+    const [first, second] = [lease(['spare']), lease(['slow'])];
+    for (const { fence } of first) state.release(fence, { outcome: 'accepted', at: 0 });
+    for (const { fence } of second) state.release(fence);
+    slow.load = 1;
+    expect(lease([])).toMatchObject([{ device: 'slow' }]);
+  });
+
   it('prefers the most recently seen of equal machines', () => {
     const [a, b, c] = [node('a'), node('b'), node('c')];
     const state = stateOf(a, b, c);
