@@ -21,6 +21,8 @@ export interface Services<Methods extends keyof Store = keyof Store> {
   readonly log: Log;
   /** Retries idempotent work while the database or the object store is unavailable. */
   readonly retrying: <T>(work: () => Promise<T>) => Promise<T>;
+  /** By job, the output that last found no room in the object store. `at` is monotonic, in ms. */
+  readonly unstoredOutputs?: Map<string, { readonly bytes: number; readonly at: number }>;
   /** The epoch of each partition whose owner is known, on this coordinator or another. Writes are fenced by it. */
   readonly epochs: ReadonlyMap<number, number>;
 }

@@ -1,4 +1,8 @@
-import type { GridError } from '#runtime/errors.ts';
+import { ROOM_WAIT_MS } from '#actors/quorum/output-room.ts';
+import type { Services } from '#actors/services.ts';
+import { MIB } from '#contract/primitives.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { GridError } from '#runtime/errors.ts';
 import { diskFullError, diskOf, MIN_DATABASE_BYTES, objectReserve } from '#runtime/os/disk-space.ts';
 
 export interface DataDisk {
@@ -21,4 +25,18 @@ export function watchDataDisk({ dataFolder, hasDatabase, hasObjects }: DataDisk)
   }
 
   return () => (reading ??= read().finally(() => (reading = undefined)));
+}
+
+/** Returns a check that resolves to an error while an output of the job waits for room on the data folder's disk. It never rejects. */
+export function watchUnstoredOutputs(
+  dataFolder: string,
+  { objects, unstoredOutputs }: Services,
+  clock: Clock,
+): (job: string) => Promise<GridError | null> {
+  return async (job) => {
+    const output = unstoredOutputs?.get(job);
+    if (output === undefined || clock.now() - output.at > ROOM_WAIT_MS) return null;
+    if ((await objects.hasRoom?.(output.bytes).catch(() => true)) !== false) return null;
+    return new GridError('UNREACHABLE', `disk full: an output of ${Math.ceil(output.bytes / MIB)} MiB does not fit into ${dataFolder}`);
+  };
 }

@@ -14,6 +14,8 @@ export interface JobGuards {
   /** The epochs of the partitions whose owner is known. */
   readonly epochs: ReadonlyMap<number, number>;
   readonly diskFull: () => Promise<GridError | null>;
+  /** The error to report while an output of the job does not fit a disk that is not full. */
+  readonly lacksRoom?: (job: string) => Promise<GridError | null>;
 }
 
 /** `full` is the error of a full data disk, or null. */
@@ -22,7 +24,7 @@ export function withDiskHold(why: WhyPending, full: GridError | null): WhyPendin
 }
 
 /** Adds the coordinator's own condition to the job service: a new job waits for its partition's owner, and a full data disk is reported. */
-export function guardJobService(service: JobService, { host, epochs, diskFull }: JobGuards): JobService {
+export function guardJobService(service: JobService, { host, epochs, diskFull, lacksRoom }: JobGuards): JobService {
   async function admit(id: string): Promise<void> {
     const full = await diskFull();
     if (full !== null) throw full;
@@ -50,7 +52,7 @@ export function guardJobService(service: JobService, { host, epochs, diskFull }:
     },
     async why(...args) {
       const [why, full] = await Promise.all([service.why(...args), diskFull()]);
-      return withDiskHold(why, full);
+      return withDiskHold(why, full ?? (await lacksRoom?.(args[0])) ?? null);
     },
   };
 }

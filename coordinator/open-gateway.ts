@@ -7,6 +7,7 @@ import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { createGateway } from '#gateway/gateway.ts';
 
+import { watchUnstoredOutputs } from './data-disk.ts';
 import { deploymentRoutes } from './deployment-host.ts';
 import { guardJobService } from './guard-job-service.ts';
 import { WaitMonitor, withWaits } from './job-waits/wait-monitor.ts';
@@ -31,7 +32,8 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
   });
   shutdown.add('wait monitor', () => waits.stop());
   // Each layer adds one thing: why a job waits, the notes of receipts, and the admission of new jobs.
-  const jobs = guardJobService(withSameOwnerNotes(withWaits(stored, waits), store), { host, epochs: cluster.epochs, diskFull });
+  const guards = { host, epochs: cluster.epochs, diskFull, lacksRoom: watchUnstoredOutputs(dataFolder, services, host.clock) };
+  const jobs = guardJobService(withSameOwnerNotes(withWaits(stored, waits), store), guards);
   const gateway = await createGateway({
     ...forGateway,
     services,

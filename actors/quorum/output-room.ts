@@ -1,5 +1,6 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { OutputOffer } from '#actors/job/jobs.protocol.ts';
+import type { Services } from '#actors/services.ts';
 import { fenceText, MIB } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -12,10 +13,12 @@ const MAX_REMEMBERED = 10_000;
 export class OutputRoom {
   readonly #owner: Pick<JobRef, 'warn' | 'attempt'>;
   readonly #log: Pick<Log, 'warn'>;
+  readonly #unstored: Services['unstoredOutputs'];
   /** When each output first found no room, by fence. */
   readonly #since = new Map<string, number>();
 
-  constructor(owner: Pick<JobRef, 'warn' | 'attempt'>, log: Pick<Log, 'warn'>) {
+  constructor(owner: Pick<JobRef, 'warn' | 'attempt'>, log: Pick<Log, 'warn'>, unstored?: Services['unstoredOutputs']) {
+    this.#unstored = unstored;
     this.#owner = owner;
     this.#log = log;
   }
@@ -24,6 +27,7 @@ export class OutputRoom {
   lacking({ job, index, fence, output, from }: OutputOffer, now: number): boolean {
     const key = fenceText(fence);
     const problem = `the coordinator's disk has no room for an output of ${Math.ceil(output.size / MIB)} MiB`;
+    if (this.#unstored !== undefined) evictOldest(this.#unstored.set(job, { bytes: output.size, at: now }), MAX_REMEMBERED);
     const since = this.#since.get(key);
     if (since === undefined) {
       this.#since.set(key, now);

@@ -72,7 +72,7 @@ export const quorumActor = defineActor({
     const scope = { context, services, job, epoch, owner, rule, trust, ballots, turns, leaves, outputs, isAudited };
     const counter = createVoteCounter(scope, () => intake.judgeReady());
     const intake: VoteIntake = createVoteIntake(scope, counter, claims, args.signatureRefusal);
-    const room = new OutputRoom(owner, services.log);
+    const room = new OutputRoom(owner, services.log, services.unstoredOutputs);
     context.every(RECHECK_MS, recheck);
 
     function offered(offer: OutputOffer): void {

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, mkdirSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { submitPicture, untilOver } from '#tests/support/fault-job.ts';
@@ -59,7 +59,21 @@ try {
   const over = await untilOver(grid.client, job);
   const afterwards = { state: over.state, readyz: (await readyz()).status, attempts: (await grid.client.shard(job, 0)).attempts.length };
 
+  mkdirSync(path.join(root, 'roomy'), { mode: 0o700 });
+  const roomy = await grid.startAgent('roomy', { more: ['--state', path.join(root, 'roomy')] });
   await agent.stop();
+  // The disk is not full, but the output is larger than what is left.
+  const { bavail, bsize } = statfsSync(disk);
+  const ballast = path.join(disk, 'ballast');
+  writeFileSync(ballast, Buffer.alloc(bavail * bsize - 60 * 1024 ** 2));
+  const run = ['run', '--no-wait', '--json', '--no-workdir', '--max-output', '100M', '--', 'head', '-c', '80M', '/dev/zero'];
+  const { id: large } = JSON.parse((await grid.corpgrid(...run)).stdout) as { id: string };
+  await waitUntil('the output waits', async () => (await grid.client.why(large)).hold === 'disk');
+  const ofOutput = { why: await why(large), readyz: (await readyz()).status, state: '' };
+  rmSync(ballast);
+  ofOutput.state = (await untilOver(grid.client, large)).state;
+
+  await roomy.stop();
   await grid.coordinator.stop();
   fill(disk);
   fill(state);
@@ -69,7 +83,7 @@ try {
     fresh: await up(path.join(grid.folder, 'fresh')),
     agent: await runCorpgrid(['agent', '--state', state]),
   };
-  process.stdout.write(JSON.stringify({ folder: grid.folder, ofAgent, ofCoordinator, afterwards, starts }));
+  process.stdout.write(JSON.stringify({ folder: grid.folder, ofAgent, ofCoordinator, afterwards, ofOutput, starts }));
 } finally {
   execFileSync('umount', ['--lazy', state]);
   await grid.end();
