@@ -26,6 +26,7 @@ import { link } from './link.ts';
 import { longChat } from './long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
+import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';
 import { prefix } from './prefix.ts';
 import { soak } from './soak.ts';
@@ -65,6 +66,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   'long-chat': longChat,
   machine,
   'memory-ledger': memoryLedger,
+  partitions,
   pipeline,
   prefix,
   soak,

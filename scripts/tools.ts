@@ -19,6 +19,7 @@ export interface Tool {
 }
 
 const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
+const NETWORK = 'tests/faults/network.slow.test.ts';
 const MANUAL = 'tests/integration/manual.slow.test.ts';
 const OLLAMA_CLIENTS = 'tests/conformance/ollama-clients.slow.test.ts';
 const outside = (name: string): string => `tests/integration/outside/${name}.slow.test.ts`;
@@ -160,6 +161,18 @@ const TOOLS: readonly Tool[] = [
     without: 'coordinators behind nginx, and the documented backup',
     files: ['tests/integration/production.slow.test.ts'],
   },
+  ...Object.entries({
+    namespaces: 'unshare --net --mount --pid --fork sh -c "ip link add name lan type bridge && nft list ruleset"',
+    wirefilter: 'command -v vde_switch && command -v wirefilter',
+    haproxy: '"${CORPGRID_HAPROXY:-haproxy}" -v && openssl version',
+    go: 'go version',
+  }).map(([name, check]) => ({
+    name,
+    command: '/bin/sh',
+    args: ['-c', check],
+    without: 'the production shape under network faults, which needs root, iproute2 and nftables',
+    files: [NETWORK],
+  })),
   {
     name: 'busybox',
     command: '/bin/sh',
@@ -354,7 +367,7 @@ const TOOLS: readonly Tool[] = [
     command: process.env['CORPGRID_GARAGE'] ?? 'garage',
     args: ['--version'],
     without: 'objects on a real Garage, and the credential chain of the AWS SDK',
-    files: ['tests/contract/objects-garage.test.ts', outside('http-proxy'), python('connection')],
+    files: ['tests/contract/objects-garage.test.ts', outside('http-proxy'), python('connection'), NETWORK],
   },
 ];
 

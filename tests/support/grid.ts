@@ -53,6 +53,7 @@ export interface Grid {
   joinCoordinator(options?: {
     readonly folder?: string;
     readonly port?: string;
+    readonly more?: readonly string[];
     readonly program?: string;
   }): Promise<GridProcess & { readonly url: string }>;
   /** A command of the CLI, run to its end against this grid. */
@@ -181,9 +182,14 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     if (over) void process.kill();
   }
 
-  async function startCoordinator(program: string | undefined, at = port, data = 'data'): Promise<{ ready: Ready; process: GridProcess }> {
+  async function startCoordinator(
+    program: string | undefined,
+    at = port,
+    data = 'data',
+    more = options.more ?? [],
+  ): Promise<{ ready: Ready; process: GridProcess }> {
     const flags = [...(options.ui === true ? [] : ['--no-ui']), ...(options.withAgent === true ? ['--with-agent'] : [])];
-    const args = ['up', '--json', '--data', path.join(folder, data), '--port', at, '--log', logLevel, ...flags, ...(options.more ?? [])];
+    const args = ['up', '--json', '--data', path.join(folder, data), '--port', at, '--log', logLevel, ...flags, ...more];
     const started = await start({ program, args }, options.environment ?? {}, (out) => out.trimEnd().endsWith('}'), keep);
     const ready = JSON.parse(started.stdout()) as Ready;
     if (port === '0') port = new URL(ready.url).port;
@@ -274,8 +280,8 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
       const again = await startCoordinator(program);
       coordinator = again.process;
     },
-    async joinCoordinator({ folder: data, port: at = '0', program } = {}) {
-      const { ready, process: joined } = await startCoordinator(program, at, data);
+    async joinCoordinator({ folder: data, port: at = '0', program, more } = {}) {
+      const { ready, process: joined } = await startCoordinator(program, at, data, more);
       return { ...joined, url: ready.url };
     },
     corpgrid: (...args) => runCorpgrid(args, { CORPGRID_URL: url, CORPGRID_KEY: adminKey, ...pinned }),
