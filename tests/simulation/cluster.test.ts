@@ -5,65 +5,11 @@ import { pause } from '#runtime/actor/pause.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { ActorRef } from '#runtime/actor/ref.ts';
 import { partitionOfEntity } from '#runtime/cluster/assignment.ts';
-import type { ClusterTimes } from '#runtime/cluster/cluster-options.ts';
-import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
-import { clusterWorld, WORLD_PARTITIONS, type World, type WorldNode } from '#tests/support/cluster-world.ts';
-import { type Counted, ReportProtocol } from '#tests/support/counter-entity.ts';
+import { type VirtualHost } from '#runtime/simulation/virtual-host.ts';
+import { WORLD_PARTITIONS, type World, type WorldNode } from '#tests/support/cluster-world.ts';
+import { ReportProtocol } from '#tests/support/counter-entity.ts';
 
-/** Runs a cluster in virtual time and stops it. Afterwards every message must be accounted for. */
-async function play(
-  ids: readonly string[],
-  scene: (world: World, host: VirtualHost) => Promise<void>,
-  { seed = 1, times = {} }: { seed?: number; times?: Partial<ClusterTimes> } = {},
-): Promise<World> {
-  const host = virtualHost(seed);
-  const world = clusterWorld(host, times);
-  for (const id of ids) {
-    await world.join(id, 500);
-  }
-  await host.advance(3_000);
-  await scene(world, host);
-  for (const { cluster, state } of world.nodes) {
-    if (state !== 'alive') continue;
-    const { sent, received, delivered, forwarded, returned, deadLettered, waiting } = cluster.counts();
-    expect(delivered + forwarded + returned + deadLettered + waiting).toBe(sent + received);
-  }
-  await world.end();
-  return world;
-}
-
-function nodeOf(world: World, id: string): WorldNode {
-  const node = world.nodes.find((one) => one.id === id);
-  if (node === undefined) throw new Error(`no node ${id}`);
-  return node;
-}
-
-/** How many partitions each node owns. Each partition has exactly one owner. */
-function shares(world: World): Record<string, number> {
-  const owners = world.nodes.flatMap(({ id, cluster, state }) =>
-    state === 'alive' ? [...cluster.owned.keys()].map((p) => ({ p, id })) : [],
-  );
-  expect(owners.map(({ p }) => p).sort((a, b) => a - b)).toEqual(Array.from({ length: WORLD_PARTITIONS }, (_, p) => p));
-  return Object.fromEntries(world.nodes.map(({ id }) => [id, owners.filter((one) => one.id === id).length]));
-}
-
-const COUNTERS = Array.from({ length: 40 }, (_, n) => `counter-${n}`);
-
-/** Increments each counter once from that node, with the number `n`, retrying until it is counted. */
-async function countAll(node: WorldNode, host: VirtualHost, n: number, withinMs: number): Promise<Map<string, number>> {
-  const tookMs = new Map<string, number>();
-  const begin = host.clock.now();
-  const all = COUNTERS.map(async (id) => {
-    while (!tookMs.has(id)) {
-      const answer = (await node.cluster.ask('counter', id, 'add', { sender: node.id, n }, 400).catch(() => null)) as Counted | null;
-      if (answer !== null) tookMs.set(id, host.clock.now() - begin);
-    }
-  });
-  for (let passed = 0; passed < withinMs && tookMs.size < COUNTERS.length; passed += 20) await host.advance(20);
-  expect([...tookMs.keys()].sort()).toEqual([...COUNTERS].sort());
-  await Promise.all(all);
-  return tookMs;
-}
+import { countAll, COUNTERS, nodeOf, play, shares } from './cluster-scene.ts';
 
 describe('a cluster', () => {
   it('distributes its partitions among the nodes, and rebalances when one joins', async () => {
@@ -167,41 +113,6 @@ describe('a cluster', () => {
       expect((await store.nodes()).map(({ id, incarnation }) => [id, incarnation])).toEqual(['a', 'b', 'c'].map((id) => [id, 1]));
       expect(shares(world)['c']).toBe(0);
       expect(nodeOf(world, 'c').cluster.standby).toContain('a cannot reach it at nowhere: the connection fails');
-    });
-  });
-
-  it('leaves all partitions to the older of two nodes that cannot reach each other, until the repair', async () => {
-    await play(['b', 'a'], async (world, host) => {
-      const [a, b] = [nodeOf(world, 'a'), nodeOf(world, 'b')];
-      world.part('a', 'b');
-      expect(Math.max(...(await countAll(b, host, 1, 9_000)).values())).toBeLessThanOrEqual(7_000);
-      expect([shares(world), b.cluster.standby, b.cluster.peers]).toEqual([{ a: 0, b: WORLD_PARTITIONS }, null, []]);
-      expect(a.cluster.standby).toContain('it cannot reach b');
-      world.repair();
-      await host.advance(10_000);
-      expect(shares(world)['a']).toBeGreaterThan(0);
-      await countAll(a, host, 2, 1_000);
-    });
-  });
-
-  it('does not give way to an older node that is frozen', async () => {
-    await play(['a', 'b'], async (world, host) => {
-      let standbys = 0;
-      nodeOf(world, 'b').cluster.onStandby(() => (standbys += 1));
-      nodeOf(world, 'a').freeze();
-      await host.advance(20_000);
-      expect(standbys).toBe(0);
-    });
-  });
-
-  it('gives no partition to a released node that it cannot reach', async () => {
-    await play(['a'], async (world, host) => {
-      const { store } = world.database;
-      const released = await store.join({ id: 'old', address: 'nowhere', host: 'other', publicKey: '00'.repeat(32), weight: 1 }, 6_000);
-      for (let second = 0; second < 20; second++) {
-        await host.advance(1_000);
-        expect([await store.renew(released, 6_000), shares(world)]).toEqual([true, { a: WORLD_PARTITIONS }]);
-      }
     });
   });
 

@@ -136,9 +136,8 @@ export class Workload {
       const expected = history.findLast((call) => call.register === register && call.kind === 'write')?.value ?? 0;
       const call: Call = { client, register, kind, expected, value: (this.#values += 1), start: now() };
       history.push(call);
-      await registers
-        .get(Register, register)
-        [kind]({ expected, value: call.value }, { timeoutMs: 60_000 })
+      const ref = registers.get(Register, register);
+      await ref[kind]({ expected, value: call.value }, { timeoutMs: 60_000 })
         .then((found) => Object.assign(call, { found, end: now() }))
         .catch(() => undefined);
       await sleep(200);
