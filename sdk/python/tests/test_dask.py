@@ -9,6 +9,7 @@ from typing import Any
 
 import cloudpickle
 import dask
+import dask.array
 import dask.bag
 import dask.dataframe
 import numpy as np
@@ -18,6 +19,7 @@ from test_results import travel
 
 import corpgrid
 
+arrays: Any = dask.array
 bags: Any = dask.bag
 frames: Any = dask.dataframe
 library: Any = dask
@@ -55,6 +57,40 @@ def test_a_disk_shuffle_loses_nothing(way: str, partitions: int) -> None:
         shuffled = frames.from_pandas(table, partitions).shuffle("key", npartitions=9, shuffle_method="disk").compute()
     assert {key: sorted(members) for key, members in groups} == {"0": list(range(0, 80, 2)), "1": list(range(1, 80, 2))}
     pd.testing.assert_frame_equal(shuffled.sort_index(), table)
+
+
+TABLE = pd.DataFrame({"key": np.arange(12) % 3, "text": list("abcd") * 3, "value": np.arange(12.0)}, pd.date_range("2024", periods=12))
+FRAME_STEPS: dict[str, Callable[[Any], Any]] = {
+    "task shuffle": lambda frame: frame.shuffle("key", shuffle_method="tasks"),
+    "merge": lambda frame: frame.merge(frame, on="key", broadcast=False),
+    "sort": lambda frame: frame.sort_values("text"),
+    "window": lambda frame: frame.value.rolling(2).mean() + frame.value.shift(1).ffill() + frame.value.cumsum(),
+    "groups": lambda frame: frame.groupby("text").agg({"value": ["std", "median", "first", list]}),
+    "resample": lambda frame: frame.value.resample("2D").sum(),
+    "describe": lambda frame: frame.describe(include="all"),
+    "correlation": lambda frame: frame[["key", "value"]].corr(),
+    "categories": lambda frame: frame.categorize("text").pivot_table("key", "text", "value"),
+}
+ARRAY_STEPS: dict[str, Callable[[Any], Any]] = {
+    "moments": lambda array: array.std(axis=0) + array.argmax(axis=0) + array.cumsum(axis=0),
+    "rechunk": lambda array: array.rechunk((6, 1))[[3, 1, 2]].map_overlap(np.negative, depth=1),
+    "unique": lambda array: arrays.unique(array.ravel() % 5),
+    "svd": lambda array: arrays.linalg.svd(array.rechunk((3, 2)))[1],
+    "percentile": lambda array: arrays.percentile(array.ravel(), [50]) + array.ravel().topk(1),
+    "random": lambda array: array + arrays.random.default_rng(0).random((6, 2), chunks=2),
+}
+
+
+@pytest.mark.parametrize("name", [*FRAME_STEPS, *ARRAY_STEPS])
+def test_the_intermediate_values_of_frames_and_arrays_are_data(name: str) -> None:
+    def compute(scheduler: object) -> str:
+        with library.config.set(scheduler=scheduler):
+            if name in ARRAY_STEPS:
+                return repr(ARRAY_STEPS[name](arrays.arange(12.0, chunks=4).reshape(6, 2)).compute())
+            rows = FRAME_STEPS[name](frames.from_pandas(TABLE, 3)).compute().to_csv(index=name != "merge")
+            return repr(sorted(rows.splitlines()))
+
+    assert compute(InProcess(2)) == compute("sync")
 
 
 def test_a_lazy_partition_arrives() -> None:

@@ -23,12 +23,12 @@ CANNOT_APPLY = {
     """,
     "a function is a result, which needs pickle_results": "test_bag_with_single_callable",
 }
-"""The reason, and the names of the tests."""
+"""The reason, and the names of the tests. Those that Dask marks as needing the internet are left out too."""
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[Any]) -> None:
     excluded = {name for names in CANNOT_APPLY.values() for name in names.split()}
-    items[:] = [item for item in items if item.originalname not in excluded]
+    items[:] = [item for item in items if item.originalname not in excluded and not item.get_closest_marker("network")]
     for module in {item.module for item in items}:
         cloudpickle.register_pickle_by_value(module)
 

@@ -26,6 +26,7 @@ CONSTANTS = {
 
 _RESULT_CLASS = re.compile(
     r"scipy\.(optimize|stats|integrate|_lib)\.[\w.]+:(\w*Result(s|Base)?|ConfidenceInterval)|sklearn\.utils\._bunch:Bunch|types:SimpleNamespace"
+    r"|dask\.[\w.]+:(ShuffleGroupResult|SimpleSizeof|CombinedOutput)"
 )
 _NEUTRAL_BASE = re.compile(r"abc:ABC|typing:(Generic|Protocol)|collections\.abc:\w+|pydantic\.(main:BaseModel|root_model:RootModel)")
 _PYDANTIC_SLOTS = ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
