@@ -50,6 +50,7 @@ export interface AgentOptions extends AccessOptions {
   readonly dedicated?: boolean;
   readonly tied?: boolean;
   readonly check?: boolean;
+  readonly sandboxReported?: boolean;
   readonly log: string;
 }
 
@@ -113,7 +114,6 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
   if (options.tied === true) process.stdin.resume().once('end', () => stopping.stop());
   const stateFolder = path.resolve(options.state);
   const checkOnly = options.check === true;
-  const isOfUp = options.tied === true && process.platform === 'linux';
   let wasConnected = false;
   const updater =
     MACHINE_FOLDER === null || checkOnly || stateFolder !== STATE_FOLDER
@@ -147,8 +147,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     sequences: options.sequences === undefined ? undefined : parseWhole(options.sequences, '--sequences', 1, 64),
     threads: options.threads === undefined ? undefined : parseWhole(options.threads, '--threads', 1, 1_024),
     installForSandbox,
-    // `up`, which starts a tied agent, has told the user already.
-    onCommandsOff: checkOnly ? (problem) => print(commandsOffText(problem, 'the agent')) : isOfUp ? () => {} : undefined,
+    onCommandsOff: checkOnly ? (problem) => print(commandsOffText(problem, 'the agent')) : options.sandboxReported ? () => {} : undefined,
     systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
     version: version(),
     newKey: options.newKey === true,

@@ -24,6 +24,8 @@ export interface LocalAgentOptions {
   readonly level: string;
   /** The result of `accessArguments`. */
   readonly access: readonly string[];
+  /** The result of `warnIfCommandsAreOff`. */
+  readonly hasWarned: boolean;
 }
 
 /** The agent's options for hosts and folders. Its owner is the admin, so by default it adds no limit to theirs. @throws GridError */
@@ -37,12 +39,13 @@ export function accessArguments(options: AccessOptions & { readonly withAgent?: 
   return [...allowHost.map((host) => `--allow-host=${host}`), ...share.map((folder) => `--share=${folder}`)];
 }
 
-/** Installs the sandbox that the agent will use, and tells the user if it runs no commands. Never rejects. */
-export async function warnIfCommandsAreOff(): Promise<void> {
+/** Installs the sandbox that the agent will use, and tells the user if it runs no commands. Returns whether it did; never rejects. */
+export async function warnIfCommandsAreOff(): Promise<boolean> {
   // Elsewhere the agent's log reports it: a self-test on Windows changes access lists.
-  if (process.platform !== 'linux') return;
+  if (process.platform !== 'linux') return false;
   const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true });
   if (!sandbox.takesPrograms) note(commandsOffText(problem, 'CorpGrid'));
+  return !sandbox.takesPrograms;
 }
 
 /**
@@ -70,6 +73,7 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
       '--log',
       level,
       ...options.access,
+      ...(options.hasWarned ? ['--sandbox-reported'] : []),
     ];
     const started = spawn(process.execPath, [...nodeFlags(args), path.join(ROOT, 'bin', 'corpgrid.ts'), ...args], {
       stdio: ['pipe', 'ignore', 'inherit'],

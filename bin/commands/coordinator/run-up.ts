@@ -64,7 +64,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);
   });
-  const sandboxChecked = options.withAgent === true ? warnIfCommandsAreOff() : undefined;
+  const warning = options.withAgent === true && warnIfCommandsAreOff();
   const start = async (): Promise<Coordinator> => {
     // The installed package contains the built UI.
     if (options.ui && IS_CLONE) await ensureUiBuilt((line) => void process.stderr.write(`${line}\n`));
@@ -102,7 +102,8 @@ export async function runUp(options: UpOptions): Promise<void> {
       await folder.discard();
       throw failure;
     });
-  await Promise.all([folder.keep(), sandboxChecked]);
+  await folder.keep();
+  const hasWarned = await warning;
   const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
   const stored = await storeKey(coordinator, url, dataFolder);
   const firstKey = options.hideKey === true ? null : coordinator.firstKey;
@@ -114,7 +115,8 @@ export async function runUp(options: UpOptions): Promise<void> {
     const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
     announce(coordinator, { url, dataFolder, stored, firstKey, link: link?.path });
   }
-  const agent = options.withAgent === true ? startLocalAgent({ coordinator, url, dataFolder, level: options.log, access }) : null;
+  const agent =
+    options.withAgent === true ? startLocalAgent({ coordinator, url, dataFolder, level: options.log, access, hasWarned }) : null;
 
   const signal = await stopping.stopped;
   const failed = signal === 'failed';
