@@ -7,9 +7,8 @@ import { findPackageClient, unpackPackages } from '#runtime/programs/distributio
 import { findConda, installProgram, type ProgramName } from '#runtime/programs/programs.js';
 import { run } from '#runtime/programs/run-installer.js';
 
-import { type CondaSources, readCondaSources } from './sources/conda-sources.ts';
+import { type CondaSources, mirrorOfCondaForge, readCondaSources } from './sources/conda-sources.ts';
 import { builderMachine, type Machine } from './sources/settings.ts';
-import { hasCredentials } from './sources/source.ts';
 
 /**
  * Installs programs from conda-forge, also on a machine without any conda client (decision 0024). There pip installs py-rattler, the conda
@@ -51,17 +50,16 @@ export function installFromCondaForge(name: ProgramName, machine: Machine = buil
   try {
     sources = readCondaSources(machine);
   } catch (error) {
+    // A client may accept settings that CorpGrid cannot read.
+    if (findConda() !== undefined) return installProgram(name);
     process.stderr.write(`${messageOf(error)}\n`);
     return undefined;
   }
-  const source = sources.channel('conda-forge');
-  // Every user can read a command line. The client finds a channel with credentials by its name.
-  const channel = hasCredentials(source) ? undefined : source.url.href;
   if (findConda() === undefined) {
     const otherwise = { source: 'from conda-forge', install: (folder: string) => installMicromamba(folder, sources) };
     if (installProgram('micromamba', { otherwise }) === undefined) return undefined;
   }
-  return installProgram(name, { channel });
+  return installProgram(name, { channel: mirrorOfCondaForge(sources) });
 }
 
 function installMicromamba(folder: string, sources: CondaSources): void {

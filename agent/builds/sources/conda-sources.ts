@@ -4,7 +4,7 @@ import { parse } from 'yaml';
 import { z } from 'zod';
 
 import { configFolder, expand, type Machine, parseFiles, words } from './settings.ts';
-import { type Connection, type Source, sourceOf } from './source.ts';
+import { type Connection, hasCredentials, type Source, sourceOf } from './source.ts';
 
 const Addresses = z.record(z.string(), z.string()).nullish();
 const Names = z.array(z.string()).nullish();
@@ -72,6 +72,15 @@ function channelAt(address: string, machine: Machine): Source {
   if (token === null) return source;
   url.pathname = url.pathname.replace(token[0], '');
   return { ...source, token: token[0], tokenAt: token.index };
+}
+
+/**
+ * The address of the mirror of conda-forge, for a client's command line. Undefined if the client must find the channel by its name: it
+ * reads more files than `readCondaSources` does, and every user can read credentials in a command line.
+ */
+export function mirrorOfCondaForge(sources: CondaSources): string | undefined {
+  const source = sources.channel('conda-forge');
+  return hasCredentials(source) || source.url.href === `${DEFAULT_ALIAS}/conda-forge` ? undefined : source.url.href;
 }
 
 /** `defaults` counts only where `default_channels` defines it: Anaconda's own repository needs a licence. */

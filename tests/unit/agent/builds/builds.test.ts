@@ -5,7 +5,7 @@ import { explainFailure, explainPackFailure } from '#agent/builds/build-failure.
 import { progressAfter } from '#agent/builds/build-progress.ts';
 import { condaPackagesOf } from '#agent/builds/conda.ts';
 import { mayRelay } from '#agent/builds/source-relay.ts';
-import { readCondaSources } from '#agent/builds/sources/conda-sources.ts';
+import { mirrorOfCondaForge, readCondaSources } from '#agent/builds/sources/conda-sources.ts';
 import { environmentId } from '#actors/services/environments/build-job.ts';
 import { splitPackages } from '#contract/environments/environment-fields.ts';
 import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
@@ -99,6 +99,15 @@ describe('builds', () => {
   ])('with the .condarc %j, the channel %s gives %s', (condarc, name, expected) => {
     const read = (file: string) => (file === '/h/.condarc' ? condarc : undefined);
     expect(readCondaSources({ env: {}, home: '/h', read }).refusalOf(name) ?? 'allowed').toMatch(expected);
+  });
+
+  test.each([
+    ['', undefined],
+    ['channels: ["https://mirror.example/conda-forge"]', 'https://mirror.example/conda-forge'],
+    ['channel_alias: https://u:p@mirror.example', undefined],
+  ])('with the .condarc %j, a conda client is given the address %s for conda-forge', (condarc, expected) => {
+    const read = (file: string) => (file === '/h/.condarc' ? condarc : undefined);
+    expect(mirrorOfCondaForge(readCondaSources({ env: {}, home: '/h', read }))).toBe(expected);
   });
 
   test('a crash of the packer is one line, and does not blame the image or the packages', () => {
