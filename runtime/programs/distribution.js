@@ -28,6 +28,11 @@ function filesIn(folder, extension) {
   return readdirSync(folder).flatMap((name) => (name.endsWith(extension) ? [path.join(folder, name)] : []));
 }
 
+/** An agent waits for these downloads at every start until one succeeds, also behind a firewall that drops its packets. */
+const SILENCE_SECONDS = 15;
+const APT_LIMITS = ['-o', `Acquire::http::Timeout=${SILENCE_SECONDS}`, '-o', 'Acquire::Retries=0'];
+const DNF_LIMITS = [`--setopt=timeout=${SILENCE_SECONDS}`, '--setopt=retries=1'];
+
 /** The hooks of an update write to folders of root. */
 const PRIVATE_LISTS = (folder) => `
 Dir::State::Lists "${folder}/lists";
@@ -41,7 +46,7 @@ Acquire::Languages "none";
 /** apt checks a package against the hash in its list, and the list against the distribution's signature. */
 function unpackDebs(names, downloads, folder) {
   const download = (...options) =>
-    run('apt-get', [...options, '-o', 'APT::Get::AllowUnauthenticated=false', 'download', ...names], { cwd: downloads });
+    run('apt-get', [...options, ...APT_LIMITS, '-o', 'APT::Get::AllowUnauthenticated=false', 'download', ...names], { cwd: downloads });
   try {
     download();
   } catch {
@@ -50,7 +55,7 @@ function unpackDebs(names, downloads, folder) {
     mkdirSync(path.join(downloads, 'lists', 'partial'), { recursive: true });
     writeFileSync(settings, PRIVATE_LISTS(downloads));
     // One source that fails, such as a vendor's, fails the update although the other lists are there.
-    const { stderr } = spawnSync('apt-get', ['-c', settings, '-qq', 'update'], { encoding: 'utf8' });
+    const { stderr } = spawnSync('apt-get', ['-c', settings, ...APT_LIMITS, '-qq', 'update'], { encoding: 'utf8' });
     try {
       download('-c', settings);
     } catch (error) {
@@ -61,7 +66,7 @@ function unpackDebs(names, downloads, folder) {
 }
 
 function unpackRpms(names, downloads, folder) {
-  run('dnf', ['download', '--arch', process.arch === 'arm64' ? 'aarch64' : 'x86_64', '--destdir', downloads, ...names]);
+  run('dnf', ['download', '--arch', process.arch === 'arm64' ? 'aarch64' : 'x86_64', '--destdir', downloads, ...names, ...DNF_LIMITS]);
   for (const file of filesIn(downloads, '.rpm')) {
     // `dnf download` checks no signature, and rpmkeys also succeeds for a package that has none.
     const verdict = run('rpmkeys', ['--checksig', file], { env: { ...process.env, LC_ALL: 'C' } });

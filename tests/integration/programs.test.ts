@@ -84,7 +84,9 @@ describe.runIf(process.platform !== 'win32')('a program outside node_modules', (
     expect(bring('bubblewrap').found).toBe('.programs/bubblewrap-0');
     expect(await readFile(file('.programs/bubblewrap-0/bin/bwrap'), 'utf8')).toBe('deb\n');
     expect(await readdir(file('.programs/bubblewrap-0'))).toEqual(['.complete', 'bin', 'usr']);
-    expect((await calls()).at(-1)).toMatch(/^apt-get -c \S+ -o APT::Get::AllowUnauthenticated=false download bubblewrap$/);
+    expect((await calls()).at(-1)).toMatch(/^apt-get -c .* -o APT::Get::AllowUnauthenticated=false download bubblewrap$/);
+    const unlimited = (await calls()).filter((call) => !/Timeout=\d+ -o Acquire::Retries=0/.test(call));
+    expect(unlimited, 'calls that would wait for minutes behind a firewall').toEqual(['apt-get --version']);
   });
 
   it.runIf(process.platform === 'linux')('is unpacked from an RPM only if that has a valid signature', async () => {
