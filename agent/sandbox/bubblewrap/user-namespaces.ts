@@ -30,5 +30,7 @@ export function userNamespaceFix(read = readSetting, hasProfile = existsSync(PRO
   const install = hasProfile
     ? 'sudo apt-get install -y bubblewrap'
     : `sudo apt-get install -y bubblewrap apparmor-profiles && sudo install -m 644 ${SHIPPED_PROFILE} ${PROFILE}`;
-  return { obstacle: 'forbidden', fix: `let AppArmor allow the sandbox: \`${install} && sudo apparmor_parser -r ${PROFILE}\`` };
+  // The package lists of a new machine are missing or name replaced versions. An update fails if any one source does.
+  const command = `sudo apt-get update; ${install} && sudo apparmor_parser -r ${PROFILE}`;
+  return { obstacle: 'forbidden', fix: `let AppArmor allow the sandbox: \`${command}\`` };
 }

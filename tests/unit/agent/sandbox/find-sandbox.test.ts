@@ -73,7 +73,9 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
   it.each([false, true])('has a fix for AppArmor that names no program but the distribution’s (with its profile: %s)', (hasProfile) => {
     const { obstacle, fix } = userNamespaceFix((name) => (name.includes('apparmor') ? '1' : '100'), hasProfile);
     expect(obstacle).toBe('forbidden');
-    expect(fix).toMatch(/`sudo apt-get install -y bubblewrap.* && sudo apparmor_parser -r \/etc\/apparmor.d\/bwrap-userns-restrict`$/);
+    expect(fix).toMatch(
+      /`sudo apt-get update; sudo apt-get install -y bubblewrap.* && sudo apparmor_parser -r \/etc\/apparmor.d\/bwrap-userns-restrict`$/,
+    );
     expect(fix.includes('apparmor-profiles')).toBe(!hasProfile);
     expect(fix.match(/(?<= )\/\S+/g)?.filter((file) => !/^\/(etc|usr\/share)\/apparmor/.test(file))).toEqual([]);
   });
