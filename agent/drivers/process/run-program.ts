@@ -82,7 +82,7 @@ async function outcomeOf(ran: Ran, lease: Lease, { request, limits }: SandboxNee
   const problem = await collect(lease, request);
   if (problem !== null) return failed(problem);
   if (request.process?.warn !== undefined)
-    for (const { code, text } of await findUncollected(lease, request.process, seconds, ran.stdout !== '')) warn(request, code, text);
+    for (const { code, text } of await findUncollected(lease, request.process, ran.stdout !== '')) warn(request, code, text);
   return { ok: true, ...measured, ...(bytes && { bytes }) };
 }
 

@@ -1,8 +1,8 @@
-import { type Dirent, existsSync, lstatSync, readdirSync } from 'node:fs';
+import { type Dirent, lstatSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
-import { hasTime } from '#agent/sandbox/process-tree.ts';
+import { hasTime, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { escapeGlob, globMatcher, literalOf } from '#runtime/files/glob.ts';
@@ -20,8 +20,6 @@ const MAX_NAMED = 5;
 const MAX_DEPTH = 64;
 /** The agent's other work runs after this many entries. */
 const BATCH = 512;
-/** A warm sandbox with more inputs looks for changed ones only after a command that took much longer than that look. */
-const CHEAP = { entries: 32, secondsPerEntry: 1e-4 };
 
 /** The command chooses the names and the modes of its files, so any of them may be unreadable. */
 function attempt<T>(read: () => T): T | undefined {
@@ -32,28 +30,22 @@ function attempt<T>(read: () => T): T | undefined {
   }
 }
 
-/** @param seconds how long the command ran */
-export async function findUncollected(
-  lease: Lease,
-  process: PreparedProcess,
-  seconds: number,
-  hasPrinted: boolean,
-): Promise<ShardWarning[]> {
-  const { tree, shared, own, isWarm } = lease;
+/** It follows no link, because a warning would then tell the job which files exist outside its sandbox. */
+export async function findUncollected(lease: Lease, process: PreparedProcess, hasPrinted: boolean): Promise<ShardWarning[]> {
+  const { tree, shared, own } = lease;
   const { outputs = [], argv = [], env } = process;
   const workdir = await tree.results([]);
   const isDeclared = globMatcher(outputs);
-  const inputs = shared.entries.size + own.entries.size;
-  const checksInputs = !isWarm || inputs <= CHEAP.entries || seconds > inputs * CHEAP.secondsPerEntry;
   const written: string[] = [];
-  let [visited, given] = [0, 0];
+  const present = new Set<string>();
+  let visited = 0;
 
   function isWritten(name: string, entry: Dirent): boolean {
     const planned = own.entries.get(name) ?? shared.entries.get(name);
     if (planned === undefined || planned.kind === 'folder') return entry.isFile() || entry.isSymbolicLink();
-    given += 1;
+    present.add(name);
     if (planned.kind === 'link') return entry.isFile();
-    if (planned.kind !== 'copy' || !checksInputs) return false;
+    if (planned.kind !== 'copy') return false;
     return !hasTime(attempt(() => lstatSync(path.join(workdir, name)))?.mtimeMs ?? NaN, planned.time);
   }
 
@@ -74,15 +66,14 @@ export async function findUncollected(
   if (outputs.length > 0) return [];
 
   const temporary = hasPrinted ? [] : [...new Set(argv.join(' ').match(/(?<=(?:^|[\s=>'"])\/tmp\/)[\w-][\w.-]*/g))];
-  const left = temporary.filter((name) => existsSync(path.join(workdir, '..', 'tmp', name))).map((name) => `/tmp/${name}`);
+  const left = temporary.filter((name) => attempt(() => lstatSync(path.join(workdir, '..', 'tmp', name)))).map((name) => `/tmp/${name}`);
   if (left.length > 0) {
     const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory, and name the file with --output`;
     return [{ code: 'uncollected', text }];
   }
-  if (!checksInputs) return [];
-  const files = [...new Map([...shared.entries, ...own.entries]).values()].filter(({ kind }) => kind !== 'folder');
-  const isGone = (name: string): boolean => attempt(() => lstatSync(path.join(workdir, name))) === undefined;
-  const deleted = given === files.length ? [] : files.map((file) => file.path).filter(isGone);
+  const isGone = ({ kind, path: name }: WorkEntry): boolean =>
+    kind !== 'folder' && !present.has(name) && !name.split('/').some((part) => CACHE.test(part));
+  const deleted = [...new Set([...shared.entries.values(), ...own.entries.values()].filter(isGone).map((entry) => entry.path))];
   return deleted.length === 0 ? [] : [{ code: 'deleted', text: `the command deleted its copy of ${listOf(deleted)}; your own files stay` }];
 }
 

@@ -34,6 +34,23 @@ describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
     expect(await warningsOf(run)).toEqual([]);
   });
 
+  it('is reported by a warm sandbox with many inputs', async () => {
+    const many = [writeLayer(folder, Object.fromEntries(Array.from({ length: 500 }, (_, n) => [`in-${n}`, 'a'])))];
+    expect(await warningsOf('true', { layers: many })).toEqual([]);
+    expect(await warningsOf('echo b > in-7', { layers: many })).toEqual([expect.stringContaining('wrote in-7,')]);
+    expect(await warningsOf('rm in-8', { layers: many })).toEqual([expect.stringContaining('deleted its copy of in-8;')]);
+  });
+
+  it('does not depend on the files that its links name outside the sandbox', async () => {
+    const cached = [writeLayer(folder, { '.cache/file': '' })];
+    const outside = [writeLayer(folder, { file: '' }).folder, writeLayer(folder, { other: '' }).folder];
+    for (const run of ['ln -s OUTSIDE/file /tmp/link', 'rm -r .cache; ln -s OUTSIDE .cache']) {
+      const warnings: string[][] = [];
+      for (const place of outside) warnings.push(await warningsOf(run.replace('OUTSIDE', place), { layers: cached }));
+      expect(warnings[0]).toEqual(warnings[1]);
+    }
+  });
+
   it('leaves out what is declared, and the values of secrets', async () => {
     const process = { outputs: ['out', '*.gz'], secrets: ['hunter2hunter2'] };
     expect(await warningsOf('mkdir out; touch out/a; gzip in.txt', process)).toEqual([]);
