@@ -8,6 +8,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { createBuildLog } from './build-log.ts';
 import { note, onOneLine } from './print.ts';
 import { withProgress } from './progress.ts';
+import { warningLines } from './warning-lines.ts';
 
 export function progressLine(job: JobSummary, why: string | null): string {
   const { name, state, shards, counts } = job;
@@ -64,7 +65,7 @@ export function showJobProgress(
   { signal, onlyWaiting = false, onReports, isMidLine }: ProgressOptions = {},
 ): Promise<JobSummary> {
   return withProgress(async (progress) => {
-    let warning: string | undefined;
+    let before: JobSummary | undefined;
     let shownLacks = '';
     const started = performance.now();
     let reuseNote: Promise<void> | undefined;
@@ -79,10 +80,11 @@ export function showJobProgress(
       onProgress({ job, why, lacks }) {
         buildLog.update(job);
         if (job.reused === 0) reuseNote ??= explainReuse(client, job, () => progress.clear());
-        if (job.warning !== warning && !isOver(job)) {
+        for (const line of isOver(job) ? [] : warningLines(job, { before })) {
           progress.end();
-          note(`warning: ${(warning = job.warning)}`);
+          note(line);
         }
+        before = job;
         if (onlyWaiting && why === null) progress.end();
         else if (isMidLine?.() !== true) progress.update(progressLine(job, why) + (lacks.length === 0 ? buildTime(job, started) : ''));
         // The progress line is cut at the terminal's width.

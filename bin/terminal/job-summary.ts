@@ -8,6 +8,7 @@ import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
 import { CLI } from './cli-name.ts';
 import { progressNote } from './job-progress.ts';
 import { EXIT, onOneLine, print } from './print.ts';
+import { warningLines } from './warning-lines.ts';
 
 /** Only the state `done` is a success. Any other final state is reported as a failed job. */
 export function exitFor(summary: JobSummary): void {
@@ -42,7 +43,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
     environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
-    job.warning?.split('\n').map((line) => `warning: ${line}`) ?? [],
+    warningLines(job),
     job.waiting === undefined || waiting?.startsWith(job.waiting.text) === true ? [] : onOneLine(job.waiting.text),
     waiting ?? reasons,
   ];

@@ -6,8 +6,9 @@ import { counted } from '#sdk/client/pack/amounts.ts';
 
 import { createBuildLog } from './build-log.ts';
 import { explainReuse, progressNote } from './job-progress.ts';
-import { note, onOneLine } from './print.ts';
+import { note } from './print.ts';
 import { createStepLines } from './step-lines.ts';
+import { warningLines } from './warning-lines.ts';
 
 /** What a step is doing, without its name. `why` says why no shard is running. */
 function stepStatus(job: JobSummary, steps: readonly JobSummary[], why: string | null): string {
@@ -55,9 +56,9 @@ export async function showPipelineProgress(
   function follow({ id }: JobSummary, n: number): Promise<JobSummary> {
     function onProgress({ job, why }: { job: JobSummary; why: string | null }): void {
       buildLog.update(job);
-      if (job.warning !== steps[n]?.warning && !isOver(job)) {
+      for (const line of isOver(job) ? [] : warningLines(job, { before: steps[n], step: job.name })) {
         lines.clear();
-        note(onOneLine(`warning: ${job.name}: ${job.warning}`));
+        note(line);
       }
       [steps[n], whys[n], isUnreachable] = [job, why, false];
       draw();

@@ -5,6 +5,7 @@ import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
+import { warningLines } from '#bin/terminal/warning-lines.ts';
 import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
@@ -86,7 +87,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
 async function outcomeLines(client: GridClient, steps: readonly JobSummary[], { file, out }: PipelineDelivery): Promise<string[]> {
   const lines: string[] = [];
   for (const step of steps) {
-    if (step.state === 'done') for (const line of step.warning?.split('\n') ?? []) lines.push(onOneLine(`warning: ${step.name}: ${line}`));
+    if (step.state === 'done') lines.push(...warningLines(step, { step: step.name }));
     if (step.state === 'done' || blockerOf(step, steps) !== undefined) continue;
     lines.push(...jobLines(step), ...(await failureSummary(client, step, { isStep: steps.length > 1 })).lines);
   }

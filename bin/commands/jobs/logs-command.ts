@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 
 import { LogPrinter } from '#bin/terminal/log-printer.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
+import { warningLines } from '#bin/terminal/warning-lines.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
 import type { LogEntry } from '#contract/api/shard-reports.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -87,7 +88,7 @@ async function showEvents(
   if (options.json) return printJson(entries);
   const job = await client.job(id);
   for (const entry of entries) print(lineOf(entry));
-  if (job.warning !== undefined) print(`warning: ${job.warning}`);
+  for (const line of warningLines(job)) print(line);
   if (options.trouble === true) {
     if (entries.length > 0 || job.warning !== undefined) return;
     return print(job.state === 'failed' ? `the job failed: ${job.reasons[0]?.reason}` : 'no failures so far');
