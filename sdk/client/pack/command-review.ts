@@ -20,6 +20,8 @@ const SCRIPT_BYTES = 64 * 1024;
 /** Further words are usually more files of the same kind. */
 const MAX_WORDS = 200;
 const WRAPPER = /^(\w+=.*|exec|env|time|nice|nohup|then|do|else)$/;
+/** More words that may precede the name of a program. */
+const PREFIX = /^(if|while|!|\{|xargs|timeout|stdbuf|-.*|\d+[smh]?)$/;
 const INTERPRETER = /^(python[\d.]*|Rscript|julia|node|perl|ruby)$/;
 const DIRECTIVE = /^#(SBATCH|PBS|BSUB|\$) +-/m;
 const TASK_VARIABLE = /\b(SLURM_ARRAY_TASK_ID|PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/;
@@ -53,7 +55,7 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
     ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' ')))) : []),
     ...unsentWarnings(reviewed, [...commands.flat(), ...Object.values(job.env ?? {})]),
     ...habitWarnings(job, text),
-    ...shellDifferences(packing, job, text, reviewed.sent),
+    ...shellDifferences(packing, job, { source: text, programs: programsOf(job.run, scripts), sent: reviewed.sent }),
   ];
 }
 
@@ -68,6 +70,13 @@ function commandsOf(run: string | readonly string[]): string[][] {
   const words = run.slice(0, MAX_WORDS);
   const scripts = scriptPositions(words);
   return [words.filter((_, n) => !scripts.has(n)), ...words.flatMap((word, n) => (scripts.has(n) ? split(word) : []))];
+}
+
+/** The programs that a command and its shell scripts start. The `sort` of `samtools sort` is not one. */
+function programsOf(run: string | readonly string[], scripts: readonly Script[]): string[] {
+  const texts = scripts.flatMap(({ startedBy, start }) => (startedBy === 'shell' || /^#!.*sh\b/.test(start) ? start : []));
+  const commands = [run, ...texts.map((text) => text.replaceAll(/^\s*#.*/gm, '').replaceAll('`', ';'))].flatMap(commandsOf);
+  return commands.map((words) => path.basename(words.find((word) => !WRAPPER.test(word) && !PREFIX.test(word)) ?? ''));
 }
 
 function realOf(location: string): string | null {

@@ -10,40 +10,42 @@ import type { Packing } from './packing.ts';
 const VARIABLE = /(?:\$\{?|\b(?:environ(?:\.get)?|getenv|ENV(?:IRON)?)[[({]["']?|\bprocess\.env\.)([A-Z][A-Z\d_]+)\b/g;
 /** A shard has its own value, which serves the same purpose. */
 const PROVIDED = /^(PATH|(OLD)?PWD|TMPDIR|SHLVL|LANG|HOME|USER|CORPGRID_\w+|CUDA_VISIBLE_DEVICES|\w+_NUM_THREADS|OPENAI_\w+|\w+_PROXY)$/;
-const program = (names: string): RegExp => new RegExp(String.raw`(?:^|[\s;|&(\x60])(?:/usr/bin/)?(${names})(?=$|[\s;|&)\x60])(?! *=)`);
 /** Programs that read variables which the command does not name. */
 const READERS: readonly (readonly [RegExp, RegExp])[] = [
-  [program('c?make|./configure'), /^(CC|CXX|(C|CXX|CPP|LD)FLAGS)$/],
-  [program(String.raw`python[\d.]*|pytest`), /^PYTHON(PATH|HASHSEED)$/],
-];
-const [DATE, SORT, USER, ARCHIVER] = [
-  program('date'),
-  program('sort|join|comm'),
-  program('whoami|id -un|hostname'),
-  program('tar|zip|cpio|rsync'),
+  [/^(c?make|configure)$/, /^(CC|CXX|(C|CXX|CPP|LD)FLAGS)$/],
+  [/^(python[\d.]*|pytest)$/, /^PYTHON(PATH|HASHSEED)$/],
 ];
 const LOCAL_TIME = /\b(localtime|(datetime|date)\.(now|today)\(\)|fromtimestamp|Sys\.(time|Date)|Time\.now)/;
 const HOME = /\$\{?(HOME|USER)\b|(^|\s)~\/|expanduser|Path\.home/;
 const USUAL_MODES = [0o644, 0o664, 0o755, 0o775];
 const MAX_CHECKED_FILES = 1000;
 
-/** `source` is the command and the scripts that it starts, and `sent` are the locations of the job's files. */
-export function shellDifferences({ options }: Packing, job: FileWork, source: string, sent: ReadonlySet<string>): string[] {
+interface Command {
+  /** The command and the scripts that it starts. */
+  readonly source: string;
+  /** The names of the programs that it starts. */
+  readonly programs: readonly string[];
+  /** The locations of the job's files. */
+  readonly sent: ReadonlySet<string>;
+}
+
+export function shellDifferences({ options }: Packing, job: FileWork, { source, programs, sent }: Command): string[] {
   const { variables: local, fromFlags } = options;
   if (local === undefined) return [];
   const text = source.replaceAll(/^\s*#.*/gm, '');
+  const started = (names: RegExp): string | undefined => programs.find((name) => names.test(name));
   const isSet = (name: string): boolean =>
     Object.hasOwn(job.env ?? {}, name) || job.secrets?.includes(name) === true || new RegExp(String.raw`\b${name}=`).test(text);
   const setting = (name: string, value: string): string =>
     fromFlags === true ? `--env ${name}=${value}` : `\`env: { ${name}: ${value} }\``;
-  const implied = READERS.flatMap(([reader, names]) => (reader.test(text) ? Object.keys(local).filter((name) => names.test(name)) : []));
+  const implied = READERS.flatMap(([reader, names]) => (started(reader) ? Object.keys(local).filter((name) => names.test(name)) : []));
   const named = [...new Set([...Array.from(text.matchAll(VARIABLE), ([, name = '']) => name), ...implied])];
   const missing = named.filter((name) => Boolean(local[name]) && !PROVIDED.test(name) && !isSet(name));
   const locale = local['LC_ALL'] || local['LC_COLLATE'] || local['LANG'] || 'C';
-  const sorter = /^(C|POSIX)\b/.test(locale) || ['LC_ALL', 'LC_COLLATE', 'LANG'].some(isSet) ? undefined : SORT.exec(text)?.[1];
-  const readsClock = (DATE.test(text) && !/\bdate\s+(-u|--utc|\+%s)/.test(text)) || LOCAL_TIME.test(text);
+  const sorter = /^(C|POSIX)\b/.test(locale) || ['LC_ALL', 'LC_COLLATE', 'LANG'].some(isSet) ? undefined : started(/^(sort|join|comm)$/);
+  const readsClock = (programs.includes('date') && !/\bdate\s+(-u|--utc|\+%s)/.test(text)) || LOCAL_TIME.test(text);
   const hasOffset = (): boolean => [0, 6].some((month) => new Date(new Date().getFullYear(), month).getTimezoneOffset() !== 0);
-  const archiver = system === 'win32' ? undefined : ARCHIVER.exec(text)?.[1];
+  const archiver = system === 'win32' ? undefined : started(/^(tar|zip|cpio|rsync)$/);
   const hasOtherMode = (file: string): boolean => !USUAL_MODES.includes((statIfExists(file)?.mode ?? 0o644) & 0o7777);
   const otherModes = archiver === undefined ? [] : [...sent].slice(0, MAX_CHECKED_FILES).filter(hasOtherMode);
   return [
@@ -55,7 +57,7 @@ export function shellDifferences({ options }: Packing, job: FileWork, source: st
       !isSet('TZ') &&
       hasOffset() &&
       `a shard’s time zone is UTC. For yours, give ${setting('TZ', local['TZ'] || new Intl.DateTimeFormat().resolvedOptions().timeZone)}`,
-    (USER.test(text) || (HOME.test(text) && !isSet('HOME') && !isSet('USER'))) &&
+    (started(/^(whoami|id|hostname)$/) !== undefined || (HOME.test(text) && !isSet('HOME') && !isSet('USER'))) &&
       'a shard runs as the user job on the host job, and its home folder is an empty /tmp that is discarded',
     otherModes.length > 0 &&
       `files have the mode 644 or 755 in a shard, so ${archiver} does not see the mode of ${listed(otherModes, 2)}. Set it with chmod in the command`,
