@@ -145,8 +145,10 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
 
   async function start(job: PackedJob): Promise<Job> {
     const { submitPacked } = await import('./client/submit-job.ts');
-    for (const { id, module } of await submitPacked({ ...client, submit }, [job])) await protectInputs(job.locations, [id, module]);
-    return jobHandle(client, gridKey, job.id, [...job.leftOut.map(({ path, reason }) => `left out: ${path} ${reason}`), ...job.warnings]);
+    const warnings = [...job.leftOut.map(({ path, reason }) => `left out: ${path} ${reason}`), ...job.warnings];
+    const submitted = await submitPacked({ ...client, submit }, [job], { onWarning: (text) => warnings.push(text) });
+    for (const { id, module } of submitted) await protectInputs(job.locations, [id, module]);
+    return jobHandle(client, gridKey, job.id, warnings);
   }
 
   return {

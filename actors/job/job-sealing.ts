@@ -1,5 +1,6 @@
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { equalTimesWarning } from '#contract/jobs/stale-outputs.ts';
 
 import { failureSummary } from './failure-reasons.ts';
 import type { JobParts } from './job-parts.ts';
@@ -87,7 +88,7 @@ export function createJobSealing({ context, args, job, quorum, commands }: JobPa
     if (evidence.staleMerge)
       return void (await job.move(['sealing'], 'failed', 'a map result was corrected after the merge had run: submit the job again'));
     // A result is of use without this warning, so an object that cannot be read does not keep the job from ending.
-    const unchanged = await unchangedOutputWarning(services, job.row).catch(() => null);
+    const unchanged = (await unchangedOutputWarning(services, job.row).catch(() => null)) ?? equalTimesWarning(job.row.spec);
     if (unchanged !== null) job.warn('unchanged', unchanged);
     // A client that sees the job end must find its logs and warnings.
     await Promise.all([reports.flush(), job.warningsStored]);

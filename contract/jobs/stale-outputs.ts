@@ -13,6 +13,24 @@ export interface GivenFile {
 
 const BUILD_FILE = /(^|\/)([Mm]akefile|GNUmakefile|build\.ninja|Snakefile|Rakefile|[^/]+\.(mk|smk))$/;
 
+const BUILD_TOOL = /(?:^|[\s;&|(/])(g?make|ninja|snakemake|rake|cmake --build)(?=$|[\s;&|)])/;
+const REBUILDS = /\s(-s?Bs?|--always-make|--forceall|--build-all|clean|--clean-first)\b/;
+
+function causeOf({ cache, fileTimes }: Pick<JobSpec, 'cache' | 'fileTimes'>): string {
+  if (fileTimes !== undefined) return 'The outputs of earlier jobs all have the same modification time';
+  const why = cache === true ? 'as always with --cache' : 'an agent, the coordinator or the client is older, or the job has too many files';
+  return `All files have the same modification time (${why})`;
+}
+
+/** For a command that starts a build tool among files with equal times. A stale target need not be an output, as in `make test`. */
+export function equalTimesWarning(spec: JobSpec): string | null {
+  const hasFiles = spec.bundles !== undefined || ('table' in spec.shards && spec.shards.table.placeFiles === true);
+  const command = [spec.run ?? []].flat().join(' ');
+  const tool = BUILD_TOOL.exec(command)?.[1];
+  if (spec.fileTimes !== undefined || !hasFiles || tool === undefined || REBUILDS.test(command)) return null;
+  return `${causeOf(spec)}, so ${tool} takes any uploaded target for up to date. If there is one, remove it or force the rebuild (make -B)`;
+}
+
 /** Takes the files that a shard delivered, and returns a warning or null. */
 type Check = (delivered: readonly GivenFile[]) => string | null;
 
@@ -26,13 +44,10 @@ export function staleOutputCheck(
 ): (patterns: readonly string[], own: readonly GivenFile[]) => Check | null {
   const hashes = new Map(shared.map(({ path, sha256 }) => [path, sha256]));
   const isBuild = (files: readonly GivenFile[]): boolean => files.some(({ path }) => BUILD_FILE.test(path));
-  const isSharedBuild = isBuild(shared);
+  // A file such as docs/Makefile says nothing about the command.
+  const isSharedBuild = isBuild(shared.filter(({ path }) => !path.includes('/')));
   /** Most jobs have the same patterns in all shards. */
   let last = { key: '', matches: [] as string[] };
-  const cause =
-    spec.fileTimes !== undefined
-      ? 'The outputs of earlier jobs all have the same modification time'
-      : `All files had the same modification time (${spec.cache === true ? 'as always with --cache' : 'the job was submitted without times, or the grid has older agents'})`;
 
   return (patterns, own) => {
     const given = new Map(own.map(({ path, sha256 }) => [path, sha256]));
@@ -56,7 +71,7 @@ export function staleOutputCheck(
       const stale = same ?? matched.find((path) => !now.has(path));
       if (stale === undefined) return null;
       const what = same === undefined ? 'was not written, and so is not collected' : 'came back unchanged';
-      return `the declared output ${JSON.stringify(stale)} ${what}. ${cause}, so a tool such as make may have taken it for up to date: remove it first, or force the rebuild (make -B)`;
+      return `the declared output ${JSON.stringify(stale)} ${what}. ${causeOf(spec)}, so a tool such as make may have taken it for up to date: remove it first, or force the rebuild (make -B)`;
     };
   };
 }

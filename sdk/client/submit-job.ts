@@ -1,4 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import { equalTimesWarning } from '#contract/jobs/stale-outputs.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
@@ -37,6 +38,8 @@ export interface SubmitListener {
   readonly onUnreachable?: () => void;
   /** Called once, after the last upload and before the first submission. */
   readonly onUploaded?: (uploaded: Uploaded) => void;
+  /** Called with a warning that a coordinator of an earlier release does not give. */
+  readonly onWarning?: (text: string) => void;
 }
 
 /**
@@ -61,7 +64,11 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
     });
     const submitted: JobSummary[] = [];
     for (const { id, spec, step } of jobs) {
-      const sent = sendWithFileTimes(spec, (fields) => client.submit({ id, spec: fields }));
+      const sent = sendWithFileTimes(spec, (fields) => {
+        const warning = fields === spec ? null : equalTimesWarning(fields);
+        if (warning !== null) listener.onWarning?.(warning);
+        return client.submit({ id, spec: fields });
+      });
       submitted.push(await sent.catch((error: unknown) => Promise.reject(namingStep(error, step))));
     }
     return submitted;

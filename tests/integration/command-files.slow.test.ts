@@ -146,11 +146,14 @@ describe('a grid with a released agent', () => {
 
   it('runs a job as before under the released coordinator, and with a warning under the current one', async () => {
     const { corpgrid, read } = await staleFolder();
-    expect(await corpgrid('run', ...MAKE)).toMatchObject({ code: 0 });
+    const warned = { code: 0, stderr: expect.stringMatching(/warning: .* make takes any uploaded target for up to date/) };
+    expect(await corpgrid('run', ...MAKE)).toMatchObject(warned);
     await grid.coordinator.stop();
     await grid.restartCoordinator({ program: CORPGRID });
     expect(await corpgrid('run', ...MAKE)).toMatchObject({ code: 0, stderr: expect.stringMatching(UNCHANGED) });
     expect(await read()).toBe('old');
+    expect(await corpgrid('run', '--', 'make')).toMatchObject(warned);
+    expect(await corpgrid('run', '--', 'make', '-B')).toMatchObject({ code: 0, stderr: expect.not.stringContaining('warning') });
   });
 
   it('gives a job only to the current agent, unless its quorum needs both', async () => {

@@ -18,7 +18,7 @@ import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
-import { staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
+import { equalTimesWarning, staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
@@ -200,7 +200,8 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
     });
     const given = job.spec.fileTimes === undefined && result.ok ? layers.flatMap(({ entries }) => entries) : [];
     const check = staleOutputCheck(job.spec, given)(order.outputs ?? [], []);
-    const stale = check && (await readFileSet(createReadStream(outputPath), ({ entries }) => check(entries)));
+    const unchanged = check && (await readFileSet(createReadStream(outputPath), ({ entries }) => check(entries)));
+    const stale = unchanged ?? equalTimesWarning(job.spec);
     if (stale !== null) note(onOneLine(`warning: ${stale}`));
     return result;
   } finally {

@@ -59,6 +59,7 @@ export async function showSubmission(client: GridClient, jobs: readonly PackedJo
     submitPacked(client, jobs, {
       onBytes: (done, total) => update(`uploading ${sizeText(done)} of ${sizeText(total)}`),
       onUnreachable: () => update('the grid does not answer, trying again ...'),
+      onWarning: (text) => note(`warning: ${text}`),
       onUploaded({ parts }) {
         end();
         for (const line of new Set(parts.map(partLine))) note(onOneLine(line));

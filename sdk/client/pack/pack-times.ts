@@ -9,7 +9,7 @@ import type { Packing } from './packing.ts';
 /** A list of more files would hardly fit, so it is not built. */
 const MAX_FILES = 250_000;
 
-/** The object for a job's `fileTimes`. Undefined if it has no files, or too many; the grid then warns of outputs that may be stale. */
+/** The object for a job's `fileTimes`. Undefined if it has no files, or too many; the grid then warns of targets that may be stale. */
 export function packTimes({ times }: Packing): PackedObject | undefined {
   if (times.size === 0 || times.size > MAX_FILES) return undefined;
   const microseconds = (ms: number): number => Math.min(Math.max(0, Math.round(ms * 1000)), Number.MAX_SAFE_INTEGER);
