@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, it } from 'vitest';
@@ -43,7 +43,7 @@ it('`run` says what it sends and leaves out, sends it once, and prints the equal
   ).toEqual(['already on the grid', 'already on the grid', 'uploaded']);
 
   const printed = await runCorpgrid(['run', ...flags, '--print', ...command], {}, folder);
-  const { bundles, ...rest } = (await packIn(folder, printed.stdout)).spec;
-  // A job file does not know the --out folder, so its working directory has one more file.
-  expect(specs[1]).toEqual({ ...rest, bundles: [expect.anything(), bundles?.[1]] });
+  // A job file does not know the --out folder, and would send its files and their times.
+  rmSync(path.join(folder, 'out'), { recursive: true });
+  expect(specs[1]).toEqual((await packIn(folder, printed.stdout)).spec);
 });
