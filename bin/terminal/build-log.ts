@@ -12,6 +12,11 @@ export interface BuildLog {
   end(how: 'finish' | 'stop'): Promise<void>;
 }
 
+/** The id of the build that the job waits for. */
+export function awaitedBuild({ state, environment }: JobSummary): string | undefined {
+  return state === 'queued' && environment?.hash === undefined ? environment?.build : undefined;
+}
+
 /** `beforePrint` clears the progress line. */
 export function createBuildLog(client: GridClient, beforePrint: () => void): BuildLog {
   const stopped = new AbortController();
@@ -19,15 +24,15 @@ export function createBuildLog(client: GridClient, beforePrint: () => void): Bui
   /** By the id of the build. A job moves to a new build if the one that it joined cannot start. */
   const following = new Map<string, Promise<void>>();
   return {
-    update({ state, environment }) {
-      if (state !== 'queued' || environment?.build === undefined || environment.hash !== undefined) return;
-      if (following.has(environment.build)) return;
+    update(job) {
+      const build = awaitedBuild(job);
+      if (build === undefined || following.has(build)) return;
       // The job itself reports a build that fails or a grid that is lost.
-      const followed = followLogs(client, environment.build, { stream: 'stderr', signal: stopped.signal }, (entry) => {
+      const followed = followLogs(client, build, { stream: 'stderr', signal: stopped.signal }, (entry) => {
         beforePrint();
         return printer.print(entry);
       }).catch(() => undefined);
-      following.set(environment.build, followed);
+      following.set(build, followed);
     },
     async end(how) {
       const timer = setTimeout(() => stopped.abort(), how === 'finish' ? LAST_LINES_MS : 0);

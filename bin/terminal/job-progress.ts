@@ -5,9 +5,9 @@ import { GridError } from '#runtime/errors.ts';
 import { followJob, isOver, type JobListener } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
-import { createBuildLog } from './build-log.ts';
+import { awaitedBuild, createBuildLog } from './build-log.ts';
 import { note, onOneLine } from './print.ts';
-import { withProgress } from './progress.ts';
+import { withHeartbeat } from './progress.ts';
 import { warningLines } from './warning-lines.ts';
 
 export function progressLine(job: JobSummary, why: string | null): string {
@@ -25,13 +25,6 @@ export function progressLine(job: JobSummary, why: string | null): string {
 function duration(seconds: number): string {
   if (seconds < 90) return `${seconds} s`;
   return seconds < 90 * 60 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
-}
-
-/** A step of a build may print nothing for minutes, so the line changes every four seconds, and after five minutes once a minute. */
-function buildTime({ state, environment }: JobSummary, since: number): string {
-  if (state !== 'queued' || environment?.build === undefined || environment.hash !== undefined) return '';
-  const seconds = (performance.now() - since) / 1000;
-  return seconds < 4 ? '' : ` (${seconds < 300 ? `${4 * Math.floor(seconds / 4)} s` : `${Math.floor(seconds / 60)} min`})`;
 }
 
 /** The share of a running job that is done and the time left; null until there is any. */
@@ -64,10 +57,9 @@ export function showJobProgress(
   id: string,
   { signal, onlyWaiting = false, onReports, isMidLine }: ProgressOptions = {},
 ): Promise<JobSummary> {
-  return withProgress(async (progress) => {
+  return withHeartbeat(null, async (progress) => {
     let before: JobSummary | undefined;
     let shownLacks = '';
-    const started = performance.now();
     let reuseNote: Promise<void> | undefined;
     const buildLog = createBuildLog(client, () => progress.end());
     const listener: JobListener = {
@@ -85,15 +77,19 @@ export function showJobProgress(
           note(line);
         }
         before = job;
-        if (onlyWaiting && why === null) progress.end();
-        else if (isMidLine?.() !== true) progress.update(progressLine(job, why) + (lacks.length === 0 ? buildTime(job, started) : ''));
+        // A step of a build may print nothing for minutes.
+        const isBuilding = lacks.length === 0 && awaitedBuild(job) !== undefined;
+        if (onlyWaiting && why === null) {
+          progress.end();
+          progress.clear();
+        } else if (isMidLine?.() !== true) progress.update(progressLine(job, why), isBuilding);
         // The progress line is cut at the terminal's width.
         if (lacks.length === 0 || shownLacks === lacks.join()) return;
         shownLacks = lacks.join();
         progress.end();
         for (const lack of lacks) note(`  ${onOneLine(lack)}`);
       },
-      onUnreachable: () => (isMidLine?.() === true ? undefined : progress.update('the grid does not answer, trying again ...')),
+      onUnreachable: () => (isMidLine?.() === true ? undefined : progress.update('the grid does not answer, trying again ...', false)),
     };
     try {
       const job = await followJob(client, id, listener, signal);

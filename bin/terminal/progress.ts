@@ -65,29 +65,42 @@ export async function withProgress<T>(work: (progress: Progress) => Promise<T>):
 
 /** A line that has not changed for this long gets the time that it has lasted. */
 const HEARTBEAT_SECONDS = 4;
+/** After this long the time is given in minutes, so that a long wait does not fill a log. */
+const LONG_WAIT_SECONDS = 300;
+
+export interface Heartbeat extends Progress {
+  /** @param isTimed false for a line that is not repeated */
+  update(text: string, isTimed?: boolean): void;
+}
 
 /**
  * As `withProgress`, but the wait is never silent: an unchanged line is repeated with its duration. `first` describes the wait until the
  * first update, and appears only if that takes long. `clear` stops the repetition until the next update.
  */
 export async function withHeartbeat<T>(
-  first: string,
-  work: (progress: Progress) => Promise<T>,
+  first: string | null,
+  work: (progress: Heartbeat) => Promise<T>,
   stream: Parameters<typeof createProgress>[0] = process.stderr,
 ): Promise<T> {
   const progress = createProgress(stream);
-  let line: { text: string; since: number; isShown: boolean } | null = { text: first, since: performance.now(), isShown: false };
+  let line: { text: string; since: number; isShown: boolean } | null =
+    first === null ? null : { text: first, since: performance.now(), isShown: false };
   function show(): void {
     if (line === null) return;
     const seconds = Math.floor((performance.now() - line.since) / 1000);
     if (seconds < HEARTBEAT_SECONDS) return line.isShown ? progress.update(line.text) : undefined;
-    const duration = ` (${stream.isTTY ? seconds : seconds - (seconds % HEARTBEAT_SECONDS)} s)`;
+    const rounded = stream.isTTY ? seconds : seconds - (seconds % HEARTBEAT_SECONDS);
+    const duration = seconds < LONG_WAIT_SECONDS ? ` (${rounded} s)` : ` (${Math.floor(seconds / 60)} min)`;
     progress.update((stream.isTTY ? line.text.slice(0, (stream.columns || 80) - 1 - duration.length) : line.text) + duration);
   }
   const timer = setInterval(show, 250);
   try {
     return await work({
-      update(text) {
+      update(text, isTimed = true) {
+        if (!isTimed) {
+          line = null;
+          return progress.update(text);
+        }
         if (text !== line?.text) line = { text, since: performance.now(), isShown: true };
         show();
       },

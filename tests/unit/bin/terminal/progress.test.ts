@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
-import { createProgress, type Progress, withHeartbeat } from '#bin/terminal/progress.ts';
+import { createProgress, type Heartbeat, withHeartbeat } from '#bin/terminal/progress.ts';
 
 function recorded(isTTY: boolean): { written: string[]; stream: Parameters<typeof createProgress>[0] } {
   const written: string[] = [];
@@ -48,7 +48,7 @@ describe('progress', () => {
 });
 
 describe('progress with a heartbeat', () => {
-  async function written(isTTY: boolean, work: (progress: Progress) => void): Promise<string[]> {
+  async function written(isTTY: boolean, work: (progress: Heartbeat) => void): Promise<string[]> {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
     onTestFinished(() => void vi.useRealTimers());
     const output = recorded(isTTY);
@@ -66,6 +66,16 @@ describe('progress with a heartbeat', () => {
       }
     });
     expect(lines).toEqual(['preparing (4 s)\n', 'looking up\n', 'looking up (4 s)\n', 'looking up (8 s)\n']);
+  });
+
+  it('repeats a line once a minute after five minutes, and never one that is not timed', async () => {
+    const lines = await written(false, (progress) => {
+      progress.update('building');
+      vi.advanceTimersByTime(370_000);
+      progress.update('running', false);
+      vi.advanceTimersByTime(60_000);
+    });
+    expect(lines.slice(-4)).toEqual(['building (296 s)\n', 'building (5 min)\n', 'building (6 min)\n', 'running\n']);
   });
 
   it('on a terminal keeps the duration visible at the end of a long line', async () => {
