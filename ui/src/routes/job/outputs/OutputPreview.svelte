@@ -81,7 +81,7 @@
           {#if preview.kind === 'text'}
             <pre class="mono" data-verbatim>{preview.text}</pre>
           {:else}
-            <table class="mono">
+            <table class="mono" data-verbatim>
               <thead><tr>{#each preview.rows[0] ?? [] as cell}{#if cell.trim() === ''}<td></td>{:else}<th scope="col">{cell}</th>{/if}{/each}</tr></thead>
               <tbody>{#each preview.rows.slice(1) as row}<tr>{#each row as cell}<td>{cell}</td>{/each}</tr>{/each}</tbody>
             </table>
