@@ -12,6 +12,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { retrying } from './client/follow.ts';
 import type { GridClient } from './client/grid-client.ts';
+import { withFieldsOfFlags } from './client/run-flags/job-of-flags.ts';
 import { packDefinition, type PackedJob } from './client/pack-job.ts';
 import { RemoteOpenJob } from './client/remote-open-job.ts';
 import { waitingText } from './client/waiting-text.ts';
@@ -69,7 +70,10 @@ export function openJobHandle(client: GridClient, job: Job, idleSeconds = 300): 
         }
         if (page.waiting !== undefined) onWaiting?.(waitingText(page.waiting));
         if (page.ended && (page.unfinished > 0 || page.state === 'cancelled'))
-          throw new GridError('CONFLICT', `job ${id} is ${page.state}${page.reason === undefined ? '' : `: ${page.reason}`}`);
+          throw new GridError(
+            'CONFLICT',
+            `job ${id} is ${page.state}${page.reason === undefined ? '' : `: ${withFieldsOfFlags(page.reason)}`}`,
+          );
         if (page.ended) return;
       }
     },
@@ -108,7 +112,7 @@ async function* encoded(job: RemoteOpenJob, shards: readonly NewShard[]): AsyncG
 function finishedShard(job: RemoteOpenJob, result: api.FinishedShard): FinishedShard {
   const { shard, exitCode } = result;
   async function bytes(): Promise<Buffer> {
-    if (result.state === 'failed') throw new GridError('CONFLICT', `shard ${shard} has no output: ${result.reason}`);
+    if (result.state === 'failed') throw new GridError('CONFLICT', `shard ${shard} has no output: ${withFieldsOfFlags(result.reason)}`);
     return retrying(() => job.output(result));
   }
   return {

@@ -6,6 +6,7 @@ import { MAX_SHARDS } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from '../client/grid-client.ts';
+import { withFieldsOfFlags } from '../client/run-flags/job-of-flags.ts';
 import { BatchSize } from './batch-size.ts';
 import { printable, readReply, rebuildThrown } from './read-reply.ts';
 import { type ShardOutcome, ShardStream } from './shard-stream.ts';
@@ -227,7 +228,7 @@ export class CallPool {
   }
 
   #workerError(message: string, cause?: unknown): GridError {
-    return new GridError('WORKER_FAILED', printable(message), {
+    return new GridError('WORKER_FAILED', printable(withFieldsOfFlags(message)), {
       fix: `\`corpgrid logs ${this.jobId}\` has the output of the workers`,
       cause,
     });

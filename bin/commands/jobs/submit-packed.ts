@@ -49,8 +49,8 @@ export async function showPacking<Jobs extends readonly PackedJob[]>(
 
 /** Warnings and the reasons of agents recommend options of `run`. This gives the user of a job file the field for each. */
 export function noteFields(texts: readonly string[]): void {
-  const fields = fieldsOfFlags(texts.join('\n')).map(([field, flag]) => `${flag} is \`${field}\``);
-  if (fields.length > 0) note(`note: in a job file, ${fields.join(', ')}`);
+  const fields = fieldsOfFlags(texts.join('\n'));
+  if (fields !== '') note(`note: in a job file, ${fields}`);
 }
 
 /** Uploads and submits with a progress line, and reports what had to be sent. */

@@ -60,10 +60,18 @@ function flagOf(field: string): string | undefined {
   return FLAG_OF.find(([prefix]) => `${field}.`.replace('[', '.').startsWith(`${prefix}.`))?.[1];
 }
 
-/** The job-file fields for the flags that the text recommends without their field. */
-export function fieldsOfFlags(text: string): (readonly [field: string, flag: string])[] {
+/** Names the job-file field for each flag that the text recommends without its field. Empty if there is none. */
+export function fieldsOfFlags(text: string): string {
   const named: readonly string[] = text.match(/--[a-z-]+/g) ?? [];
-  return FLAG_OF.filter(([field, flag]) => named.includes(flag) && !(field.includes('.') && text.includes(field)));
+  return FLAG_OF.filter(([field, flag]) => named.includes(flag) && !(field.includes('.') && text.includes(field)))
+    .map(([field, flag]) => `${flag} is \`${field}\``)
+    .join(', ');
+}
+
+/** An agent's reason, for a program that has defined its job with the SDK and so has no flags. */
+export function withFieldsOfFlags(reason: string): string {
+  const fields = fieldsOfFlags(reason);
+  return fields === '' ? reason : `${reason} (in the SDK, ${fields})`;
 }
 
 /** The same error with the flag in place of the job-file field. Any other error is returned unchanged. */

@@ -28,7 +28,7 @@ from ._connection import Connection
 from ._console import Console, printable
 from ._decode import malformed
 from ._errors import ConflictError, GridError, ResultError, StartError
-from ._failures import MAX_REPEATS, Failure
+from ._failures import MAX_REPEATS, Failure, options_fix
 from ._futures import STEP_SECONDS
 from ._open_job import MAX_SHARDS, JobState, OpenJob
 from ._options import Options
@@ -339,9 +339,8 @@ class Dispatcher:
     def _ended(self, job: OpenJob, answer: Mapping[str, Any]) -> None:
         reason = f": {printable(answer['reason'])}" if answer.get("reason") else "."
         is_cancelled = answer["state"] == "cancelled"
-        error = GridError(
-            "JOB_CANCELLED" if is_cancelled else "JOB_FAILED", f"Job {job.id} {'was cancelled' if is_cancelled else 'ended'}{reason}"
-        )
+        message = f"Job {job.id} {'was cancelled' if is_cancelled else 'ended'}{reason}"
+        error = GridError("JOB_CANCELLED" if is_cancelled else "JOB_FAILED", message, fix=options_fix(reason))
         with self._lock:
             was_idle = answer["shards"] > 0 and all(index >= answer["shards"] for index in job.batches)
         if was_idle:

@@ -8,6 +8,7 @@ it crashed or exceeded a limit at a call      that call fails, and the others ar
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -18,6 +19,24 @@ from ._legacy.failure_texts import failure_in_text
 MAX_REPEATS = 3
 _KILLED = ("SIGKILL", "SIGTERM", "SIGHUP")
 """Somebody ended the worker. A crash has another signal, and an exceeded limit another cause."""
+
+_OPTION_OF = {
+    "--pip": "pip=[...]",
+    "--conda": "conda=[...]",
+    "--cpus": "cpus=N",
+    "--memory": "memory=SIZE",
+    "--time": "time_limit=SECONDS",
+    "--max-output": "result_limit=SIZE",
+    "--scratch": 'job={"limits": {"scratchMiB": N}}',
+    "--processes": 'job={"limits": {"processes": N}}',
+    "--allow-host": 'job={"network": {"allow": [...]}}',
+}
+
+
+def options_fix(reason: str) -> str | None:
+    """Agents recommend flags of `corpgrid run`. This names the executor's option for each."""
+    flags = [flag for flag in dict.fromkeys(re.findall(r"--[a-z-]+", reason)) if flag in _OPTION_OF]
+    return f"In Python, {', '.join(f'{flag} is Executor({_OPTION_OF[flag]})' for flag in flags)}." if flags else None
 
 
 class Failure:
@@ -36,13 +55,14 @@ class Failure:
         if self._fields.get("worker") != "start" or self.was_killed:
             return None
         output = printable(base64.b64decode(self._result.get("stderrBase64") or "")[-2000:].decode(errors="replace")).strip()
-        error = StartError("WORKER_START_FAILED", f"A worker failed to start on {self._device}: {self._text()}\n{output}".strip())
+        message = f"A worker failed to start on {self._device}: {self._text()}\n{output}".strip()
+        error = StartError("WORKER_START_FAILED", message, fix=options_fix(self._fields["message"]))
         error.failure = self._fields
         return error
 
     def call_error(self) -> WorkerError:
         text = printable(self._result.get("reason") or "") if self.item is None else self._text()
-        fix = 'The executor sets the limits, as in Executor(memory="8G", time_limit=3600).' if "limit" in self._fields else None
+        fix = options_fix(self._fields.get("message", ""))
         error = WorkerError("WORKER_FAILED", f"The call ended its worker on {self._device}: {text}", fix=fix)
         error.failure = self._fields
         return error

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
+import { jobOfFlags, namingFlags, withFieldsOfFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import type { RunOptions } from '#bin/commands/jobs/run/run-options.ts';
 import { parseMiB, parseSeconds } from '#sdk/client/run-flags/units.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -119,4 +119,9 @@ it('sizes are binary and rounded up to MiB, and durations to seconds', () => {
     1,
   ]);
   expect(['90s', '10m', '10min', '1.1h', '1d', '0.5s'].map((text) => parseSeconds(text, '-', 1))).toEqual([90, 600, 600, 3960, 86_400, 1]);
+});
+
+it('names the field of each flag that a reason recommends, for programs that have no flags', () => {
+  expect(withFieldsOfFlags('add it with --conda')).toBe('add it with --conda (in the SDK, --conda is `environment.conda`)');
+  expect(withFieldsOfFlags('raise it with --memory or limits.memoryMiB')).toBe('raise it with --memory or limits.memoryMiB');
 });
