@@ -45,7 +45,8 @@ async function call(operands: readonly string[], options: Options<{ idempotencyK
   try {
     const reply = await handleOf(name, options).call(kind, id, message, value, given);
     if (options.json) printJson({ reply: reply ?? null });
-    else if (reply !== undefined) (typeof reply === 'string' ? print : printJson)(reply as string);
+    else if (typeof reply === 'string') process.stdout.write(`${withoutControls(reply)}\n`);
+    else if (reply !== undefined) printJson(reply);
   } catch (error) {
     if (!Refusal.is(error) || error instanceof GridError) throw error;
     printError(new Refusal(error.code, `${error.message} (${error.code})`, error.fix === undefined ? {} : { fix: error.fix }));
