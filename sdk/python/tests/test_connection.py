@@ -16,6 +16,7 @@ import pytest
 
 from corpgrid import BusyError, GridError, UnreachableError, _failover
 from corpgrid._connection import Connection
+from corpgrid._sockets import open_channel
 
 
 class Server(ThreadingHTTPServer):
@@ -163,6 +164,16 @@ def test_a_coordinator_that_is_not_ready_is_left(
             grid.request(method, "/echo")
         faulty.shutdown()
         assert (grid.url, "/echo" in dict(server.requests)) == (server.url, is_repeated)
+
+
+def test_a_channel_may_be_reused_before_its_last_request_has_returned(server: Server) -> None:
+    coordinators, channel = _failover.Coordinators((server.url,), ()), open_channel(server.url, ())
+    with contextlib.closing(channel.http), contextlib.ExitStack() as first:
+        first.enter_context(coordinators.watching(server.url, channel, True))
+        with coordinators.watching(server.url, channel, False):
+            first.close()
+            assert channel in coordinators._waiting
+    assert not coordinators._waiting
 
 
 def test_closing_ends_a_request_in_progress(server: Server, grid: Connection) -> None:

@@ -148,7 +148,7 @@ class Connection:
             untried.remove(origin)
             try:
                 channel = self._take(origin)
-                with coordinators.watching(origin, channel, is_repeatable):
+                with coordinators.watching(origin, channel, is_repeatable and bool(untried)):
                     answer = self._exchange(origin, channel, method, target, headers, body, timeout)
             except GridError as error:
                 if channel is None or channel.was_refused:

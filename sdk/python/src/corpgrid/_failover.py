@@ -42,8 +42,9 @@ class Coordinators:
     @contextlib.contextmanager
     def watching(self, url: str, channel: Channel, is_repeatable: bool) -> Iterator[None]:
         """Breaks the channel when its request should no longer be waited for."""
+        request = (url, is_repeatable, time.monotonic())
         with self._lock:
-            self._waiting[channel] = (url, is_repeatable, time.monotonic())
+            self._waiting[channel] = request
             if len(self.urls) > 1 and not self._is_watching:
                 self._is_watching = True
                 threading.Thread(target=self._watch, name="corpgrid-failover", daemon=True).start()
@@ -51,7 +52,9 @@ class Coordinators:
             yield
         finally:
             with self._lock:
-                del self._waiting[channel]
+                # The channel is back in the pool by now, so another thread may be using it.
+                if self._waiting.get(channel) is request:
+                    del self._waiting[channel]
 
     def _watch(self) -> None:
         silences: dict[str, int] = {}
