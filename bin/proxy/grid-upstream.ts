@@ -48,7 +48,8 @@ export class GridUpstream {
       try {
         await connected(request);
         coordinators.current = origin;
-        const watch = coordinators.watch(origin, false, () => request.destroy());
+        const bytesRead = (): number => request.socket?.bytesRead ?? 0;
+        const watch = coordinators.watch(origin, false, () => request.destroy(), bytesRead);
         return request.once('close', () => watch.cancel());
       } catch (error) {
         problem ??= tlsProblem(error, origin) ?? undefined;

@@ -38,11 +38,16 @@ export class Coordinators {
     return health;
   }
 
-  /** Calls `giveUp` when a request to `url` should no longer be waited for, because another coordinator is ready and this one is not. */
-  watch(url: string, isRepeatable: boolean, giveUp: () => void): { cancel(): void } {
-    let [isOver, silences] = [false, 0];
+  /**
+   * Calls `giveUp` when a request to `url` should no longer be waited for, because another coordinator is ready and this one is not. While
+   * the count of `bytesRead` grows, the coordinator is not checked.
+   */
+  watch(url: string, isRepeatable: boolean, giveUp: () => void, bytesRead = (): number => 0): { cancel(): void } {
+    let [isOver, silences, read] = [false, 0, bytesRead()];
     const check = async (): Promise<void> => {
-      const left = await this.leaveIfUnready(url);
+      const before = read;
+      read = bytesRead();
+      const left = read > before ? null : await this.leaveIfUnready(url);
       silences = left === 'silent' ? silences + 1 : 0;
       if (isOver) return;
       if (isRepeatable ? left !== null : silences >= MAX_SILENCES) giveUp();

@@ -171,7 +171,8 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
     const untried = new Set(urls);
     for (let url = coordinators.current; ; coordinators.current = url) {
       untried.delete(url);
-      const answer = await sendOnce(fetch, { url, at, init, timeoutMs, isRepeatable });
+      // The last attempt cannot be repeated, so one slow check of a busy coordinator must not end it.
+      const answer = await sendOnce(fetch, { url, at, init, timeoutMs, isRepeatable: isRepeatable && untried.size > 0 });
       if (!(answer instanceof GridError) && answer.ok) return answer;
       const error = answer instanceof GridError ? answer : await problemOf(answer, url);
       let mayRepeat: boolean;
