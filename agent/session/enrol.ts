@@ -4,6 +4,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { enrolBytes, EnrolReply } from '#contract/agent/enrolment.ts';
+import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
 import { DeviceId, PublicKey } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -47,6 +48,31 @@ export async function writeMembership(folder: string, membership: Membership): P
   await writeDurably(path.join(folder, 'grid.json'), JSON.stringify(membership));
 }
 
+/** Tries the coordinators in turn. Repeating is safe, because a key that is already enrolled gets its device again. */
+async function sendEnrolment(urls: readonly string[], body: string): Promise<Response> {
+  const failures: GridError[] = [];
+  for (const url of urls) {
+    try {
+      const headers = { 'content-type': 'application/json' };
+      const signal = AbortSignal.timeout(REPLY_LIMIT_MS);
+      const response = await pinnedFetch(new URL('/api/enrol', url), { method: 'POST', headers, body, signal });
+      if (!response.headers.has(STANDBY_HEADER)) return response;
+      const { message = `the coordinator at ${url} is on standby` } = Problem.safeParse(await response.json()).data ?? {};
+      failures.push(new GridError('UNREACHABLE', message, { path: '--url', fix: 'give the addresses of all coordinators, or try again' }));
+    } catch (error) {
+      failures.push(
+        tlsProblem(error, url) ??
+          new GridError('UNREACHABLE', `no grid answers at ${url}${viaProxy(url)}`, {
+            path: '--url',
+            fix: 'check the address and that `corpgrid up` runs there',
+            cause: error,
+          }),
+      );
+    }
+  }
+  throw failures[0];
+}
+
 /** Exchanges a token for this machine's identity. The private key stays on the machine; a signature proves that it has the key. */
 export async function enrol(options: {
   url: string;
@@ -59,24 +85,7 @@ export async function enrol(options: {
 }): Promise<Membership> {
   const { url, more = [], pin, token, name, key, folder } = options;
   const proof = Buffer.from(key.sign(enrolBytes({ token, publicKey: key.publicKey, name }))).toString('hex');
-  let response: Response;
-  try {
-    response = await pinnedFetch(new URL('/api/enrol', url), {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body: JSON.stringify({ token, publicKey: key.publicKey, name, proof }),
-      signal: AbortSignal.timeout(REPLY_LIMIT_MS),
-    });
-  } catch (error) {
-    throw (
-      tlsProblem(error, url) ??
-      new GridError('UNREACHABLE', `no grid answers at ${url}${viaProxy(url)}`, {
-        path: '--url',
-        fix: 'check the address and that `corpgrid up` runs there',
-        cause: error,
-      })
-    );
-  }
+  const response = await sendEnrolment([url, ...more], JSON.stringify({ token, publicKey: key.publicKey, name, proof }));
   const body: unknown = await response.json().catch(() => null);
   if (!response.ok) {
     const problem = Problem.safeParse(body);
