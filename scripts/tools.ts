@@ -57,6 +57,13 @@ const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
   BUBBLEWRAP,
+  {
+    name: 'bubblewrap-0.12',
+    command: '/bin/sh',
+    args: ['-c', '(echo bubblewrap 0.12; bwrap --version || echo) | sort --check=quiet --version-sort'],
+    without: 'jobs in a container image',
+    files: ['tests/integration/builds/image-job.test.ts', builds('images'), builds('local-image')],
+  },
   { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
   {
     name: 'system-node',

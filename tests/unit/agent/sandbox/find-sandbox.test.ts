@@ -11,7 +11,9 @@ import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { testLinuxProcess, testProcess } from '#agent/sandbox/self-test.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
-const hasBubblewrap = spawnSync('bwrap', ['--version']).status === 0;
+/** It may be in CorpGrid's cache, and an agent starts it without a PATH. */
+const BUBBLEWRAP = spawnSync('/bin/sh', ['-c', 'command -v bwrap'], { encoding: 'utf8' }).stdout?.trim() ?? '';
+const hasBubblewrap = BUBBLEWRAP !== '';
 
 /** With this shell script in the place of bubblewrap. */
 async function foundWith(script: string): Promise<FoundSandbox> {
@@ -21,7 +23,7 @@ async function foundWith(script: string): Promise<FoundSandbox> {
 async function folderWith(script: string): Promise<string> {
   const folder = await temporaryFolder('bwrap');
   const file = path.join(folder, 'bwrap');
-  writeFileSync(file, `#!/bin/sh\n${script}\n`);
+  writeFileSync(file, `#!/bin/sh\n${script.replaceAll('exec bwrap', `exec '${BUBBLEWRAP}'`)}\n`);
   chmodSync(file, 0o755);
   return folder;
 }
@@ -42,7 +44,12 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
     // Node itself closes the lower descriptors.
     const stdio = ['ignore', 'pipe', 'inherit', ...Array.from({ length: 20 }, () => 'ignore' as const), file] as const;
     const { stdout } = spawnSync(process.execPath, ['-e', script], { encoding: 'utf8', stdio: [...stdio] });
-    expect(JSON.parse(stdout)).toEqual({ sandbox: { grade: 'limited', takesPrograms: true, layouts: ['prefix', 'root'] } });
+    const { sandbox, problem } = JSON.parse(stdout);
+    // Images depend on the version of bubblewrap.
+    expect([sandbox, problem]).toEqual([
+      { grade: 'limited', takesPrograms: true, layouts: (await findSandbox()).sandbox.layouts },
+      undefined,
+    ]);
   });
 
   it('is weak if the probe escapes', async () => {
@@ -107,13 +114,17 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
 
   it.runIf(hasBubblewrap)('runs commands with only the options of bubblewrap 0.6.1, which Ubuntu 22.04 has', async () => {
     const folder = await temporaryFolder('bwrap');
-    writeFileSync(path.join(folder, 'bwrap'), readFileSync(new URL('bubblewrap-0.6.1.pl', import.meta.url)), { mode: 0o755 });
+    writeFileSync(
+      path.join(folder, 'bwrap'),
+      readFileSync(new URL('bubblewrap-0.6.1.pl', import.meta.url), 'utf8').replace('/usr/bin/bwrap', BUBBLEWRAP),
+      { mode: 0o755 },
+    );
     const { sandbox, problem, imageProblem } = await findSandbox({ path: folder });
     expect([sandbox.takesPrograms, problem, imageProblem?.reason]).toEqual([true, undefined, expect.stringContaining('0.6.1')]);
   });
 
   it.runIf(hasBubblewrap)('is an installed bubblewrap if the machine has none', async () => {
-    const installForSandbox = (): string => spawnSync('/bin/sh', ['-c', 'command -v bwrap'], { encoding: 'utf8' }).stdout.trim();
+    const installForSandbox = (): string => BUBBLEWRAP;
     expect((await findSandbox({ path: await temporaryFolder('nothing'), installForSandbox })).sandbox.grade).toBe('limited');
   });
 
