@@ -24,7 +24,8 @@ export async function nodeRequest(url: URL, { method, headers, body, signal }: R
   });
   // A connection that breaks during the body is reported here too; `text` rejects for it.
   request.on('error', () => {}).end(body);
-  const [response] = (await once(request, 'response')) as [IncomingMessage];
+  // A request that still waits for its pinned connection reports an abort only when that attempt has ended.
+  const [response] = (await once(request, 'response', signal ? { signal } : {})) as [IncomingMessage];
   request.setTimeout(BODY_TIMEOUT_MS, () => request.destroy());
   const { socket } = response;
   const status = response.statusCode ?? 500;

@@ -36,7 +36,7 @@ export const OPEN_TO = {
   inference:
     /^\w+ \/(v1\/|api\/(whoami|cli|cli\/files\/:name|sign-out|receipts\/:id|version|tags|ps|show|chat|generate|embed|embeddings)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/spec$)|deployments|erasures|environments|builders|log|receipts|cluster|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|show)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/spec$)|deployments|erasures|environments|builders|log|receipts|cluster|coordinators|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|show)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
   auditor: /^GET \/(metrics$|api\/(whoami|cli|usage|events|devices\/:id\/history$))|^POST \/api\/sign-out$/,
 } as const;
 

@@ -94,7 +94,7 @@ export class Production {
     }
     if (host !== 'a' && host !== 'b')
       return this.#serve(host, `mount --bind ${host}/lib /var/lib\n${documented('On one and two')}`, /sha256\/\//);
-    const more = `--name ${host} --state ${host}/state --while-in-use --slots 4 --threads 1 --context-size 2048 --models ${MODEL}.gguf`;
+    const more = `--name ${host} --state ${host}/state --while-in-use --dedicated --slots 4 --threads 1 --context-size 2048 --models ${MODEL}.gguf`;
     return this.#serve(host, `TOKEN=${this.#token}\n${documented('On each machine')} ${more}`, / runs; /);
   }
 

@@ -1,10 +1,14 @@
+import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
 
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 
 import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { pinOrigins } from '#runtime/net/pinned.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { bytesOf, createGridClient, type GridClient, TIMERS } from '#sdk/client/grid-client.ts';
+import { nodeRequest } from '#sdk/client/node-request.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -158,4 +162,18 @@ it('a ready coordinator is not left for an error of one request', async () => {
   const client = createGridClient({ url: `${one.url},${other.url}`, key: 'cg_test' });
   await expect(client.get('/api/keys')).rejects.toMatchObject({ code: 'MODEL_FAILED' });
   expect([client.url, other.calls]).toEqual([one.url, []]);
+});
+
+it('an abort does not wait for a TLS handshake that gets no response', async () => {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  onTestFinished(() => void server.close());
+  const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  pinOrigins([url], `sha256//${'A'.repeat(43)}=`);
+  const probe = new AbortController();
+  const outcome = nodeRequest(new URL(url), { signal: probe.signal }).catch((error: unknown) => error);
+  const [socket] = (await once(server, 'connection')) as [Socket];
+  onTestFinished(() => void socket.destroy());
+  probe.abort();
+  expect(await Promise.race([outcome, new Promise((resolve) => setImmediate(resolve))])).toMatchObject({ name: 'AbortError' });
 });
