@@ -11,7 +11,7 @@ import { authenticate, bearerOf } from '../http/requests.ts';
 
 const API = /^\/(?:api|v1)\//;
 /** What an operator needs to find out why the coordinator is on standby. */
-const ON_STANDBY = new Set<string | undefined>(['/api/coordinators', '/api/cluster', '/api/whoami']);
+const ON_STANDBY = new Set<string | undefined>(['/api/coordinators', '/api/whoami']);
 
 /** Lists the coordinators, and refuses the API's other requests while this one is on standby. */
 export function coordinatorRoutes(app: FastifyInstance, { cluster, tenants }: GatewayArgs): void {

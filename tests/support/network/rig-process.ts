@@ -22,7 +22,7 @@ async function admitStranger(): Promise<Record<string, string>> {
     log: grid.servers.get('three')?.output() ?? '',
     readyz: '',
     refusal: '',
-    cluster: await grid.corpgrid('cluster', url),
+    cluster: await grid.corpgrid('cluster', `${url},${urlOf('one')}`),
     doctor: '',
   };
   said.refusal = await grid.corpgrid('jobs 2>&1 || true', url);
