@@ -202,6 +202,29 @@ def test_no_method_of_the_class_runs() -> None:
     assert (type(value), vars(value), CALLS) == (Watched, {"a": 1}, [])
 
 
+def test_the_attrs_of_a_frame_are_not_copied_while_it_is_built() -> None:
+    value = Watched()
+    vars(value)["a"] = 1
+    CALLS.clear()
+    decode(forged("pandas.unique", forged("pandas.Series", np.ones(1), pd.RangeIndex(1), None, {"note": value})))
+    assert CALLS == []
+
+
+def test_the_text_of_an_exception_does_not_grow_exponentially() -> None:
+    class QuietError(Exception):
+        def __str__(self) -> str:
+            return ""
+
+    node = types.SimpleNamespace()
+    for _ in range(20):
+        node = types.SimpleNamespace(a=node, b=node)
+    assert len(repr(travel(QuietError(node)))) < 2**22
+    first, second = travel(ValueError(*[Box(1)] * 2)).args
+    assert first is second
+    problem = {"type": "x", "msg": "{k0}", "ctx": {f"k{at}": f"{{k{at + 1}}}" * 2 for at in range(20)}, "loc": [], "input": 1}
+    assert decode(forged("ValidationError", "Order", [problem])).errors()[0]["msg"] == "{k0}"
+
+
 def stream(table: Any, **options: Any) -> bytes:
     sink = pa.BufferOutputStream()
     with pa.ipc.new_stream(sink, table.schema, options=pa.ipc.IpcWriteOptions(**options)) as writer:
@@ -224,6 +247,13 @@ FORGED = {
     "a hidden method": forged("object", (__name__, "Watched", None), None, {"save": 1}, {}),
     "a reserved name": forged("object", (__name__, "Watched", None), None, {"__class__": 1}, {}),
     "a slot that is none": forged("object", (__name__, "Order", None), None, {}, {"__dict__": {"model_dump": 1}}),
+    "a module": forged("constant", "numpy"),
+    "a list of nulls without bytes": forged(
+        "polars.DataFrame",
+        stream(pa.table([pa.LargeListArray.from_arrays([0, 12345], pa.nulls(12345))], ["a"])).replace(
+            (12345).to_bytes(8, "little"), (2**28).to_bytes(8, "little")
+        ),
+    ),
     "a reference to nothing": forged("same", 0),
     "an address": Raw(encode({"typestX": "|O", "data": (8, False)}, 100).replace(b"typestX", b"typestr")),
     "an address in a struct": forged("pandas.arrow", pa.chunked_array([[{"typestr": "|O", "data": b"A" * 8}]])),

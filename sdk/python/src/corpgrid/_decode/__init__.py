@@ -15,7 +15,7 @@ from .._errors import ResultError
 from .._worker.encode import MAX_DEPTH
 from .._worker.objects import describes_memory, is_shared
 from . import arrow, classes, objects, scientific, standard
-from .checks import Scope, require, scope
+from .checks import Scope, exact, require, scope
 
 _BUILDERS = {**standard.BUILDERS, **classes.BUILDERS, **objects.BUILDERS, **scientific.BUILDERS, **arrow.BUILDERS}
 _COUNT = struct.Struct("<I").unpack_from
@@ -23,6 +23,7 @@ _INTEGER = struct.Struct("<q").unpack_from
 _FLOAT = struct.Struct("<d").unpack_from
 _CONSTANTS = {"N": None, "T": True, "F": False}
 _MAX_EQUAL_HASHES = 256
+_MAX_REPEATED_IN_ERRORS = 2**22
 
 
 def decode(data: bytes) -> Any:
@@ -76,10 +77,13 @@ def _read(data: bytes, at: int, depth: int, is_shown: bool) -> tuple[Any, int]:
         end = at + 1 + data[at]
         name, at = data[at + 1 : end].decode(), end
         require(name in _BUILDERS, "a kind of value is unknown")
-    items = []
+    items, known = [], scope.get()
+    repeated = known.repeated
     for _ in range(2 * count if tag == "d" else count):
         item, at = _read(data, at, depth + 1, is_shown or name in ("exception", "ValidationError"))
         items.append(item)
+    if name == "same" and not _count_reference(known, items[0], is_shown):
+        return "<a repeated object>", at
     try:
         value: Any = _BUILDERS[name](*items) if tag == "x" else _collection(tag, items)
     except (ResultError, ImportError):
@@ -87,13 +91,24 @@ def _read(data: bytes, at: int, depth: int, is_shown: bool) -> tuple[Any, int]:
             raise
         # The exception must arrive, so that it can be caught by its class.
         value = f"<{name} that the client cannot rebuild>"
-        scope.get().objects[start] = value
+        known.objects[start], known.sizes[start] = value, len(value)
         return value, at
     if name == "object" and is_shared(type(value)):
-        scope.get().objects[start] = value
+        known.objects[start], known.sizes[start] = value, min(at - start + known.repeated - repeated, 2**40)
     if is_shown and name == "numpy.array" and value.dtype.kind == "U":
         value.flat = [printable(text) for text in value.ravel().tolist()]
     return value, at
+
+
+def _count_reference(known: Scope, position: Any, is_shown: bool) -> bool:
+    """Whether the reference may stay. A traceback prints an object once for each, so a chain of them has a text of exponential size."""
+    size = known.sizes[exact(position, int)]
+    if is_shown:
+        if known.repeated_in_errors + size > _MAX_REPEATED_IN_ERRORS:
+            return False
+        known.repeated_in_errors += size
+    known.repeated += size
+    return True
 
 
 def _collection(tag: str, items: list[Any]) -> object:

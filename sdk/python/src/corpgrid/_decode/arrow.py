@@ -24,7 +24,7 @@ def _field(flatbuffer: bytes, table: int, number: int) -> int | None:
     return table + offset + struct.unpack_from("<I", flatbuffer, table + offset)[0] if offset else None
 
 
-def _check_message(message: Any) -> None:
+def _check_message(message: Any, most_rows: int) -> None:
     """The numbers of the fields are those of Arrow's Message.fbs. pyarrow has verified the FlatBuffer."""
     metadata = message.metadata.to_pybytes()
     if message.type == "schema":
@@ -36,6 +36,10 @@ def _check_message(message: Any) -> None:
     batch = _field(metadata, struct.unpack_from("<I", metadata)[0], 2)
     batch = _field(metadata, batch, 1) if batch and message.type == "dictionary" else batch
     require(batch and _field(metadata, batch, 3) is None and b"ARROW:experimental_compression" not in metadata, "Arrow data is compressed")
+    # The nodes have the length and the count of nulls of each array, also of nested ones. polars allocates memory for that many.
+    if batch and (nodes := _field(metadata, batch, 1)):
+        lengths = struct.unpack_from(f"<{2 * struct.unpack_from('<I', metadata, nodes)[0]}q", metadata, nodes + 4)
+        require(max(lengths, default=0) <= most_rows, "an Arrow array has more items than bytes")
 
 
 def _fields(fields: Any) -> list[Any]:
@@ -48,10 +52,11 @@ def _fields(fields: Any) -> list[Any]:
 
 
 def _validated(data: Any) -> Any:
-    for message in pa.ipc.MessageReader.open_stream(exact(data, bytes)):
-        _check_message(message)
+    most_rows = 8 * len(exact(data, bytes)) + _ROWS_WITHOUT_BYTES
+    for message in pa.ipc.MessageReader.open_stream(data):
+        _check_message(message, most_rows)
     table = pa.ipc.open_stream(data).read_all()
-    require(table.num_rows <= 8 * len(data) + _ROWS_WITHOUT_BYTES, "an Arrow table has more rows than bytes")
+    require(table.num_rows <= most_rows, "an Arrow table has more rows than bytes")
     table.validate(full=True)
     return table
 

@@ -23,6 +23,11 @@ class Scope:
     """The class, the built-in base and the slots that belong to the name of an object's class."""
     objects: dict[int, object] = field(default_factory=dict)
     """Those to which later parts can refer, by their position in the bytes."""
+    sizes: dict[int, int] = field(default_factory=dict)
+    """The bytes that each of those would take without references."""
+    repeated: int = 0
+    """The bytes for which the references so far stand."""
+    repeated_in_errors: int = 0
 
 
 scope: ContextVar[Scope] = ContextVar("scope")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import enum
 import functools
+import re
 import types
 from collections.abc import Iterator
 from typing import Any
@@ -125,11 +126,11 @@ def _exception(names: Any, arguments: Any, attributes: Any, message: Any, comple
 
 
 def _validation_error(title: Any, problems: Any) -> object:
-    """pydantic's class cannot be extended or filled in. Each problem keeps its type and message, and the library interprets neither."""
+    """pydantic's class cannot be extended or filled in. Each problem keeps its type and message, and the library looks up neither."""
     core = Library("pydantic_core")
     details = [
         {
-            "type": core.PydanticCustomError(each["type"], each["msg"], each.get("ctx")),
+            "type": core.PydanticCustomError(each["type"], each["msg"], _context(each)),
             "loc": tuple(exact(each["loc"], list)),
             "input": each["input"],
         }
@@ -137,6 +138,13 @@ def _validation_error(title: Any, problems: Any) -> object:
         if exact(each, dict)
     ]
     return core.ValidationError.from_exception_data(exact(title, str), details)
+
+
+def _context(problem: dict[str, Any]) -> object:
+    """pydantic replaces `{key}` in the message by each value in turn, and values that name the next key grow exponentially."""
+    names = set(re.findall(r"\{([^{}]*)\}", exact(problem["msg"], str)))
+    context = exact(problem.get("ctx", {}), dict)
+    return {key: value for key, value in context.items() if exact(key, str).isidentifier() and key not in names} or None
 
 
 def _set_attributes(error: BaseException, attributes: dict[Any, Any]) -> None:

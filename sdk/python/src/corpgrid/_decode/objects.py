@@ -8,7 +8,7 @@ import sys
 from typing import Any
 
 from .._errors import not_data
-from .._worker.objects import CONSTANTS, CONTAINERS, container_of, may_set, slots_of
+from .._worker.objects import ARRAY_MODULES, CONSTANTS, CONTAINERS, container_of, may_set, slots_of
 from .._worker.scientific import UnsupportedError
 from .checks import Builders, exact, require, scope
 from .classes import loaded
@@ -47,6 +47,8 @@ def _object(name: Any, content: Any, attributes: Any, slots: Any) -> object:
     else:
         value = container.__new__(kind, *([exact(content, container)] if container in CONTAINERS else []))
     require(all(may_set(kind, exact(each, str)) for each in exact(attributes, dict)), "an attribute hides a method")
+    if str(kind.__module__).startswith("scipy.") and type(module := attributes.get("_xp")) is str and module in ARRAY_MODULES:
+        attributes["_xp"] = sys.modules.get(module) or importlib.import_module("numpy")
     if attributes:
         object.__getattribute__(value, "__dict__").update(attributes)
     for each, item in exact(slots, dict).items():

@@ -151,7 +151,9 @@ def _strings(items: Any, nullable: Any, storage: Any) -> Any:
 
 def _unique_labels(value: Any) -> Any:
     require(type(value) in (pd.DataFrame, pd.Series), "a frame is invalid")
-    return value.set_flags(allows_duplicate_labels=False)
+    # `set_flags` would copy `attrs` deeply, which calls constructors and `__setstate__`.
+    value.flags.allows_duplicate_labels = False
+    return value
 
 
 def _nullable(values: Any, missing: Any) -> Any:

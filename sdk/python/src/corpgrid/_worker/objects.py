@@ -17,12 +17,12 @@ from .scientific import UnsupportedError, qualified_name, type_name
 CONTAINERS = (dict, list, tuple, set, frozenset, str, int, float)
 CONSTANTS = {
     "no_result": ("dask.bag.core", "no_result"),
-    "array_api_compat": ("scipy._lib.array_api_compat", "numpy"),
-    "numpy": ("scipy._lib._array_api", "np"),
     "Ellipsis": ("builtins", "Ellipsis"),
     **{name: ("builtins", name) for name in ("bool", "int", "float", "complex", "str", "bytes")},
 }
 """Values that travel by their names: the module and the attribute of each."""
+ARRAY_MODULES = ("numpy", "scipy._lib.array_api_compat.numpy", "scipy._external.array_api_compat.numpy")
+"""What SciPy's results hold as `_xp`. A module is no value anywhere else, because its functions would pass for methods."""
 
 _RESULT_CLASS = re.compile(
     r"scipy\.(optimize|stats|integrate|_lib)\.[\w.]+:(\w*Result(s|Base)?|ConfidenceInterval)|sklearn\.utils\._bunch:Bunch|types:SimpleNamespace"
@@ -112,6 +112,8 @@ def object_parts(value: Any, own: Callable[[type], bool]) -> tuple[Any, dict[str
         raise UnsupportedError(f"an object of type {type_name(value)}, which is its own __dict__")
     # `Box[int](1)` records its alias there, for type checkers.
     attributes = {name: item for name, item in attributes.items() if name != "__orig_class__"}
+    if str(kind.__module__).startswith("scipy.") and getattr(attributes.get("_xp"), "__name__", None) in ARRAY_MODULES:
+        attributes["_xp"] = attributes["_xp"].__name__
     for name in attributes:
         if type(name) is not str or not may_set(kind, name):
             raise UnsupportedError(f"an object of type {type_name(value)}, whose attribute {name!r} hides a method or has a reserved name")
