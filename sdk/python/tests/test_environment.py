@@ -281,6 +281,13 @@ def test_one_more_import_uses_the_environment_that_the_grid_has(client: Client) 
     assert "large==1.0" in client.plan("import first, large", more=([], built, True))["request"]["pip"]
 
 
+def test_packages_that_share_a_folder_are_not_split_between_environment_and_files(client: Client) -> None:
+    client.install("gui", tag=MANYLINUX)
+    client.install("plugin", tag=MANYLINUX, files=["gui/plugin.so"])
+    plan = client.plan("import gui", more=([], [{"gui==1.0"}], True))
+    assert (plan["request"]["pip"], plan["added_files"]) == (["gui==1.0", "plugin==1.0"], {})
+
+
 FOLDER: dict[str, Any] = {"direct": {"url": "file:///src", "dir_info": {}}}
 
 

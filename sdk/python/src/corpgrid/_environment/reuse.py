@@ -66,6 +66,8 @@ def cheapest_base(needed: set[Package], bases: Iterable[set[Package]], is_alike:
         return sum(package.size for package in needed - base)
 
     for base in sorted(bases, key=lambda base: (cost(base), len(base), sorted(package.name for package in base))):
-        if cost(base) <= MAX_COPIED_BYTES and all(can_be_copied(package, is_alike) for package in needed - base):
+        # Packages that install into one folder, such as PyQt5 and PyQt5-sip, do not find each other in two places.
+        is_apart = all(added.modules.isdisjoint(built.modules) for added in needed - base for built in base)
+        if cost(base) <= MAX_COPIED_BYTES and is_apart and all(can_be_copied(package, is_alike) for package in needed - base):
             return base
     return None
