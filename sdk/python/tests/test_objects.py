@@ -177,6 +177,18 @@ def test_the_settings_of_arrays_and_frames_are_not_dropped() -> None:
     assert travel(pd.MultiIndex.from_product([pd.date_range("2024", periods=3), [1]])).levels[0].freqstr == "D"
 
 
+STEPS = [
+    *("bh", "C", pd.DateOffset(months=1), pd.offsets.Week(), pd.offsets.MonthEnd(normalize=True), pd.offsets.Easter()),
+    *(pd.offsets.CDay(holidays=["2024-01-02"]), pd.offsets.CustomBusinessHour(start="08:00", weekmask="Mon Tue")),
+]
+
+
+@pytest.mark.parametrize("step", STEPS, ids=str)
+def test_an_index_keeps_a_frequency_that_its_name_does_not_describe(step: Any) -> None:
+    index = pd.date_range("2024", periods=3, freq=step)
+    assert (list(travel(index)), travel(index).freq) == (list(index), index.freq)
+
+
 @pytest.mark.parametrize(
     ("make", "named"),
     [
@@ -184,7 +196,7 @@ def test_the_settings_of_arrays_and_frames_are_not_dropped() -> None:
         (lambda: Process([], 0), "extends subprocess.CompletedProcess"),
         (lambda: changed(Table(), keys=1), "'keys' hides a method"),
         (lambda: changed(collections.OrderedDict(), unit="m"), "attributes of its own"),
-        (lambda: pd.bdate_range("2024", periods=2, freq="C", holidays=["2024-01-02"]), "custom frequency"),
+        (lambda: pd.date_range("2024", periods=2, freq=pd.offsets.CDay(calendar=np.busdaycalendar("1100000"))), "custom frequency"),
         (lambda: np.zeros(1, [(("title", "a"), "i1")]), "an array of dtype"),
         (lambda: pa.table(pd.DataFrame({"month": pd.period_range("2024", periods=1, freq="M")})), "extension type"),
         (lambda: pl.Series([object()], dtype=pl.Object), "Object"),
@@ -307,6 +319,14 @@ def test_a_validation_error_of_pydantic_keeps_its_problems() -> None:
         Order.model_validate({"count": "many", "box": {"item": pathlib.Path("a")}})
     copy = travel(raised.value)
     assert (type(copy), copy.errors(include_url=False)) == (pydantic.ValidationError, raised.value.errors(include_url=False))
+
+
+def test_an_exception_arrives_with_an_attribute_that_leads_back_to_it_or_an_input_that_is_not_text() -> None:
+    error = ValueError("failed")
+    assert travel(changed(error, job=Box(error))).args == ("failed",)
+    with pytest.raises(pydantic.ValidationError) as raised:
+        Order.model_validate({"count": b"\xff"})
+    assert travel(raised.value).errors()[0]["input"] == b"\xff"
 
 
 def test_an_exception_keeps_all_known_bases_and_survives_an_unknown_argument() -> None:

@@ -10,7 +10,7 @@ import math
 import re
 from typing import Any
 
-from .._worker.scientific import FREQUENCY, SPARSE_CLASSES
+from .._worker.scientific import FREQUENCY, SPARSE_CLASSES, is_plain_offset
 from .checks import Builders, Library, exact, require
 from .standard import checked_zone
 
@@ -111,9 +111,14 @@ def _labels(index: Any, count: int) -> Any:
 def _index(values: Any, name: Any = None, step: Any = None) -> Any:
     index = pd.Index(_column(values), dtype=values.dtype, name=name, tupleize_cols=False)
     if step is not None:
-        require(type(index) in (pd.DatetimeIndex, pd.TimedeltaIndex) and _frequency(step), "a frequency is invalid")
-        index.freq = step
+        require(type(index) in (pd.DatetimeIndex, pd.TimedeltaIndex), "a frequency is invalid")
+        index.freq = _offset(*step) if type(step) is tuple else _frequency(step)
     return index
+
+
+def _offset(name: Any, count: Any, normalize: Any, options: Any) -> Any:
+    require(exact(name, str) in pd.offsets.__all__ and is_plain_offset(exact(count, int), exact(options, dict)), "a frequency is invalid")
+    return getattr(pd.offsets, name)(count, exact(normalize, bool), **options)
 
 
 def _frequency(name: Any) -> str:

@@ -25,6 +25,7 @@ import struct
 import sys
 import uuid
 from collections.abc import Callable, Collection
+from contextvars import ContextVar
 from typing import Any
 
 from .arrow import arrow_parts, polars_parts
@@ -39,6 +40,8 @@ _INTEGER = struct.Struct("<cq").pack
 _FLOAT = struct.Struct("<cd").pack
 _COLLECTIONS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"S", frozenset: b"Z"}
 _LIBRARIES = {"numpy": numpy_parts, "scipy": scipy_parts, "pandas": pandas_parts, "pyarrow": arrow_parts, "polars": polars_parts}
+_open_errors: ContextVar[tuple[int, ...]] = ContextVar("open_errors", default=())
+"""The ids of the exceptions whose attributes are being checked. An attribute may lead back to one of them."""
 
 
 class _Output(bytearray):
@@ -165,7 +168,13 @@ def _parts(value: Any, limit: int) -> Parts:
             raise UnsupportedError(f"an object of type {type_name(value)} with attributes of its own")
         return _PARTS[kind](value)
     if isinstance(value, BaseException):
-        return _exception(value, limit)
+        if id(value) in (outer := _open_errors.get()):
+            raise UnsupportedError("an exception that contains itself")
+        token = _open_errors.set((*outer, id(value)))
+        try:
+            return _exception(value, limit)
+        finally:
+            _open_errors.reset(token)
     if isinstance(value, enum.Enum) and value.name in kind.__members__:
         return "enum", (class_name(kind), value.name)
     if isinstance(value, enum.Flag):
@@ -217,7 +226,7 @@ def _exception(error: BaseException, limit: int) -> Parts:
 
     if type_name(error) == "pydantic_core._pydantic_core.ValidationError":
         invalid: Any = error
-        problems = zip(json.loads(invalid.json(include_url=False)), invalid.errors(), strict=True)
+        problems = zip(json.loads(invalid.json(include_url=False, include_input=False)), invalid.errors(), strict=True)
         return "ValidationError", (invalid.title, [{**problem, "input": as_data(whole["input"])} for problem, whole in problems])
     base = builtin_base(type(error))
     # The built-in class knows the fields that are not in `args` and `__dict__`, such as the file name of an OSError.

@@ -117,11 +117,32 @@ def pandas_parts(value: Any) -> Parts | None:
     return _extension_array(value) if isinstance(value, pd.api.extensions.ExtensionArray) else None
 
 
-def _frequency(index: Any) -> str | None:
-    step = index.freqstr if type(index).__name__ in ("DatetimeIndex", "TimedeltaIndex") else None
-    if step and not FREQUENCY.fullmatch(step):
-        raise UnsupportedError(f"an index with the custom frequency {step} (`index.freq = None` removes it)")
-    return step or None
+def _frequency(index: Any) -> object:
+    """Its name, or where that leaves something out, its class and arguments."""
+    import pandas as pd
+
+    if type(index).__name__ not in ("DatetimeIndex", "TimedeltaIndex") or (step := index.freq) is None:
+        return None
+    if FREQUENCY.fullmatch(name := step.freqstr) and pd.tseries.frequencies.to_offset(name) == step:
+        return name
+    kind, options = type(step), {key: item for key, item in step.kwds.items() if key != "calendar"}
+    if getattr(pd.offsets, kind.__name__, None) is kind and is_plain_offset(step.n, options):
+        copy = kind(step.n, step.normalize, **options)
+        if copy == step and _working_days(copy) == _working_days(step):
+            return kind.__name__, step.n, step.normalize, options
+    raise UnsupportedError(f"an index with the custom frequency {name} (`index.freq = None` removes it)")
+
+
+def _working_days(step: Any) -> object:
+    calendar = getattr(step, "calendar", None)
+    return calendar and (calendar.weekmask.tolist(), calendar.holidays.tolist())
+
+
+def is_plain_offset(count: int, options: dict[str, Any]) -> bool:
+    """pandas applies some offsets `count` times for each row."""
+    items = [each for item in options.values() for each in (item if type(item) in (tuple, list) else [item])]
+    plain = ("NoneType", "bool", "int", "str", "time", "timedelta", "Timedelta", "datetime64")
+    return abs(count) <= 1000 and all(type(each).__name__ in plain for each in items)
 
 
 def _column(values: Any) -> Any:
