@@ -187,6 +187,7 @@ const TOOLS: readonly Tool[] = [
     without: 'jobs in a container image, which is made of a static BusyBox',
     files: ['tests/unit/agent/drivers/process/environments.slow.test.ts', builds('images')],
   },
+  { name: 'ps', command: 'ps', args: ['-p', String(process.pid)], without: 'the start time of a process as macOS reads it' },
   { name: 'script', command: 'script', args: ['--version'], without: 'Ctrl-C in a real terminal (tests/integration)' },
   {
     name: 'redis-server',

@@ -55,7 +55,7 @@ it('an ordinary user types the README, with nothing installed by hand', { timeou
 it('`npm test` runs the tests of commands there', async () => {
   const printed = await output(
     machine.login('user'),
-    'NO_COLOR=1 npm test -- tests/integration/commands.test.ts tests/contract/drivers.test.ts',
+    'NO_COLOR=1 npm test -- tests/integration/commands.test.ts tests/contract/drivers.test.ts tests/unit/agent/sandbox/find-sandbox.test.ts',
   );
   expect(printed).toMatch(/✓ .*tests\/integration\/commands\.test\.ts/);
   expect(printed).toMatch(/^\d+ passed, 0 failed/m);

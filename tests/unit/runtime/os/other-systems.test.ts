@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 
@@ -35,7 +36,10 @@ it('scripts and Linux programs that are submitted from Windows are executable', 
   expect(files.map((file) => isExecutable(file, 0o666, 'linux'))).toEqual([false, false, false, false]);
 });
 
-it('the start time of a process, which tells a reused pid from a folder’s owner, is also read with ps, as on macOS', () => {
+/** A minimal Linux has none. */
+const hasPs = spawnSync('ps', ['-p', String(process.pid)]).status === 0;
+
+it.runIf(hasPs)('the start time of a process, which tells a reused pid from a folder’s owner, is also read with ps, as on macOS', () => {
   expect(startedAt(process.pid, 'darwin')).toMatch(/\d\d:\d\d:\d\d \d{4}$/);
   expect(startedAt(2 ** 22 + 1, 'darwin')).toBeNull();
 });
