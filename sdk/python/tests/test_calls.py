@@ -228,6 +228,21 @@ def test_pickle_results_demands_trusted_devices_whatever_the_job_says() -> None:
     assert options.spec({"run": [], "bundles": []}, [])["constraints"] == {"trusted": True, "owner": "any"}
 
 
+def test_an_option_that_equals_its_default_is_not_dropped_for_job() -> None:
+    job = {"limits": {"memoryMiB": 512}, "resources": {"cores": 4}}
+
+    def reserved(**options: Any) -> object:
+        with corpgrid.Executor(job=job, **options) as executor:
+            spec = executor._options.spec({"run": [], "bundles": []}, [])
+        return spec["resources"]["cores"], spec["limits"]["memoryMiB"]
+
+    assert reserved() == (4, 512)
+    with pytest.warns(UserWarning, match="'memoryMiB' of job is ignored"):
+        assert reserved(memory="2G") == (4, 2048)
+    with pytest.warns(UserWarning, match="'cores' of job is ignored"):
+        assert reserved(cpus=1) == (1, 512)
+
+
 @pytest.mark.parametrize("option", [{"max_workers": 0}, {"cpus": 0}, {"memory": "lots"}, {"memory": 2**31}, {"job": {"run": "x"}}], ids=str)
 def test_a_bad_option_is_named(option: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=next(iter(option))):

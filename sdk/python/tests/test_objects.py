@@ -13,7 +13,7 @@ import subprocess
 import types
 import urllib.error
 import uuid
-from typing import Any, Generic, TypeVar
+from typing import Any, ClassVar, Generic, TypeVar
 
 import numpy as np
 import pandas as pd
@@ -103,6 +103,21 @@ class Process(subprocess.CompletedProcess[str]):
     pass
 
 
+class Versioned:
+    __slots__ = ("__version__",)
+
+
+@dataclasses.dataclass
+class Column:
+    parse: Any = float
+    check: ClassVar[Any] = bool
+
+
+class ParsingColumn(Column):
+    def parse(self) -> None:
+        pass
+
+
 def changed(value: Any, **attributes: object) -> Any:
     for name, item in attributes.items():
         setattr(value, name, item)
@@ -117,6 +132,7 @@ OBJECTS = [
         Access.READ | Access.WRITE,
         Access(0),
     ),
+    *(Column(), Column(None), pl.List(pl.Int8), pl.Struct({"a": pl.String}), pl.Enum(["a"]), pl.Categorical(), pl.Decimal(5, 2)),
     *(float, np.float32, pd.Int64Dtype(), pd.CategoricalDtype(["b", "a"], True), pd.CategoricalDtype(), pd.DatetimeTZDtype("s", "UTC")),
     *(pd.StringDtype("python"), pd.ArrowDtype(pa.int8()), pa.list_(pa.int8()), pa.field("a", pa.uuid()), pa.scalar(1.5)),
     *(pa.schema({"a": pa.string()}, {"by": "me"}), pa.array([[1], None]), pa.array([], pa.int8()), pa.chunked_array([[1], [2]])),
@@ -177,6 +193,26 @@ def test_the_settings_of_arrays_and_frames_are_not_dropped() -> None:
     assert travel(pd.MultiIndex.from_product([pd.date_range("2024", periods=3), [1]])).levels[0].freqstr == "D"
 
 
+def test_a_structured_array_keeps_its_offsets_and_padding() -> None:
+    rows = np.array([(1, 2.5, "x"), (3, 4.5, None)], [("a", "i1"), ("b", "f8"), ("c", "O")])
+    padded = np.dtype({"names": ["a"], "formats": ["i4"], "offsets": [4], "itemsize": 16}, align=True)
+    for value in (rows[["c", "a"]], np.ones(2, padded), np.ones((1, 2), [("inner", padded)])):
+        copy = travel(value)
+        assert (repr(copy.dtype), copy.tolist()) == (repr(value.dtype), value.tolist())
+    assert travel(padded) == padded
+
+
+@pytest.mark.parametrize("layout", [([0, 0], 8, b""), ([0, 4], 2**30, b""), ([0, 8], 8, b""), ([-4, 4], 8, b"")], ids=str)
+def test_a_forged_layout_is_refused(layout: object) -> None:
+    with pytest.raises(ResultError):
+        decode(forged("numpy.structured", (1,), {"a": np.array(["x"]), "b": np.ones(1, "u4")}, False, layout))
+
+
+def test_arrow_data_without_columns_keeps_its_row_count() -> None:
+    batch = pa.record_batch({"a": [1, 2, 3]}).select([])
+    assert [travel(value).num_rows for value in (batch, pa.Table.from_batches([batch]), batch.slice(0, 0))] == [3, 3, 0]
+
+
 STEPS = [
     *("bh", "C", pd.DateOffset(months=1), pd.offsets.Week(), pd.offsets.MonthEnd(normalize=True), pd.offsets.Easter()),
     *(pd.offsets.CDay(holidays=["2024-01-02"]), pd.offsets.CustomBusinessHour(start="08:00", weekmask="Mon Tue")),
@@ -201,6 +237,13 @@ def test_an_index_keeps_a_frequency_that_its_name_does_not_describe(step: Any) -
         (lambda: pa.table(pd.DataFrame({"month": pd.period_range("2024", periods=1, freq="M")})), "extension type"),
         (lambda: pl.Series([object()], dtype=pl.Object), "Object"),
         (lambda: np.ones(1).__array_interface__, "memory address"),
+        (lambda: np.zeros(1, {"names": ["a", "b"], "formats": ["U1", "u4"], "offsets": [0, 0]}), "fields overlap"),
+        (lambda: changed(Versioned(), __version__=2), "slot '__version__' has a reserved name"),
+        (lambda: changed(Column(), check=1), "'check' hides a method"),
+        (ParsingColumn, "'parse' hides a method"),
+        (lambda: pl.Datetime, "Datetime without all its parameters"),
+        (lambda: pl.List, "List without all its parameters"),
+        (lambda: pl.List(pl.Duration), "without all its parameters"),
     ],
 )
 def test_what_cannot_arrive_whole_is_named(make: Any, named: str) -> None:

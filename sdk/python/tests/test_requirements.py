@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
 
 import pytest
@@ -52,6 +53,16 @@ def test_the_header_of_a_script_is_read() -> None:
 def test_what_cannot_be_followed_is_named(content: bytes, problem: str) -> None:
     Path("a.txt").write_bytes(content)
     with pytest.raises(GridError, match=problem):
+        read_pip("a.txt")
+
+
+def test_a_missing_file_is_caught_as_in_earlier_releases() -> None:
+    with pytest.raises(FileNotFoundError, match=r"cannot read a\.txt") as caught:
+        read_pip("a.txt")
+    assert isinstance(caught.value, GridError)
+    assert (caught.value.code, caught.value.errno, caught.value.filename) == ("NOT_FOUND", errno.ENOENT, "a.txt")
+    Path("a.txt").mkdir()
+    with pytest.raises(OSError, match=r"a\.txt"):
         read_pip("a.txt")
 
 

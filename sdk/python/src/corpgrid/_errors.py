@@ -41,6 +41,10 @@ class NotFoundError(GridError):
     """The resource does not exist, or belongs to another tenant."""
 
 
+class MissingFileError(NotFoundError, FileNotFoundError):
+    """A file that an option names does not exist on the client."""
+
+
 class ConflictError(GridError):
     """The state of the resource does not allow the request."""
 

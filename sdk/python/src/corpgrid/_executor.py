@@ -23,7 +23,7 @@ from ._dask import is_dask_batch, submit_batch
 from ._dispatcher import Dispatcher
 from ._errors import TooLargeError, UnpicklableError
 from ._futures import Future, Slot
-from ._options import MAX_RESULT_MIB, Options, mebibytes
+from ._options import MAX_RESULT_MIB, Options, mebibytes, reservations
 from ._pickling import Packed, pickle_whole
 
 P = ParamSpec("P")
@@ -41,7 +41,7 @@ class Executor(concurrent.futures.Executor):
     Args:
         max_workers: the most calls that run at the same time. By default, as many as the grid allows.
         pip, conda: further packages for the workers, or other versions.
-        cpus, memory, gpus: what each worker reserves. `memory` is also its limit: text such as "8G", or MiB.
+        cpus, memory, gpus: what each worker reserves; by default 1, "2G" and 0. `memory` is also its limit: text such as "8G", or MiB.
         pool: run only in this device pool, or in these.
         initializer, initargs: called once in each worker. The globals that it sets keep their values there.
         pickle_results: accept results of any class. Loading a pickle runs code, so the calls then run on trusted devices only.
@@ -59,8 +59,8 @@ class Executor(concurrent.futures.Executor):
         *,
         pip: str | Iterable[str] | None = None,
         conda: str | Iterable[str] | None = None,
-        cpus: float = 1,
-        memory: str | int = "2G",
+        cpus: float | None = None,
+        memory: str | int | None = None,
         gpus: int = 0,
         pool: str | Iterable[str] | None = None,
         initializer: Callable[..., object] | None = None,
@@ -81,8 +81,7 @@ class Executor(concurrent.futures.Executor):
             max_workers=max_workers,
             pip=_reusable(pip),
             conda=_reusable(conda),
-            cpus=cpus,
-            memory_mib=mebibytes(memory, "memory", 2**24),
+            **reservations(cpus, memory, job or {}),
             gpus=gpus,
             pools=(pool,) if isinstance(pool, str) else tuple(pool or ()),
             initializer=None if initializer is None else pickle_whole((initializer, tuple(initargs)), "the initializer or its arguments"),

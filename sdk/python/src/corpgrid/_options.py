@@ -56,10 +56,6 @@ class Options:
             raise TypeError("pickle_results must be True or False")
         if own := [field for field in self.job or {} if field in _OWN_FIELDS]:
             raise ValueError(f"job cannot set {own[0]!r}, which the executor sets")
-        # The default of an option must not replace the same setting in `job`.
-        for name, group, field in (("memory_mib", "limits", "memoryMiB"), ("cpus", "resources", "cores")):
-            if getattr(self, name) == getattr(Options, name) and field in (self.job or {}).get(group, {}):
-                object.__setattr__(self, name, (self.job or {})[group][field])
 
     def spec(self, environment: Mapping[str, Any], bundles: list[dict[str, Any]]) -> dict[str, Any]:
         """`environment` has the fields that start the worker program, and `bundles` are further files for it."""
@@ -92,6 +88,12 @@ class Options:
             return int(min(device["slots"] or 0, (device["cores"] or 0) // self.cpus, memory, gpus))
 
         return max(1, sum(map(workers, devices)))
+
+
+def reservations(cpus: float | None, memory: str | int | None, job: Mapping[str, Any]) -> dict[str, Any]:
+    """Fields of `Options`. The same setting in `job` replaces the default of an option, but never a value that was given."""
+    cores, mib = job.get("resources", {}).get("cores", Options.cpus), job.get("limits", {}).get("memoryMiB", Options.memory_mib)
+    return {"cpus": cores if cpus is None else cpus, "memory_mib": mib if memory is None else mebibytes(memory, "memory", 2**24)}
 
 
 def _merged(base: Mapping[str, Any], fields: Mapping[str, Any]) -> dict[str, Any]:

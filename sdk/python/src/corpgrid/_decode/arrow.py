@@ -74,6 +74,8 @@ def _table(data: Any, extensions: Any) -> Any:
 
 
 def _batch(table: Any) -> Any:
+    if table.num_columns == 0 and table.num_rows > 0:
+        return table.to_batches()[0]
     return pa.RecordBatch.from_arrays([_array(column) for column in table.columns], schema=table.schema)
 
 

@@ -10,7 +10,7 @@ import math
 import re
 from typing import Any
 
-from .._worker.scientific import FREQUENCY, SPARSE_CLASSES, is_plain_offset
+from .._worker.scientific import FREQUENCY, SPARSE_CLASSES, has_overlap, is_plain_offset, padding_of
 from .checks import Builders, Library, exact, require
 from .standard import checked_zone
 
@@ -46,10 +46,15 @@ def _objects(shape: Any, items: Any, strings: Any) -> Any:
     return np.fromiter(items, object, len(items)).reshape(shape)
 
 
-def _structured(shape: Any, fields: Any, aligned: Any) -> Any:
+def _structured(shape: Any, fields: Any, aligned: Any, layout: Any = None) -> Any:
     levels = len(_shape(shape))
     require(all(_ndarray(field).shape[:levels] == shape for field in exact(fields, dict).values()), "a field has the wrong shape")
     dtype = np.dtype([(exact(name, str), field.dtype, field.shape[levels:]) for name, field in fields.items()], align=exact(aligned, bool))
+    if layout is not None:
+        offsets, size, padding = exact(layout, tuple)
+        places = {"offsets": [exact(offset, int) for offset in exact(offsets, list)], "itemsize": exact(size, int)}
+        dtype = np.dtype({"names": dtype.names, "formats": [dtype[name] for name in dtype.names], **places}, align=aligned)
+        require(not has_overlap(dtype) and math.prod(shape) * padding_of(dtype) == len(exact(padding, bytes)), "a layout is invalid")
     require(dtype.itemsize > 0, "a structured array has no content")
     array = np.zeros(shape, dtype)
     for name, field in zip(dtype.names, fields.values(), strict=True):

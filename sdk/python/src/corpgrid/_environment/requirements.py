@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .._errors import GridError, grid_error
+from .._errors import GridError, MissingFileError, grid_error
 from .installed import installed_packages
 
 _MAX_DEPTH = 16
@@ -69,8 +69,10 @@ def _lines(file: Path) -> list[str]:
         raise ValueError("pip: a URL is not a local path. Download the requirements file first.")
     try:
         data = file.read_bytes()
-    except OSError as error:
-        raise grid_error("NOT_FOUND", f"pip: cannot read {file}: {error.strerror}", path="pip", fix="correct the path") from error
+    except FileNotFoundError as error:
+        missing = MissingFileError("NOT_FOUND", f"pip: cannot read {file}: {error.strerror}", path="pip", fix="correct the path")
+        missing.errno, missing.strerror, missing.filename = error.errno, error.strerror, error.filename
+        raise missing from None
     even, odd = data[0:512:2].count(0), data[1:512:2].count(0)
     encodings = ["utf-8", "cp1252"]
     if data[:2] in (b"\xff\xfe", b"\xfe\xff"):

@@ -61,9 +61,9 @@ def polars_parts(value: Any) -> Parts | None:
     if kind is pl.Series:
         return "polars.part", ("Series", value.to_frame())
     if kind is pl.Schema:
-        return "polars.part", ("Schema", pl.DataFrame(schema=value))
+        return "polars.part", ("Schema", _empty_frame(value))
     if isinstance(value, pl.DataType) or (isinstance(value, type) and issubclass(value, pl.DataType)):
-        return "polars.part", ("DataType", pl.DataFrame(schema={"type": value}))
+        return "polars.part", ("DataType", _empty_frame({"type": value}))
     if kind is not pl.DataFrame:
         return None
     # Arrow has no such types. An Object column holds pointers.
@@ -71,6 +71,17 @@ def polars_parts(value: Any) -> Parts | None:
         if any(type(each).__name__ in ("Object", "Int128", "UInt128", "Extension") for each in _polars_types(dtype)):
             raise UnsupportedError(f"a polars column of type {dtype}")
     return "polars.DataFrame", (value.write_ipc_stream(None, compression="uncompressed").getvalue(),)
+
+
+def _empty_frame(schema: Any) -> Any:
+    """A frame fills in the parameters that a type leaves open. Such a type equals all of its variants, so the texts are compared."""
+    import polars as pl
+
+    frame = pl.DataFrame(schema=schema)
+    for given, stored in zip(schema.values(), frame.dtypes, strict=True):
+        if repr(given) != repr(stored):
+            raise UnsupportedError(f"the polars type {given!r} without all its parameters (as in {stored!r})")
+    return frame
 
 
 def _polars_types(dtype: Any) -> list[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import os
 import re
@@ -66,19 +67,19 @@ def container_of(kind: type, own: Callable[[type], bool] = is_own) -> Any:
     return kind if kind is types.SimpleNamespace else container
 
 
-def slots_of(kind: type) -> dict[str, Any]:
-    """The descriptors of the slots that classes written in Python declare."""
+def slots_of(kind: type, *, reserved: bool = False) -> dict[str, Any]:
+    """The descriptors of the slots that classes written in Python declare: those that can travel, or those with reserved names."""
     return {
         name: slot
         for base in reversed(kind.__mro__)
         for name, slot in (vars(base).items() if "__slots__" in vars(base) else ())
-        if type(slot) is types.MemberDescriptorType and (not name.startswith("__") or name in _PYDANTIC_SLOTS)
+        if type(slot) is types.MemberDescriptorType and reserved == (name.startswith("__") and name not in _PYDANTIC_SLOTS)
     }
 
 
-def slot_values(value: object) -> dict[str, Any]:
+def slot_values(value: object, *, reserved: bool = False) -> dict[str, Any]:
     values = {}
-    for name, slot in slots_of(type(value)).items():
+    for name, slot in slots_of(type(value), reserved=reserved).items():
         try:
             values[name] = slot.__get__(value)
         except AttributeError:
@@ -88,9 +89,16 @@ def slot_values(value: object) -> dict[str, Any]:
 
 def may_set(kind: type, name: str) -> bool:
     """An attribute must not hide a method. Python and libraries obey names such as `__array_interface__`, which holds a memory address."""
-    found = next((vars(base)[name] for base in kind.__mro__ if name in vars(base)), None)
+    owner = next((base for base in kind.__mro__ if name in vars(base)), object)
+    found = vars(owner).get(name)
     is_method = isinstance(found, classmethod | functools.partialmethod | functools.singledispatchmethod) or callable(found)
-    return not name.startswith("__") and not is_method
+    return not name.startswith("__") and (not is_method or _declares_field(owner, name))
+
+
+def _declares_field(kind: Any, name: str) -> bool:
+    """The default of a dataclass's field is a class attribute, and may be callable."""
+    fields = dataclasses.fields(kind) if "__dataclass_fields__" in vars(kind) else ()
+    return any(field.name == name and field.default is vars(kind)[name] for field in fields)
 
 
 def is_shared(kind: type) -> bool:
@@ -117,6 +125,8 @@ def object_parts(value: Any, own: Callable[[type], bool]) -> tuple[Any, dict[str
     for name in attributes:
         if type(name) is not str or not may_set(kind, name):
             raise UnsupportedError(f"an object of type {type_name(value)}, whose attribute {name!r} hides a method or has a reserved name")
+    for name in slot_values(value, reserved=True).keys() - {"__orig_class__"}:
+        raise UnsupportedError(f"an object of type {type_name(value)}, whose slot {name!r} has a reserved name")
     if container in (str, int, float):
         content = container.__getnewargs__(value)[0]
     else:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import itertools
 import re
 from typing import Any
 
@@ -66,13 +67,37 @@ def _array(array: Any) -> Parts:
     if dtype.metadata and dtype.names is None:
         return "numpy.metadata", (array.view(np.dtype(dtype.str)), dict(dtype.metadata))
     if dtype.names is not None and len(dtype.fields) == len(dtype.names) and not dtype.metadata:
-        return "numpy.structured", (array.shape, {name: array[name] for name in dtype.names}, dtype.isalignedstruct)
+        return _structured(array)
     if dtype.kind == "O" or (dtype.kind == "T" and dtype == np.dtype("T")):
         return "numpy.objects", (array.shape, array.ravel().tolist(), dtype.kind == "T")
     if dtype.kind not in "biufcSUVmM" or dtype.names is not None or dtype.isbuiltin == 2 or dtype.itemsize == 0:
         raise UnsupportedError(f"an array of dtype {dtype}")
     order = "F" if array.flags.f_contiguous and not array.flags.c_contiguous else "C"
     return "numpy.array", (array.shape, dtype.str, order, memoryview(array.ravel(order).view(np.uint8)))
+
+
+def _structured(array: Any) -> Parts:
+    """Custom padding travels as zeros, so that the client allocates no more than it has received."""
+    import numpy as np
+
+    dtype = array.dtype
+    parts = array.shape, {name: array[name] for name in dtype.names}, dtype.isalignedstruct
+    if dtype == np.dtype([(name, dtype[name]) for name in dtype.names], align=dtype.isalignedstruct):
+        return "numpy.structured", parts
+    if has_overlap(dtype):
+        raise UnsupportedError(f"an array of dtype {dtype}, whose fields overlap")
+    offsets = [dtype.fields[name][1] for name in dtype.names]
+    return "numpy.structured", (*parts, (offsets, dtype.itemsize, bytes(array.size * padding_of(dtype))))
+
+
+def has_overlap(dtype: Any) -> bool:
+    spans = sorted((offset, offset + kind.itemsize) for kind, offset in dtype.fields.values())
+    return any(start < end for (_, end), (start, _) in itertools.pairwise(spans))
+
+
+def padding_of(dtype: Any) -> int:
+    """The bytes of one item that belong to no field."""
+    return int(dtype.itemsize - sum(kind.itemsize for kind, _ in dtype.fields.values()))
 
 
 def scipy_parts(value: Any) -> Parts | None:
