@@ -11,6 +11,15 @@ import { warnOfSystemLibraries } from './system-libraries.ts';
 /** Wheels for the oldest C library that an agent can have. */
 const PLATFORMS = { 'linux-x64': 'x86_64-manylinux_2_28', 'linux-arm64': 'aarch64-manylinux_2_28' } as const;
 
+/**
+ * Runs a command with uv's cache inside the environment, and removes the cache afterwards. uv can then link the unpacked files instead of
+ * copying them, which it cannot do from /tmp, another mount.
+ */
+const WITH_LINKED_FILES = `
+export UV_CACHE_DIR=${ENVIRONMENT_PATH}/.corpgrid-uv-cache UV_LINK_MODE=hardlink
+"$@" || exit
+chmod -R u+rwX "$UV_CACHE_DIR" && rm -rf "$UV_CACHE_DIR"`;
+
 /** Returns a function that runs `uv pip` on the environment's Python, with the builder's indexes. */
 async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<string, string>>) {
   const sources = readPythonSources(workspace.machine);
@@ -32,8 +41,8 @@ async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<stri
   ];
   const env = { ...variables, UV_NO_CONFIG: '1', UV_NO_PROGRESS: '1', UV_NO_WRAP: '1', UV_PYTHON_DOWNLOADS: 'never', UV_LINK_MODE: 'copy' };
   const uv = await workspace.tool('uv');
-  return (goal: string, args: readonly string[], more?: Partial<Step>) =>
-    workspace.run({ tool: 'uv', goal, argv: [uv, 'pip', ...args, ...options], env, network, ...more });
+  return (goal: string, args: readonly string[], { wrapper = [], ...more }: Partial<Step> & { wrapper?: readonly string[] } = {}) =>
+    workspace.run({ tool: 'uv', goal, argv: [...wrapper, uv, 'pip', ...args, ...options], env, network, ...more });
 }
 
 /** The requirements in the output of `uv pip compile`, each on one line. */
@@ -107,6 +116,8 @@ export async function installPip(
   workspace.note(`installing ${countOf(requirements.length, 'Python package')}`);
   const locked = await workspace.write('locked.txt', requirements.join('\n'));
   // Not quiet: the log must say which source distribution is being compiled, which may take many minutes.
-  const { stderr } = await uv('install the packages', ['install', '--no-deps', '-r', locked]);
+  const { stderr } = await uv('install the packages', ['install', '--no-deps', '-r', locked], {
+    wrapper: ['/bin/sh', '-c', WITH_LINKED_FILES, 'sh'],
+  });
   if (/^ *Built /m.test(stderr)) await warnOfSystemLibraries(workspace, variables);
 }
