@@ -17,7 +17,7 @@ import { explainIssues } from '#contract/explain.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { BuildFailure } from './build-failure.ts';
-import { type BuildStep, progressAfter } from './build-progress.ts';
+import { type BuildStep, progressAfter, stepTimesLine } from './build-progress.ts';
 import { BuildWorkspace } from './build-workspace.ts';
 import { activate, installConda, solveConda } from './conda.ts';
 import { pullImage } from './image.ts';
@@ -28,14 +28,15 @@ import { builderMachine, type Machine, SettingsError } from './sources/settings.
 
 /**
  * The files of an environment have a fixed time, so Python would take its bytecode for stale and compile it at every start. Packages ship
- * tests and templates that do not compile. The history has the time of the build, which would change the environment's hash.
+ * tests and templates that do not compile, and pip cannot change a finished environment. The history has the time of the build, which
+ * would change the environment's hash.
  */
 const FINISH = `
 cd ${ENVIRONMENT_PATH} || exit
 if [ -x bin/python ]; then
   echo 'corpgrid: compiling the Python modules' >&2
   library=$(bin/python -I -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
-  bin/python -I -B -W ignore -m compileall -qq -f -j 4 --invalidation-mode unchecked-hash -x '/(tests?|idlelib|lib2to3)/' "$library" 2>/dev/null
+  bin/python -I -B -W ignore -m compileall -qq -f -j 4 --invalidation-mode unchecked-hash -x '/(tests?|idlelib|lib2to3|site-packages/pip)/' "$library" 2>/dev/null
 fi
 : >conda-meta/history
 chmod -R a+rX .`;
@@ -48,7 +49,11 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
       const workspace = await BuildWorkspace.create({ folder, request, platform, machine: machine(), run: (step) => driver.run(step) });
       const target = { platform, output: request.outputPath };
       const image = imageOf(wanted);
-      const done = (step: BuildStep): void => request.log?.('stderr', Buffer.from(progressAfter(wanted, step)));
+      const [started, ends] = [performance.now(), new Map<BuildStep, number>()];
+      const done = (step: BuildStep): void => {
+        ends.set(step, performance.now() - started);
+        request.log?.('stderr', Buffer.from(progressAfter(wanted, step)));
+      };
       const { lock, variables } =
         image === undefined ? await installPackages(workspace, wanted, done) : { lock: { image: await pullImage(workspace, image) } };
       const contents =
@@ -56,6 +61,7 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
       done(image === undefined ? 'finish' : 'pull');
       workspace.note('packing the environment');
       await packBuild(context, request, folder, { ...target, ...contents, lock: lockText({ version: 1, platform, ...lock }) });
+      workspace.note(stepTimesLine(wanted, ends.set('pack', performance.now() - started)));
       return { ok: true, seconds: workspace.seconds };
     } catch (error) {
       if (request.signal.aborted) return { ok: false, reason: 'stopped' };

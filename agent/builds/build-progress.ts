@@ -22,3 +22,10 @@ export function progressAfter(request: EnvironmentRequest, step: BuildStep): str
   const done = steps.slice(0, steps.indexOf(step) + 1);
   return done.length === 0 ? '' : `progress ${Math.round((100 * weightOf(done)) / weightOf(steps))}% of the build\n`;
 }
+
+/** The line of the log that says how long each step took. `ends` are in milliseconds since the start of the build. */
+export function stepTimesLine(request: EnvironmentRequest, ends: ReadonlyMap<BuildStep, number>): string {
+  const steps = stepsOf(request);
+  const endOf = (step: BuildStep | undefined): number => (step && ends.get(step)) ?? 0;
+  return `build steps: ${steps.map((step, n) => `${step} ${((endOf(step) - endOf(steps[n - 1])) / 1000).toFixed(1)} s`).join(', ')}`;
+}

@@ -4,13 +4,17 @@ import { promisify } from 'node:util';
 
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import { installProgram } from '#runtime/programs/programs.js';
+import { readLogs } from '#sdk/client/read-logs.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
 import { pythonWith } from '../../scripts/python.ts';
 import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from '../benchmark.ts';
 import { CORES, loginTo } from './contender.ts';
 
-/** The `dev` installation is too large to be built whole, so the imports of a program choose its packages. */
+/**
+ * scikit-learn loads pandas and pyarrow, and the rest of the `dev` installation fits the room for spare packages. So `FULL` builds nearly all
+ * of it, and only `QUICK` lacks the package of its further import.
+ */
 const FULL = { first: ['sklearn.linear_model'], more: 'pandas' };
 const QUICK = { first: ['numpy'], more: 'scipy.linalg' };
 
@@ -28,6 +32,15 @@ async function uvSeconds(uv: string, grid: Grid, environment: string): Promise<n
   return created + (await secondsOf(uv, ['pip', 'install', ...pip.map((line) => line.replace(/ .*/, ''))], env));
 }
 
+/** The times that the builder has logged, as in `solveSeconds`. */
+async function stepSeconds(grid: Grid, build: string): Promise<Record<string, number>> {
+  let log = '';
+  await readLogs(grid.client, build, { stream: 'stderr' }, ({ base64 }) => void (log += Buffer.from(base64, 'base64').toString()));
+  const line = /^corpgrid: build steps: .*/m.exec(log)?.[0];
+  if (line === undefined) throw new Error(`the log of the build has no times:\n${log}`);
+  return Object.fromEntries(Array.from(line.matchAll(/(\w+) ([\d.]+) s/g), ([, step, seconds]) => [`${step}Seconds`, Number(seconds)]));
+}
+
 async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
   const { first, more } = quick ? QUICK : FULL;
   const [python, uv] = [pythonWith('dev'), installProgram('uv')];
@@ -36,11 +49,15 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
   try {
     const { device } = await grid.startAgent('machine-0', { slots: CORES, dedicated: true });
     await grid.client.put(`/api/builders/${device}`, {});
-    const program = (...modules: string[]) => secondsOf(python, ['first_call.py', ...modules], loginTo(grid));
+    const env = { ...loginTo(grid), PYTHONDONTWRITEBYTECODE: '', PYTHONPYCACHEPREFIX: path.join(grid.folder, 'bytecode') };
+    // An installation that has been used has bytecode. Without it, the client's own imports take seconds.
+    await secondsOf(python, ['-c', `import corpgrid, ${[...first, more].join(', ')}`], env);
+    const program = (...modules: string[]) => secondsOf(python, ['first_call.py', ...modules], env);
     note('the first call on a new grid');
     const firstCall = await program(...first);
     const [built] = await grid.client.environments();
     if (built === undefined) throw new Error('the grid has built no environment');
+    const steps = await stepSeconds(grid, built.build);
     note('one more import');
     const [oneMore, again] = [await program(...first, more), await program(...first)];
     note('uv');
@@ -48,6 +65,8 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     return {
       figures: {
         firstCallSeconds: rounded(firstCall),
+        ...steps,
+        outsideBuildSeconds: rounded(Object.values(steps).reduce((rest, seconds) => rest - seconds, firstCall)),
         oneMoreImportSeconds: rounded(oneMore),
         sameImportsSeconds: rounded(again),
         uvSeconds: rounded(baseline),

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 
 import { progressIn } from '#agent/attempt/attempt-reporter.ts';
 import { explainFailure, explainPackFailure } from '#agent/builds/build-failure.ts';
-import { progressAfter } from '#agent/builds/build-progress.ts';
+import { progressAfter, stepTimesLine } from '#agent/builds/build-progress.ts';
 import { condaPackagesOf } from '#agent/builds/conda.ts';
 import { mayRelay } from '#agent/builds/source-relay.ts';
 import { mirrorOfCondaForge, readCondaSources } from '#agent/builds/sources/conda-sources.ts';
@@ -75,6 +75,17 @@ describe('builds', () => {
     expect(reported({ conda: ['zlib'] })).toEqual([0.14, 0.29, 0.57]);
     expect(reported({ lock: { version: 1, platform: 'linux-x64', conda: [], pip: [] } })).toEqual([0.17, 0.5]);
     expect(reported({ image: 'debian' })).toEqual([0.5]);
+  });
+
+  test('the log has the time of each step that the request needs', () => {
+    const ends = new Map([
+      ['solve', 1500],
+      ['conda', 4000],
+      ['pip', 4000],
+      ['finish', 9000],
+      ['pack', 9300],
+    ] as const);
+    expect(stepTimesLine({ conda: ['zlib'] }, ends)).toBe('build steps: solve 1.5 s, conda 2.5 s, finish 5.0 s, pack 0.3 s');
   });
 
   test('credentials are taken out of the address of a channel', () => {
