@@ -47,6 +47,8 @@ export interface JobListQuery {
   readonly device?: string | undefined;
   /** Only jobs whose id starts with these eight digits, including those of deployments. */
   readonly prefix?: string | undefined;
+  /** Only jobs with exactly this name. */
+  readonly name?: string | undefined;
 }
 
 export interface JobListMethods {

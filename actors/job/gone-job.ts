@@ -36,6 +36,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     control: refuse,
     append: refuse,
     close: refuse,
+    stopShard: refuse,
     finished: refuse,
     summary: refuse,
     snapshot: refuse,

@@ -73,6 +73,7 @@ export const JobProtocol = protocol('job', {
   control: ask<'pause' | 'resume' | 'cancel', JobSummary>(),
   append: ask<AppendOrder, Appended>(),
   close: ask<CloseOrder>(),
+  stopShard: ask<{ tenant: string | null; index: number }>(),
   finished: ask<FinishedQuery, FinishedShards>(),
   summary: ask<void, JobSummary>(),
   /** Replies when the attempt reports that have arrived are in the store. */

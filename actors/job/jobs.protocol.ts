@@ -136,6 +136,8 @@ export interface Submitter {
 export interface OpenJobService {
   append(job: string, append: Append, by: Submitter): Promise<Appended>;
   close(job: string, shards: number, tenant: string | null): Promise<void>;
+  /** Stops the shard's current attempts, which count as failed. A shard without one is not affected. */
+  stopShard(job: string, index: number, tenant: string | null): Promise<void>;
   /** Waits until a shard that the cursor does not cover has finished, or the job has ended. */
   results(job: string, query: ResultsQuery, tenant: string | null): Promise<Omit<ResultsPage, 'waiting'>>;
 }
@@ -178,7 +180,7 @@ export interface JobService extends OpenJobService {
   list(
     tenant: string | null,
     limit: number,
-    only?: { before?: JobsBefore | undefined; device?: string | undefined; prefix?: string | undefined },
+    only?: { before?: JobsBefore | undefined; device?: string | undefined; prefix?: string | undefined; name?: string | undefined },
   ): Promise<JobSummary[]>;
   /** The signed head of the log of manifests; NOT_FOUND while no job was sealed. */
   logHead(): Promise<SignedHead>;

@@ -137,6 +137,13 @@ export const shardActor = defineActor({
         for (const fence of voted) forget(fence);
         for (const index of settled) closeShard(index);
       },
+      stopShard(index) {
+        const message = 'its client stopped it';
+        for (const attempt of attempts.of(index)) {
+          attempt.device.stopAttempt({ partition: job.partition, epoch, fence: attempt.fence, reason: 'superseded' });
+          end(attempt, 'failed', message, { failure: { cause: 'other', message } });
+        }
+      },
       ended(reason) {
         for (const attempt of attempts.all()) stop(attempt, reason);
         context.stop();

@@ -15,6 +15,8 @@ export const ShardProtocol = protocol('shard', {
   failedFiles: tell<FailedFilesEvent>(),
   /** Attempts whose votes are committed, and accepted shards, whose remaining attempts are stopped. */
   decided: tell<{ voted: Fence[]; settled: number[] }>(),
+  /** The job's client no longer wants this shard: its live attempts are stopped, and count as failed. */
+  stopShard: tell<number>(),
   /** The job has ended: the actor stops all attempts, and then itself. */
   ended: tell<'superseded' | 'cancelled'>(),
 });

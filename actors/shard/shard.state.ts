@@ -7,6 +7,7 @@ import type { Fence } from '#contract/primitives.ts';
  *   leased ──socket lost for 150 ms, or no result in time──▶ suspect    another attempt may be leased; this one may still vote
  *   leased, suspect ──session ended──▶ expired     likewise
  *   leased, suspect ──agent's report──▶ failed     counts towards the shard's limit of failures
+ *   leased, suspect ──client's stop──▶ failed      likewise
  *   leased, suspect ──agent's report──▶ released   after a drain or a shutdown; not a failure
  *   leased ──shard accepted──▶ released            other attempts were faster, so this one is stopped
  *   leased, suspect, expired ──vote──▶ voted       decided by the QuorumActor

@@ -14,6 +14,7 @@ const PHRASES: Readonly<Record<ActKind, Readonly<Record<string, string>>>> = {
     'POST /api/jobs/:id/cancel': 'cancel/cancelled the job {job}',
     'POST /api/jobs/:id/retry': 'retry/retried the job {job}',
     'POST /api/jobs/:id/close': 'close/closed the open job {job}',
+    'POST /api/jobs/:id/shards/:index/stop': 'stop/stopped a shard of the open job {job}',
     'POST /api/jobs/:id/erase': 'order/ordered the erasure of the job {job} from its devices',
     'DELETE /api/jobs/:id': 'delete/deleted the job {job}',
     'retention deleted job': 'delete/deleted the job {job} at the end of its retention period',

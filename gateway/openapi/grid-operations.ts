@@ -89,6 +89,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'POST /api/jobs/:id/shards': { id: 'appendShards', summary: 'Append shards to an open job', description: 'Idempotent by `first`. See docs/reference/open-jobs.md.', ...job, body: Append, response: Appended },
     'POST /api/jobs/:id/results': { id: 'awaitResults', summary: 'Wait for the next results of an open job', ...job, body: ResultsQuery, response: ResultsPage },
     'POST /api/jobs/:id/close': { id: 'closeJob', summary: 'Close an open job, which is sealed once its shards have finished', ...job, body: Close, response: JobSummary },
+    'POST /api/jobs/:id/shards/:index/stop': { id: 'stopShard', summary: 'Stop the running attempts of an open job’s shard', description: 'They count as failed. A shard that no device has yet is not affected.', ...shard },
     'POST /api/jobs/:id/retry': { id: 'retryJob', summary: 'Run a failed or cancelled job again, as a new job', ...job, body: jobs.Again, status: 201, response: JobSummary },
     'GET /api/jobs/:id/description': { id: 'describeJob', summary: 'Get the command, inputs, variables and limits of a job', description: 'A viewer gets the names of the variables without their values.', ...job },
     'GET /api/jobs/:id/spec': { id: 'getJobSpec', summary: 'Get a spec that submits the same work again', ...job },

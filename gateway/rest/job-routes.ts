@@ -26,6 +26,10 @@ export const Listing = z.object({
   limit: z.coerce.number().int().min(1).max(1_000).default(100),
   device: DeviceId.optional(),
   prefix: z.string().regex(SHORT_ID).optional().describe('the first eight digits of the id'),
+  name: z
+    .string()
+    .regex(/^[^\0]{1,120}$/u, 'expected the name of a job')
+    .optional(),
 });
 
 export const History = z.object({
@@ -96,8 +100,8 @@ export function jobRoutes(app: FastifyInstance, { tenants, jobs, services, host,
 
   app.get('/api/jobs', async (request) => {
     const by = await authenticate(tenants, bearerOf(request));
-    const { limit, device, prefix } = parse(Listing, request.query);
-    return jobs.list(tenantScope(by), limit, { device, prefix });
+    const { limit, ...only } = parse(Listing, request.query);
+    return jobs.list(tenantScope(by), limit, only);
   });
 
   app.get('/api/jobs/:id/updates', async (request, reply) => {

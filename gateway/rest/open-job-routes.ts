@@ -4,7 +4,7 @@ import { Append, Close, type ResultsPage, ResultsQuery } from '#contract/api/ope
 
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, tenantScope, whenClosed } from '../http/requests.ts';
-import { ById } from './job-routes.ts';
+import { ById, ByShard } from './job-routes.ts';
 import { shardsWait } from './shards-wait.ts';
 
 /** A request without results checks this often why the shards wait, and whether its client is still there. */
@@ -26,6 +26,13 @@ export function openJobRoutes(app: FastifyInstance, args: GatewayArgs): void {
     const { id } = parse(ById, request.params);
     await jobs.close(id, parse(Close, request.body).shards, tenant);
     return jobs.summary(id, tenant);
+  });
+
+  app.post('/api/jobs/:id/shards/:index/stop', async (request) => {
+    const tenant = tenantScope(await authenticate(tenants, bearerOf(request)));
+    const { id, index } = parse(ByShard, request.params);
+    await jobs.stopShard(id, index, tenant);
+    return { id, index };
   });
 
   app.post('/api/jobs/:id/results', async (request, reply): Promise<ResultsPage> => {

@@ -65,12 +65,13 @@ export function storeJobsContract(open: OpenStore): void {
 
     it('are listed newest first, for one tenant or all', async () => {
       const scene = await Scene.open(open);
-      await scene.queuedJob({}, { id: jobId(1), at: 10 });
+      await scene.queuedJob({ name: 'oldest' }, { id: jobId(1), at: 10 });
       await scene.queuedJob({}, { id: jobId(2), at: 30, tenant: 'other' });
       await scene.queuedJob({}, { id: jobId(3), at: 20 });
       const ids = async (tenant: string | null, limit: number) => (await scene.store.listJobs({ tenant, limit }, 0)).map(({ id }) => id);
       expect(await ids(null, 9)).toEqual([jobId(2), jobId(3), jobId(1)]);
       expect(await ids('acme', 9)).toEqual([jobId(3), jobId(1)]);
+      expect(await scene.store.listJobs({ tenant: null, limit: 1, name: 'oldest' }, 0)).toMatchObject([{ id: jobId(1) }]);
       expect(await ids(null, 1)).toEqual([jobId(2)]);
     });
 

@@ -83,6 +83,9 @@ export function createOpenJobService(services: Services, jobs: JobRoutes, clock:
       if (takesShards(found.spec)) throw closedRefusal(found) ?? new Error(`job ${id} has ended but takes shards`);
       if (mapShardCount(found.spec) !== shards) throw miscounted(id, shards, mapShardCount(found.spec));
     },
+    async stopShard(id, index, tenant) {
+      await ask(id, tenant, (job) => job.stopShard({ tenant, index }, { timeoutMs: ASK_MS }));
+    },
     async results(id, { cursor, waitMs }, tenant) {
       const delivered = parseCursor(cursor);
       const found = await ask(id, tenant, async (job) => {

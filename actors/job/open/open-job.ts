@@ -78,6 +78,13 @@ export class OpenJob {
     this.#lifecycle.advance();
   }
 
+  stopShard(tenant: string | null, index: number): void {
+    const { job, shards } = this.#parts;
+    this.#hear(tenant);
+    if (index >= job.shards.states.length) throw new GridError('NOT_FOUND', `job ${job.row.id} has no shard ${index}`);
+    shards.stopShard(index);
+  }
+
   /** Answers as soon as a shard that was not delivered has finished, the job has ended, or the actor stops. */
   finished({ tenant, delivered, waitMs }: FinishedQuery, answer: Waiter['answer']): void {
     this.#hear(tenant);

@@ -106,6 +106,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/jobs/:id/shards': { ...job, of: the.unclosedJob, body: { first: 0, shards: [{ inputBase64: 'aGk=' }] } },
   'POST /api/jobs/:id/results': { ...job, of: the.unclosedJob, body: { cursor: '', waitMs: 0 } },
   'POST /api/jobs/:id/close': { ...job, of: the.unclosedJob, body: { shards: 0 } },
+  'POST /api/jobs/:id/shards/:index/stop': { ...job, of: the.unclosedJob, status: 404 },
   'GET /api/jobs/:id/description': job,
   'GET /api/jobs/:id/spec': job,
   'GET /api/jobs/:id/files': job,

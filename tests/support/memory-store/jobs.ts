@@ -55,13 +55,14 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
         const job = tables.jobs.get(id);
         return job ? jobRow(job) : null;
       }),
-    listJobs: ({ tenant, limit, before, device, prefix, arePrivate = false }) =>
+    listJobs: ({ tenant, limit, before, device, prefix, name, arePrivate = false }) =>
       connection.read('listJobs', () =>
         [...tables.jobs.values()]
           .filter(({ row }) => (prefix === undefined ? row.spec.deployment === undefined : row.id.startsWith(prefix)))
           .filter(({ row }) => isPrivateJob(row.id) === arePrivate && (tenant === null || row.tenant === tenant))
           .filter(({ row }) => before === undefined || bySubmission({ row }, { row: before }) < 0)
           .filter((job) => device === undefined || isOfDevice(tables, job, device))
+          .filter(({ row }) => name === undefined || row.spec.name === name)
           .sort((a, b) => bySubmission(b, a))
           .slice(0, limit)
           .map((job) => {
