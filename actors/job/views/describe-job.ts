@@ -8,7 +8,7 @@ import { readJobFiles } from './job-files.ts';
 
 const MAX_NAMES = 4;
 /** What sdk/workers/pack-workers.ts and the Python client add to the user's files. */
-const WORKER_FILE = /^(?:\.corpgrid-worker\/|\.packages\/|\.corpgrid-initializer$)/;
+const WORKER_FILE = /^(?:\.corpgrid-worker\/|\.packages\/|\.corpgrid-(?:initializer|setup)$)/;
 const MODULE_FOLDER = /^\.corpgrid-module\//;
 
 type FirstReports = (count: number) => Promise<readonly ShardReport[]>;

@@ -30,7 +30,7 @@ class InProcess(corpgrid.Executor):
 
     answer: object = None
 
-    def _pack_function(self, fn: Callable[..., object]) -> Any:
+    def _pack_function(self, fn: Callable[..., object], is_thorough: bool = False) -> Any:
         return fn
 
     def _add(self, function: Any, kind: object, args: tuple[Any, ...], kwargs: dict[str, Any], receiver: Any, *_: Any) -> None:

@@ -17,6 +17,7 @@ import pytest
 
 import corpgrid
 from corpgrid import _dispatcher, _futures, _open_job
+from corpgrid._batches import Batcher
 from corpgrid._environment import Environment
 from corpgrid._worker.encode import encode
 from corpgrid._worker.messages import RECORD, Outcome
@@ -158,6 +159,21 @@ def test_a_call_is_repeated_unless_it_has_crashed_its_worker(
     error = future.exception()
     assert isinstance(error, corpgrid.WorkerError)
     assert error.failure == failure
+    assert grid.appended.empty()
+
+
+def test_the_calls_that_were_batched_with_a_stopped_one_are_sent_again(grid: Grid, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._batches.Batcher.take", lambda self, waiting, _, take=Batcher.take: take(self, waiting, 1))
+    with corpgrid.Executor(1) as executor:
+        executor._dispatcher._batcher.measured("abs", 0)
+        executor._dispatcher.session()
+        with executor._dispatcher._lock:
+            stopped, other = executor.submit(abs, 1), executor.submit(abs, 1)
+        shard = grid.appended.get()
+        assert executor.cancel(stopped)
+        grid.end(shard, {"state": "failed", "reason": "its client stopped it"})
+        grid.end_next(ONE)
+        assert (type(stopped.exception()), other.result()) == (CancelledError, 1)
     assert grid.appended.empty()
 
 

@@ -210,11 +210,13 @@ def test_given_packages_replace_installed_ones(client: Client) -> None:
     assert plan["copied"] == {"used", "asked", "corpgrid"}
 
 
-def test_own_modules_travel_without_data_environments_or_secrets(client: Client) -> None:
+def test_own_modules_and_package_data_travel_without_environments_or_secrets(client: Client) -> None:
     modules = {"app/__init__.py": "from . import _version", "app/_version.py": "", "app/plugin.py": "", "lazy.py": "import space.part"}
     modules |= {"space/part.py": "", "named.py": "", "check_passwords.py": "def check(): pass"}
-    others = ["space/other.py", "app/data.csv", "app/credentials.py", "app/private.py", "api_keys.py", "unrelated.py", ".env", "venv/x.py"]
-    client.write({**modules, **dict.fromkeys(others, ""), ".gitignore": "private.py\n_version.py\n"})
+    modules |= {"app/tables/data.csv": ""}
+    others = ["app/.hidden", "app/ignored.csv", "app/keys/server.pem", "app/credentials.json", "beside.csv", "space/data.csv"]
+    others += ["space/other.py", "app/credentials.py", "app/private.py", "api_keys.py", "unrelated.py", ".env", "venv/x.py"]
+    client.write({**modules, **dict.fromkeys(others, ""), ".gitignore": "private.py\n_version.py\nignored.csv\n"})
     subprocess.run(["git", "init", "-q"], cwd=client.project, check=True)
     plan = client.plan("import app, api_keys, check_passwords\ndef f():\n    import lazy\n    __import__('named')")
     assert plan["own_files"] == sorted(modules)
@@ -237,7 +239,7 @@ def test_an_editable_package_travels_with_its_metadata_and_dependencies(client: 
     )
     client.env["PYTHONPATH"] += f":{client.root / 'src'}"
     plan = client.plan("def f():\n    import lab")
-    assert plan["own_files"] == ["lab/__init__.py", "lab/model.py"]
+    assert plan["own_files"] == ["lab/__init__.py", "lab/big.npy", "lab/model.py"]
     assert "lab-1.0.dist-info/METADATA" in plan["package_files"]
     assert (plan["request"]["pip"], list(plan["problems"])) == (["native==1.0"], ["lab.fast"])
 

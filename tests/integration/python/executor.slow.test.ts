@@ -42,6 +42,14 @@ it('the Python executor delivers results, errors and output, and unpickles nothi
   await expectToPass('test_executor.py', 17);
 });
 
+it('Python programs give the same output and files as with a local pool, or say why not', async () => {
+  await expectToPass('test_comparison.py', 50);
+}, 900_000);
+
+it('a Python call can be retried, limited and stopped, and a detached map is collected in order by another process', async () => {
+  await expectToPass('test_control.py', 6);
+});
+
 it('the Python executor passes CPython’s tests of the Executor interface', async () => {
   const cwd = path.join(grid.folder, 'cpython');
   mkdirSync(cwd);

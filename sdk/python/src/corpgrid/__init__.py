@@ -4,6 +4,7 @@ with corpgrid.Executor() as grid:
     results = list(grid.map(simulate, parameters))
 """
 
+import os
 from typing import TYPE_CHECKING
 
 from ._errors import (
@@ -11,11 +12,13 @@ from ._errors import (
     BusyError,
     ConfigurationError,
     ConflictError,
+    FileWarning,
     ForbiddenError,
     GridError,
     NotFoundError,
     NotReproducibleError,
     NotReproducibleWarning,
+    OutputError,
     RemoteTraceback,
     ResultError,
     StartError,
@@ -34,11 +37,13 @@ __all__ = [
     "ConfigurationError",
     "ConflictError",
     "Executor",
+    "FileWarning",
     "ForbiddenError",
     "GridError",
     "NotFoundError",
     "NotReproducibleError",
     "NotReproducibleWarning",
+    "OutputError",
     "RemoteTraceback",
     "ResultError",
     "StartError",
@@ -47,6 +52,11 @@ __all__ = [
     "UnreachableError",
     "WorkerError",
 ]
+
+if "CORPGRID_WORKER" not in os.environ:
+    from ._program.imports import watch as _watch_imports
+
+    _watch_imports()
 
 if not TYPE_CHECKING:
 

@@ -8,7 +8,8 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from ._pickling import Packed, Reference
+from ._pickling import Packed, Reference, pickle_whole
+from ._worker.messages import Control, Settings
 
 TARGET_SECONDS = 0.1
 """Long enough that the overhead of a shard, a few milliseconds, does not matter."""
@@ -17,13 +18,15 @@ _MAX_BYTES = 4 * 2**20
 _MAX_FILES = 48
 _INLINE_BYTES = 60 * 2**10
 """With the framing of its calls, an input of this size fits into an append, and needs no upload."""
-_FRAMING_BYTES = 20
+_FRAMING_BYTES = 24
+_NO_SETTINGS = Packed((1, (pickle_whole(Settings(), "the settings"),), ()), 0, ())
 
 
 class Receiver(Protocol):
     """The methods of a Future that the dispatcher uses."""
 
     def cancel(self) -> bool: ...
+    def done(self) -> bool: ...
     def set_running_or_notify_cancel(self) -> bool: ...
     def set_result(self, result: Any) -> None: ...
     def set_exception(self, exception: BaseException | None) -> None: ...
@@ -36,16 +39,19 @@ class Call:
     kind: Hashable
     """Calls of one kind are expected to take a similar time."""
     receiver: Receiver
+    settings: Packed = _NO_SETTINGS
+    control: Control = (0, None)
     started: bool = False
     """It was sent once, so it can no longer be cancelled."""
     repeats: int = 0
     """How often it was sent again after a failure that may not have been its own."""
 
 
-def shard_of(batch: list[Call]) -> tuple[bytes, list[Reference]]:
-    """The input of a batch, and the file sets that it needs."""
-    files = {name: reference for call in batch for name, reference in call.function.files + call.arguments.files}
-    return pickle.dumps([(call.function.pickled, call.arguments.pickled) for call in batch], 5), list(files.values())
+def shard_of(batch: list[Call], is_whole: bool = False) -> tuple[bytes, list[Reference]]:
+    """The input of a batch, and the file sets that it needs. `is_whole`: the worker must not leave any call for later."""
+    files = {name: reference for call in batch for name, reference in call.function.files + call.arguments.files + call.settings.files}
+    calls = [(call.function.pickled, call.arguments.pickled, call.settings.pickled, call.control) for call in batch]
+    return pickle.dumps((calls, is_whole), 5), list(files.values())
 
 
 class Batcher:
@@ -75,13 +81,14 @@ class Batcher:
             call = waiting[0]
             seconds += self._seconds.get(call.kind, TARGET_SECONDS)
             size += _FRAMING_BYTES + call.arguments.size + (0 if batch and batch[-1].function is call.function else call.function.size)
-            if call.function.files or call.arguments.files:
-                files.update(name for name, _ in call.function.files + call.arguments.files)
+            size += 0 if batch and batch[-1].settings is call.settings else call.settings.size
+            if call.function.files or call.arguments.files or call.settings.files:
+                files.update(name for name, _ in call.function.files + call.arguments.files + call.settings.files)
             is_full = size > (_INLINE_BYTES if len(batch) >= 100 and call.arguments.size < 600 else _MAX_BYTES)
             if batch and (is_full or seconds > TARGET_SECONDS or len(files) > _MAX_FILES):
                 break
             waiting.popleft()
-            if call.started or call.receiver.set_running_or_notify_cancel():
+            if not call.receiver.done() if call.started else call.receiver.set_running_or_notify_cancel():
                 call.started = True
                 batch.append(call)
             else:

@@ -104,6 +104,9 @@ class Console:
             _write("stderr", f"\r{line:{self._line_width}}")
             self._line_width = len(line)
 
+    def note(self, text: str) -> None:
+        _write("stderr", f"corpgrid: {text}\n")
+
     def running(self) -> None:
         self._erase()
         self._since, self._shown = None, ("", 0.0)

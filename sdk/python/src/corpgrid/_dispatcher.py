@@ -4,7 +4,8 @@
     its job          none ──a call waits──▶ SUBMITTING ──▶ OPEN ──an append meets a conflict──▶ REFUSING
                      any ──it is aborted, lost, full or outdated──▶ none, so the executor stays usable
     a call           waiting ──▶ in a batch of the job ──▶ held ──▶ finished
-                     waiting ──▶ cancelled;  held ──its worker failed, or the job was replaced──▶ waiting
+                     waiting ──▶ cancelled;  in a batch ──stop──▶ held, and dropped when it would be sent again
+                     held ──its worker failed, or the job was replaced──▶ waiting
     the held calls   LIVE ──abort──▶ ABORTED ──other calls are held──▶ LIVE
 
 A call is in `_waiting`, in `OpenJob.batches`, or with the one thread that has removed it from there under the lock. That thread finishes
@@ -23,7 +24,7 @@ from concurrent.futures import CancelledError, InvalidStateError
 from enum import Enum, auto
 from typing import Any
 
-from ._batches import Batcher, Call, shard_of
+from ._batches import Batcher, Call, Receiver, shard_of
 from ._connection import Connection
 from ._console import Console, printable
 from ._decode import malformed
@@ -33,6 +34,7 @@ from ._futures import STEP_SECONDS
 from ._open_job import MAX_SHARDS, JobState, OpenJob
 from ._options import Options
 from ._outcomes import Record, ending_of, read_records
+from ._pickling import Packed
 from ._session import Session
 from ._worker.messages import Outcome
 
@@ -155,10 +157,39 @@ class Dispatcher:
             job.cancel()
         self._fail(calls, error)
 
-    def notice_edits(self) -> None:
-        """Later calls get new workers if the program has loaded an edited version of one of its modules."""
-        if self.session().own_modules.has_loaded_edits():
+    def stop(self, receiver: Receiver) -> None:
+        """Stops the shard of a call whose receiver is already done. The other calls of its batch are sent again."""
+        with self._lock:
+            job = self._job
+            shards = [shard for shard, batch in job.batches.items() if any(call.receiver is receiver for call in batch)] if job else []
+            if job is not None:
+                job.stopping.update(shards)
+        if job is not None:
+            self._stop_shards(job, shards)
+
+    def _stop_shards(self, job: OpenJob, shards: Iterable[int]) -> None:
+        for shard in shards:
+            if shard not in job.batches:
+                job.stopping.discard(shard)
+            elif not job.stop_shard(shard):
+                job.stopping.discard(shard)
+                self._console.note("a cancelled call keeps running, because the coordinator is too old to stop it")
+
+    def settings(self, is_thorough: bool) -> Packed:
+        """For the next calls. They get new workers if the program has loaded edited code, or has changed the files that it sends."""
+        session = self.session()
+        if session.refresh(is_thorough, self.unfinished == 0):
             self._is_outdated = True
+        return session.settings
+
+    def current_spec(self) -> dict[str, Any]:
+        """With all that the program has imported by now, for a job that cannot be replaced later."""
+        session = self.session()
+        earlier = session.spec
+        session.describe()
+        if session.spec != earlier:
+            self._is_outdated = True
+        return session.spec
 
     def _keep_alive(self) -> None:
         while True:
@@ -320,6 +351,7 @@ class Dispatcher:
             self._explain_wait(answer["waiting"])
         else:
             self._console.running()
+            self._stop_shards(job, list(job.stopping))
         self._deliver_all(job, answer["results"])
         if job.starts.fatal is not None and not job.batches:
             self.abort(job.starts.fatal, job)
@@ -382,7 +414,7 @@ class Dispatcher:
             if not self._hold(job, result["shard"], ending, device):
                 continue
             if isinstance(ending, list):
-                self._deliver(batch[: len(ending)], ending, device)
+                self._deliver(batch[: len(ending)], ending, device, result)
             elif isinstance(ending, Failure):
                 self._crashed(batch, ending)
             else:
@@ -418,7 +450,8 @@ class Dispatcher:
             self._put_back(batch[len(records) :] if records else [])
             return True
 
-    def _deliver(self, calls: list[Call], records: list[Record], device: str) -> None:
+    def _deliver(self, calls: list[Call], records: list[Record], device: str, result: Mapping[str, Any]) -> None:
+        assert self._session is not None
         repeated: list[Call] = []
         for call, record in zip(calls, records, strict=True):
             value, error, may_repeat = self._ending(record, device)
@@ -426,7 +459,7 @@ class Dispatcher:
                 call.repeats += 1
                 repeated.append(call)
             else:
-                _finish(call, value, error)
+                _finish(call, value, self._session.outputs.deliver(record.files, result, error) if record.files else error)
         self._put_back(repeated)
         self._count_finished(len(calls) - len(repeated))
 
@@ -451,6 +484,9 @@ class Dispatcher:
         return False
 
     def _crashed(self, batch: list[Call], failure: Failure) -> None:
+        if any(call.receiver.done() for call in batch):
+            self._put_back(batch)
+            return
         if failure.item is None or failure.item >= len(batch):
             self._repeat(batch, failure.call_error())
             return

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pickle
+import warnings
 from collections.abc import Mapping
 from concurrent.futures import BrokenExecutor
 from typing import Any
@@ -66,7 +67,18 @@ class NotReproducibleError(GridError):
 
 
 class NotReproducibleWarning(UserWarning):
-    """The workers will lack packages or modules of the client. The message names each, and the reason."""
+    """The workers will lack packages, modules, files or settings of the client. The message names each, and the reason."""
+
+
+class FileWarning(UserWarning):
+    """A call has written a file that `outputs` does not cover, or has searched for files that `files` does not send."""
+
+
+class OutputError(GridError):
+    """A call has run, but its files were not written."""
+
+    files: Mapping[str, bytes] = {}
+    """Their contents, by the names that the device gave them, which may be unsafe as paths."""
 
 
 class ResultError(GridError):
@@ -87,6 +99,11 @@ class StartError(GridError, BrokenExecutor):
 
 class RemoteTraceback(Exception):
     """The `__cause__` of an exception that a call has raised: its traceback on the worker, as text."""
+
+
+def warn(text: str, category: type[Warning]) -> None:
+    """Without a line of source, because no single line of the program is the cause."""
+    warnings.warn_explicit(text, category, "<corpgrid>", 0, "corpgrid")
 
 
 def not_data(what: str) -> ResultError:

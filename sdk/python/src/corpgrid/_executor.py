@@ -7,6 +7,7 @@ import concurrent.futures
 import copy
 import functools
 import itertools
+import math
 import os
 import sys
 import threading
@@ -17,14 +18,16 @@ from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, M
 from types import CodeType, TracebackType
 from typing import Any, Literal, ParamSpec, TypeVar
 
+from . import _detached
 from ._batches import Call, Receiver
 from ._connection import Connection
 from ._dask import is_dask_batch, submit_batch
 from ._dispatcher import Dispatcher
-from ._errors import TooLargeError, UnpicklableError
+from ._errors import AuthenticationError, TooLargeError, UnpicklableError
 from ._futures import Future, Slot
-from ._options import MAX_RESULT_MIB, Options, mebibytes, reservations
+from ._options import MAX_RESULT_MIB, Options, Paths, check_control, mebibytes, output_patterns, paths_of, reservations
 from ._pickling import Packed, pickle_whole
+from ._worker.messages import Control
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -42,6 +45,10 @@ class Executor(concurrent.futures.Executor):
         max_workers: the most calls that run at the same time. By default, as many as the grid allows.
         pip, conda: further packages for the workers, or other versions.
         cpus, memory, gpus: what each worker reserves; by default 1, "2G" and 0. `memory` is also its limit: text such as "8G", or MiB.
+        files: files, folders and patterns to send. Calls open them by the same relative paths, or beside `__file__`.
+        outputs: files, folders and patterns below the working directory. What a call writes there arrives before its result.
+        env: environment variables of the workers. Those of this process are not sent.
+        retries: how often a call that raises an Exception is tried again, at once and in the same worker.
         pool: run only in this device pool, or in these.
         initializer, initargs: called once in each worker. The globals that it sets keep their values there.
         pickle_results: accept results of any class. Loading a pickle runs code, so the calls then run on trusted devices only.
@@ -74,6 +81,10 @@ class Executor(concurrent.futures.Executor):
         url: str | None = None,
         key: str | None = None,
         pin: str | None = None,
+        files: Paths = None,
+        outputs: Paths = None,
+        env: Mapping[str, str] | None = None,
+        retries: int = 0,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
@@ -91,8 +102,15 @@ class Executor(concurrent.futures.Executor):
             name=name or _program_name(),
             job=copy.deepcopy(dict(job or {})),
             progress=progress,
+            files=paths_of(files, "files"),
+            outputs=output_patterns(outputs),
+            env=dict(env or {}),
+            retries=retries,
         )
-        self._dispatcher = Dispatcher(functools.partial(Connection, url, key, pin), self._options)
+        self._connect = functools.partial(_connect, url, key, pin)
+        self._dispatcher = Dispatcher(self._connect, self._options)
+        self._control: Control = (retries, None)
+        self._parent: Executor | None = None
         self._last_function: Packed | None = None
         self._process = os.getpid()
         _dispatchers.add(self._dispatcher)
@@ -117,6 +135,36 @@ class Executor(concurrent.futures.Executor):
             future.set_exception(error)
         return future
 
+    def with_options(self, *, retries: int | None = None, time_limit: float | None = None) -> Executor:
+        """This executor with other options for some calls, as in `grid.with_options(retries=2).submit(fetch, url)`.
+
+        It shares the workers, and its `shutdown` is that of this executor. `time_limit` is in seconds for each try, and can only be
+        shorter than the executor's. A call that exceeds it ends its worker, and raises WorkerError.
+        """
+        control = (self._control[0] if retries is None else retries, self._control[1] if time_limit is None else time_limit)
+        check_control(*control)
+        if time_limit is not None and time_limit > (most := self._options.time_limit or 86_400):
+            raise ValueError(f"time_limit exceeds the executor's limit of {most} s; raise that with Executor(time_limit=...)")
+        view = copy.copy(self)
+        view._control, view._parent = control, self  # An executor without a reference shuts down.
+        return view
+
+    def cancel(self, future: concurrent.futures.Future[Any]) -> bool:
+        """Cancels a call of this executor, and unlike `Future.cancel` also stops a running one. Returns False if it has already finished.
+
+        `future.result()` then raises CancelledError. Stopping a call ends its worker, and the calls that were batched with it run again.
+        """
+        if not isinstance(future, Future) or future._interrupt != self._dispatcher.abort:
+            raise ValueError("the future is not from this executor")
+        if future.cancel():
+            return True
+        try:
+            future.set_exception(concurrent.futures.CancelledError("the call was cancelled"))
+        except concurrent.futures.InvalidStateError:
+            return False
+        self._dispatcher.stop(future)
+        return True
+
     def map(
         self,
         fn: Callable[..., T],
@@ -124,11 +172,15 @@ class Executor(concurrent.futures.Executor):
         timeout: float | None = None,
         chunksize: int = 1,
         buffersize: int | None = None,
+        detach: str | None = None,
     ) -> Iterator[T]:
         """Like the built-in `map`, with the calls running in parallel. Closing the iterator cancels the calls that have not started.
 
         `chunksize` has no effect, because calls are batched by their measured time. The iterables are read at once, unless `buffersize`
         limits the number of calls whose results have not been yielded.
+
+        With `detach`, all calls are on the grid when `map` returns, and keep running without this process. `collect` gets their results
+        by that name. So does a `map` with the same name and the same calls, which are not run again; other calls raise ConflictError.
         """
         if chunksize < 1:
             raise ValueError("chunksize must be >= 1.")
@@ -136,6 +188,14 @@ class Executor(concurrent.futures.Executor):
             raise TypeError("buffersize must be an integer or None")
         if buffersize is not None and buffersize < 1:
             raise ValueError("buffersize must be None or > 0")
+        if detach is not None:
+            if buffersize is not None:
+                raise ValueError("buffersize cannot be combined with detach, which sends all calls at once")
+            _check_name(detach)
+            function, kind, slot = self._pack_function(fn, True), _kind_of(fn), Slot(threading.Condition())
+            calls = [self._call(function, kind, args, {}, slot) for args in zip(*iterables, strict=False)]
+            _detached.start(self._dispatcher.session().connection, self._dispatcher.current_spec(), detach, calls)
+            return self.collect(detach, timeout=timeout)
         deadline = None if timeout is None else time.monotonic() + timeout
         pending = self._slots(fn, zip(*iterables, strict=False))
         slots: deque[Slot] = deque()
@@ -145,6 +205,32 @@ class Executor(concurrent.futures.Executor):
             self._dispatcher.abort()
             raise
         return _results(slots, pending, deadline, self._dispatcher)
+
+    def collect(self, name: str, *, timeout: float | None = None, return_exceptions: bool = False) -> Iterator[Any]:
+        """The results of `map(..., detach=name)`, in order and each once. It waits for them; leaving it cancels nothing.
+
+        As in `map`, the exception of a call ends the iteration, unless `return_exceptions` yields it instead. The executor needs the
+        `outputs` and `pickle_results` of the map. The grid keeps the results until the job is deleted. Raises NotFoundError.
+        """
+        _check_name(name)
+        deadline = math.inf if timeout is None else time.monotonic() + timeout
+
+        def check_time() -> None:
+            if time.monotonic() > deadline:
+                raise concurrent.futures.TimeoutError
+
+        def results() -> Iterator[Any]:
+            with connection:
+                for value, error in collection.endings(check_time):
+                    if error is not None and not return_exceptions:
+                        raise error
+                    yield value if error is None else error
+
+        connection = self._connect()  # Its own, so that the results can be read after a shutdown.
+        iterator = results()
+        weakref.finalize(iterator, connection.close)
+        collection = _detached.Collection(connection, self._options, name)
+        return iterator
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Takes no more calls, and closes the job when the remaining ones have finished."""
@@ -162,26 +248,30 @@ class Executor(concurrent.futures.Executor):
         self.shutdown(wait=not isinstance(error, KeyboardInterrupt))
         return False
 
-    def _pack_function(self, fn: Callable[..., object]) -> Packed:
+    def _pack_function(self, fn: Callable[..., object], is_thorough: bool = False) -> tuple[Packed, Packed]:
+        """The function, and the settings of the program at this moment."""
         if self._process != os.getpid():
             raise RuntimeError("an executor cannot be used after a fork; create one in this process")
-        self._dispatcher.notice_edits()
+        settings = self._dispatcher.settings(is_thorough)
         packed = self._dispatcher.session().packer.pack(fn, "the function")
         # One object for equal functions, so that the waiting calls and their batch hold it once.
         last = self._last_function
         self._last_function = packed = last if packed == last else packed
-        return packed
+        return packed, settings
 
-    def _add(self, function: Packed, kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], receiver: Receiver) -> None:
+    def _call(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> Call:
         arguments = self._dispatcher.session().packer.pack_arguments(args, kwargs)
-        self._dispatcher.add(Call(function, arguments, kind, receiver))
+        return Call(packed[0], arguments, kind, to, packed[1], self._control)
+
+    def _add(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> None:
+        self._dispatcher.add(self._call(packed, kind, args, kwargs, to))
 
     def _slots(self, fn: Callable[..., object], rows: Iterator[tuple[Any, ...]]) -> Generator[Slot, None, None]:
         changed, kind, function = threading.Condition(), _kind_of(fn), None
         for args in rows:
             slot = Slot(changed)
             try:
-                function = function or self._pack_function(fn)
+                function = function or self._pack_function(fn, True)
                 self._add(function, kind, args, {}, slot)
             except (UnpicklableError, TooLargeError) as error:
                 slot.set_exception(error)
@@ -203,6 +293,20 @@ def _results(slots: deque[Slot], pending: Iterator[Slot], deadline: float | None
     finally:
         for slot in slots:
             slot.cancel()
+
+
+def _connect(url: str | None, key: str | None, pin: str | None) -> Connection:
+    try:
+        return Connection(url, key, pin)
+    except AuthenticationError as error:
+        if "CORPGRID_WORKER" in os.environ:
+            error.fix = "A worker has no key. Submit these calls from the client, or use a multiprocessing.Pool with Executor(cpus=N)."
+        raise
+
+
+def _check_name(name: str) -> None:
+    if not (isinstance(name, str) and 0 < len(name) <= 120 and name.isprintable() and name == name.strip()):
+        raise ValueError(f"detach takes a name of 1 to 120 characters, not {name!r}")
 
 
 def _kind_of(fn: Any) -> Hashable:

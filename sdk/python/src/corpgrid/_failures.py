@@ -20,6 +20,7 @@ MAX_REPEATS = 3
 _KILLED = ("SIGKILL", "SIGTERM", "SIGHUP")
 """Somebody ended the worker. A crash has another signal, and an exceeded limit another cause."""
 
+_CRASH_FRAME = re.compile(r"^Current thread .*\n((?:  File .*\n){1,3})", re.M)
 _OPTION_OF = {
     "--pip": "pip=[...]",
     "--conda": "conda=[...]",
@@ -54,7 +55,7 @@ class Failure:
         """Why the worker did not start. A worker that somebody has ended does not count."""
         if self._fields.get("worker") != "start" or self.was_killed:
             return None
-        output = printable(base64.b64decode(self._result.get("stderrBase64") or "")[-2000:].decode(errors="replace")).strip()
+        output = self._stderr()[-2000:].strip()
         message = f"A worker failed to start on {self._device}: {self._text()}\n{output}".strip()
         error = StartError("WORKER_START_FAILED", message, fix=options_fix(self._fields["message"]))
         error.failure = self._fields
@@ -63,9 +64,18 @@ class Failure:
     def call_error(self) -> WorkerError:
         text = printable(self._result.get("reason") or "") if self.item is None else self._text()
         fix = options_fix(self._fields.get("message", ""))
+        if self._fields.get("signal") == "SIGALRM":
+            text, fix = "it exceeded its time limit (SIGALRM)", "Raise the time_limit of with_options."
+        elif frames := _CRASH_FRAME.search(self._stderr()):
+            # faulthandler prints the innermost frame first, so the end of its output shows only the worker's own frames.
+            lines = [line for line in frames[1].splitlines() if "/corpgrid/_worker/" not in line]
+            text = "\n".join([f"{printable(self._fields['message'])}. Most recent call first:", *lines])
         error = WorkerError("WORKER_FAILED", f"The call ended its worker on {self._device}: {text}", fix=fix)
         error.failure = self._fields
         return error
+
+    def _stderr(self) -> str:
+        return printable(base64.b64decode(self._result.get("stderrBase64") or "").decode(errors="replace"))
 
     def _text(self) -> str:
         quote = self._fields.get("quote")

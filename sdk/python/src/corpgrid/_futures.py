@@ -81,6 +81,9 @@ class Slot:
                 self._end(_CANCELLED, None)
             return self._state == _CANCELLED
 
+    def done(self) -> bool:
+        return self._state > _RUNNING
+
     def set_running_or_notify_cancel(self) -> bool:
         with self._changed:
             if self._state == _WAITING:

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from ._batches import Call
 from ._connection import Connection
-from ._errors import BusyError, GridError, UnreachableError
+from ._errors import BusyError, GridError, NotFoundError, UnreachableError
 from ._pickling import Reference
 
 T = TypeVar("T")
@@ -62,10 +62,12 @@ class Starts:
 
 
 class OpenJob:
-    def __init__(self, connection: Connection, on_outage: Callable[[GridError], object]) -> None:
-        self.id = str(uuid.uuid4())
+    def __init__(self, connection: Connection, on_outage: Callable[[GridError], object], existing: str | None = None) -> None:
+        self.id = existing or str(uuid.uuid4())
         self.batches: dict[int, list[Call]] = {}
         """The shards without a result, by index."""
+        self.stopping: set[int] = set()
+        """Those of them that have a call which was cancelled after it was sent."""
         self.shards = 0
         """The number of indexes that were given out."""
         self.stored = 0
@@ -116,6 +118,19 @@ class OpenJob:
             if not page["entries"]:
                 return
             yield from page["entries"]
+
+    def stop_shard(self, shard: int) -> bool:
+        """It has no effect until a device has the shard. Returns False if the coordinator is a release that cannot do it."""
+        was_stored = shard < self.stored
+        try:
+            self._connection.request("POST", f"{self._path}/shards/{shard}/stop", {}, timeout=5)
+        except GridError as error:
+            return not (was_stored and isinstance(error, NotFoundError))
+        return True
+
+    def detach(self) -> None:
+        """Closes the job, which then needs no client. Unlike `close`, it raises if that fails."""
+        self._request("POST", f"{self._path}/close", {"shards": self.stored})
 
     def stop_waiting(self) -> None:
         """From now on, a request fails at once during an outage."""

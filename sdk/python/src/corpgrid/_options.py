@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import math
+import os
 import re
 import warnings
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from ._worker.messages import BATCH_BYTES
@@ -23,6 +25,33 @@ def mebibytes(size: str | int, name: str, most: int) -> int:
     if not 1 <= value <= most:
         raise ValueError(f'{name} must be a size such as "512M" or "8G", or a number of MiB, from 1 to {most:,} MiB; it is {size!r}')
     return value
+
+
+Paths = str | os.PathLike[str] | Iterable[str | os.PathLike[str]] | None
+
+
+def paths_of(given: Paths, name: str) -> tuple[str, ...]:
+    paths = [os.fspath(path) for path in ([given] if isinstance(given, str | os.PathLike) else given or ())]
+    if not all(type(path) is str and path for path in paths):
+        raise ValueError(f"{name} takes paths and patterns that are not empty")
+    if urls := [path for path in paths if re.match(r"[A-Za-z][\w+.-]+://", path)]:
+        raise ValueError(f"{name} takes local paths, not the URL {urls[0]!r}")
+    return tuple(map(os.path.expanduser, paths))
+
+
+def output_patterns(given: Paths) -> tuple[str, ...]:
+    """Relative to the working directory, and with slashes. The empty pattern is that directory."""
+    patterns = [Path(os.path.relpath(pattern)) for pattern in paths_of(given, "outputs")]
+    if outside := [pattern for pattern in patterns if ".." in pattern.parts]:
+        raise ValueError(f"outputs must be below the working directory {os.getcwd()}, and {str(outside[0])!r} is not")
+    return tuple("/".join(pattern.parts) for pattern in patterns)
+
+
+def check_control(retries: int, time_limit: float | None) -> None:
+    if type(retries) is not int or retries < 0:
+        raise ValueError("retries must be a whole number, and not negative")
+    if time_limit is not None and not 0 < time_limit < 1e9:
+        raise ValueError("time_limit must be a number of seconds that is greater than 0")
 
 
 @dataclass(frozen=True)
@@ -42,6 +71,12 @@ class Options:
     name: str = "python"
     job: Mapping[str, Any] | None = None
     progress: bool = True
+    retries: int = 0
+    env: Mapping[str, str] = field(default_factory=dict)
+    files: tuple[str, ...] = ()
+    outputs: tuple[str, ...] = ()
+    cwd: Path = field(default_factory=Path.cwd)
+    """To which `files` and `outputs` are relative."""
 
     def __post_init__(self) -> None:
         if self.max_workers is not None and self.max_workers <= 0:
@@ -50,20 +85,25 @@ class Options:
             raise ValueError("cpus must be greater than 0")
         if not isinstance(self.gpus, int) or self.gpus < 0:
             raise ValueError("gpus must be a whole number, and not negative")
-        if self.time_limit is not None and not self.time_limit > 0:
-            raise ValueError("time_limit must be greater than 0")
+        check_control(self.retries, self.time_limit)
+        for name, value in self.env.items():
+            if not (isinstance(name, str) and isinstance(value, str)):
+                raise TypeError(f"env takes names and values that are strings; check {name!r}")
+            if name == "PYTHONPATH":
+                raise ValueError("env cannot set PYTHONPATH: the modules that the program imports are sent without it")
         if not isinstance(self.pickle_results, bool):
             raise TypeError("pickle_results must be True or False")
-        if own := [field for field in self.job or {} if field in _OWN_FIELDS]:
+        if own := [name for name in self.job or {} if name in _OWN_FIELDS]:
             raise ValueError(f"job cannot set {own[0]!r}, which the executor sets")
 
     def spec(self, environment: Mapping[str, Any], bundles: list[dict[str, Any]]) -> dict[str, Any]:
-        """`environment` has the fields that start the worker program, and `bundles` are further files for it."""
+        """`environment` has the fields that start the worker program, and `bundles` are further files, which do not replace its own."""
         spec: dict[str, Any] = {"version": 1, "name": self.name, "open": {}, "worker": {}, **(self.job or {})}
         fields = {
             **environment,
             "run": [*environment["run"], str(self.result_mib * 2**20), "pickle" if self.pickle_results else "data"],
-            "bundles": [*environment["bundles"], *bundles],
+            "bundles": [*bundles, *environment["bundles"]],
+            "env": {**self.env, **environment.get("env", {})},
             "maxParallel": self.max_workers,
             "limits": {
                 "memoryMiB": self.memory_mib,

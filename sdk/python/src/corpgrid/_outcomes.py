@@ -22,24 +22,29 @@ class Record(NamedTuple):
     outcome: int
     seconds: float
     payload: bytes
+    files: bytes = b""
+    """The payload of the `Outcome.FILES` that follows it."""
 
 
 def read_records(output: bytes, calls: int) -> tuple[bool, list[Record]]:
     """Whether the calls printed, and the records of at least the first of them."""
     records: list[Record] = []
     at = 1
-    while at + RECORD.size <= len(output) and len(records) < calls:
+    while at + RECORD.size <= len(output) and len(records) <= calls:
         outcome, seconds, size = RECORD.unpack_from(output, at)
         at += RECORD.size + size
-        records.append(Record(outcome, seconds if 0 <= seconds < 1e7 else 1.0, output[at - size : at]))
-    if at != len(output) or not records:
+        if outcome == Outcome.FILES and records and not records[-1].files:
+            records[-1] = records[-1]._replace(files=output[at - size : at])
+        else:
+            records.append(Record(outcome, seconds if 0 <= seconds < 1e7 else 1.0, output[at - size : at]))
+    if at != len(output) or not 0 < len(records) <= calls:
         raise malformed("its records do not match the calls")
     return output[0] != 0, records
 
 
 def ending_of(record: Record, options: Options, device: str) -> tuple[Any, BaseException | None]:
     """The result of a call, or its exception."""
-    outcome, _, payload = record
+    outcome, payload = record.outcome, record.payload
     try:
         if outcome == Outcome.VALUE:
             return decode(payload), None
@@ -53,10 +58,13 @@ def ending_of(record: Record, options: Options, device: str) -> tuple[Any, BaseE
             failure.__cause__ = error
             return None, failure
         if outcome == Outcome.TOO_LARGE:
-            message = f"The result exceeds the limit of {options.result_mib} MiB."
+            message = f"The result{' with its files' if options.outputs else ''} exceeds the limit of {options.result_mib} MiB."
             higher = min(4 * options.result_mib, MAX_RESULT_MIB)
             other = f'raise the limit, as in Executor(result_limit="{higher}M")' if higher > options.result_mib else "use several calls"
             return None, TooLargeError("TOO_LARGE", message, fix=f"Return less, or {other}.")
+        if outcome == Outcome.GENERATOR:
+            fix = "Return a list, as in submit(lambda: list(rows()))."
+            return None, ResultError("RESULT_NOT_DATA", "The result is a generator, which cannot leave its process.", fix=fix)
         if outcome in (Outcome.NOT_DATA, Outcome.NOT_PICKLABLE) and type(text := decode(payload)) is str:
             text = printable(text[:1000])
             return None, not_data(text) if outcome == Outcome.NOT_DATA else UnpicklableError(

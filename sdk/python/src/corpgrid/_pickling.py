@@ -10,6 +10,7 @@ import functools
 import hashlib
 import itertools
 import marshal
+import pathlib
 import pickle
 import sys
 import threading
@@ -22,6 +23,7 @@ import cloudpickle
 
 from ._errors import UnpicklableError
 from ._worker.messages import MODULE_MARK, Part, Pickled
+from ._worker.paths import local_path
 from ._worker.unpickling import cached, shared_bytes
 
 MAX_FILES = 16
@@ -55,6 +57,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if type(value) is types.CodeType:
             # cloudpickle drops the name of the file, which tracebacks need. In version 2, the bytes do not depend on reference counts.
             return marshal.loads, (marshal.dumps(value, 2),)
+        if type(value) in (pathlib.PosixPath, pathlib.WindowsPath):
+            return local_path, (str(value) if value.is_absolute() else value.as_posix(),)
         if type(value) is _CachedFunction and (value.__module__ == "__main__" or "<locals>" in value.__qualname__):
             # It would be pickled by a name that the workers do not have.
             return cached, (value.__wrapped__, value.cache_parameters())

@@ -1,18 +1,28 @@
-"""What an executor prepares before its first call: the connection, the workers' environment and the job spec."""
+"""What an executor prepares before its first call, and keeps current: the connection, the job spec and the program's settings."""
 
 from __future__ import annotations
 
+import pickle
 import sys
-from collections.abc import Callable, Mapping
+import threading
+import time
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
 from ._connection import Connection
 from ._environment import describe
 from ._file_set import upload_file_set
+from ._files.inputs import Inputs
+from ._files.outputs import Outputs
 from ._options import Options
-from ._pickling import Packer
-from ._worker.messages import INITIALIZER_FILE
+from ._pickling import Packed, Packer
+from ._program.changes import Changes
+from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, Layout, Settings
+
+_MOUNTED_BYTES = 256 * 2**20
+"""Larger `files` are mounted read-only instead of being copied for each worker."""
+_CHEAP_SECONDS = 0.005
 
 
 class Session:
@@ -20,8 +30,17 @@ class Session:
         self.connection = connection = connect()
         self._options = options
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}))
+        self.outputs = Outputs(connection, options)
+        self._inputs = Inputs(options.cwd, options.files, options.outputs)
+        job = options.job or {}
+        self._changes = Changes({*options.env, *job.get("env", ()), *job.get("secrets", ())})
+        self._lock = threading.RLock()
+        self._examined_at = self._examining_seconds = 0.0
+        self._settings: Settings | None = None
+        self.settings: Packed
         self.spec: dict[str, Any] = {}
         try:
+            self._inputs.find(must_exist=True)
             self.count_workers()
             self.describe()
         except BaseException:
@@ -34,48 +53,64 @@ class Session:
 
     def describe(self) -> None:
         options = self._options
-        self._modules = set(sys.modules)
-        self.environment = describe(self.connection, pip=options.pip, conda=options.conda, gpu=options.gpus > 0)
-        self.own_modules = OwnModules(self.environment.own_files)
-        files = (
-            [] if options.initializer is None else [{"object": upload_file_set(self.connection, {INITIALIZER_FILE: options.initializer})}]
-        )
-        self.spec = options.spec(self.environment.spec, files)
+        with self._lock:
+            self._modules = set(sys.modules)
+            self.environment = describe(self.connection, pip=options.pip, conda=options.conda, gpu=options.gpus > 0)
+            own = self.environment.own_files
+            self._changes.note_sent(own)
+            settings, _ = self._take_settings()
+            layout, files, links = self._inputs.place(own)
+            self._package_data = [file for file in own.values() if file.suffix != ".py"]
+            self._versions = _versions_of([*files.values(), *self._package_data])
+            bundles: list[dict[str, Any]] = []
+            if files:
+                is_large = sum(file.stat().st_size for file in files.values()) > _MOUNTED_BYTES
+                bundles.append({"object": upload_file_set(self.connection, files, links), **({"readOnly": True} if is_large else {})})
+            setup = {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
+            if setup or layout != Layout():
+                setup[SETUP_FILE] = pickle.dumps((layout, settings if setup else Settings()), 5)
+                bundles.append({"object": upload_file_set(self.connection, setup)})
+            self.spec = options.spec(self.environment.spec, bundles)
+
+    def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
+        """Updates `settings`, and returns whether the workers' code or files are outdated.
+
+        Files, arrays and large containers are examined if `is_thorough`, if that is cheap and no call is unfinished, and otherwise so
+        rarely that it takes 2 % of the time.
+        """
+        with self._lock:
+            start = time.monotonic()
+            is_due = start - self._examined_at > 50 * self._examining_seconds or (is_idle and self._examining_seconds < _CHEAP_SECONDS)
+            if not is_thorough and not is_due:
+                return not self._changes.seems_unchanged() and self._take_settings()[1]
+            _, has_edits = self._take_settings()
+            versions = _versions_of([*self._inputs.find(), *self._package_data])
+            changed = {file for file, _ in versions.items() ^ self._versions.items()}
+            # The outputs of running calls are no reason to replace their workers.
+            if has_changed_files := any(is_idle or file not in self.outputs.written for file in changed):
+                self._versions = versions
+            self._examined_at = time.monotonic()
+            self._examining_seconds = self._examined_at - start
+            return has_edits or has_changed_files
+
+    def _take_settings(self) -> tuple[Settings, bool]:
+        settings, has_edits = self._changes.settings()
+        if settings != self._settings or self.settings.files:
+            self.settings = self.packer.pack(settings, "the settings")
+            self._settings = settings
+        return settings, has_edits
 
     def has_imported_since(self, module: str) -> bool:
         """Whether the client has imported the module after the workers' environment was described, as happens in a notebook."""
         return module in sys.modules and module not in self._modules
 
 
-class OwnModules:
-    """The own modules that the workers got. An edit counts only when the client loads it, so that it does not change a running program."""
+def _versions_of(files: Iterable[Path]) -> dict[Path, tuple[int, int] | None]:
+    def version_of(file: Path) -> tuple[int, int] | None:
+        try:
+            status = file.stat()
+        except OSError:
+            return None
+        return status.st_mtime_ns, status.st_size
 
-    def __init__(self, files: Mapping[str, Path]) -> None:
-        names = {path: path.removesuffix(".py").removesuffix("/__init__").replace("/", ".") for path in files}
-        self._sent = {names[path]: (file, _version_of(file)) for path, file in files.items()}
-        self._count = len(sys.modules)
-        self._specs = {name: _spec_of(name) for name in self._sent if name in sys.modules}
-
-    def has_loaded_edits(self) -> bool:
-        """Since the last call. An import or a reload gives a module a new spec, so most calls read no file."""
-        before, count = self._specs, len(sys.modules)
-        specs = {name: _spec_of(name) for name in (before if count == self._count else self._sent) if name in sys.modules}
-        self._specs, self._count = specs, count
-        loaded = [self._sent[name] for name, spec in specs.items() if spec is not before.get(name)]
-        return any(_version_of(file) != version for file, version in loaded)
-
-
-def _spec_of(module: str) -> object:
-    try:
-        # Any ordinary access would load a lazy module.
-        return object.__getattribute__(sys.modules[module], "__spec__")
-    except (KeyError, AttributeError):
-        return None
-
-
-def _version_of(file: Path) -> tuple[int, int] | None:
-    try:
-        status = file.stat()
-    except OSError:
-        return None
-    return status.st_mtime_ns, status.st_size
+    return {file: version_of(file) for file in files}

@@ -162,7 +162,7 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
     def abort_everything(self, ensure_ready: bool = True) -> None:
         futures = set(self._futures)
         self._aborted.update(futures)
-        # Running calls can be stopped only together with their job, which other loops may be using.
+        # Ending the job stops all running calls at once, but other loops may be using it.
         self._executor._dispatcher.abort(owned=futures)
         for future in futures:
             future.cancel()

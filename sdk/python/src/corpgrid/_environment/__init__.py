@@ -18,6 +18,7 @@ from packaging.utils import canonicalize_name
 from .._connection import Connection
 from .._errors import NotReproducibleError, NotReproducibleWarning, grid_error
 from .._file_set import upload_file_set
+from .._program.imports import loaded_sources
 from .installed import Package, installed_packages
 from .origin import WELL_KNOWN, private_reason
 from .own_code import OwnCode
@@ -72,11 +73,12 @@ def describe(
         lines = "".join(f"\n  {name}: {why}" for name, why in sorted(plan.problems.items()))
         fix = 'Calls that import one of them will fail. If the grid\'s own index has it, name it: Executor(pip=["NAME==VERSION"]).'
         warnings.warn(f"the workers will not have:{lines}\n{fix}", NotReproducibleWarning, stacklevel=2)
+    loaded = loaded_sources()
     # Separate sets, so that the machines download the large one once.
     parts: list[Mapping[str, Path | bytes]] = [plan.package_files, plan.added_files, bytecode_of(plan.added_files)]
     sets: list[Mapping[str, Path | bytes]] = [
         *({f"{_PACKAGES}/{path}": file for path, file in part.items()} for part in parts),
-        plan.own_files,
+        {path: loaded.get(str(file), file) for path, file in plan.own_files.items()},
     ]
     spec = {
         "environment": {**plan.request, **({"cuda": "12"} if gpu else {})},

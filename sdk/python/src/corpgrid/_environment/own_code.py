@@ -6,6 +6,7 @@ import ast
 import contextlib
 import functools
 import importlib.util
+import itertools
 import os
 import re
 import subprocess
@@ -16,10 +17,14 @@ import warnings
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
+from .._program.imports import loaded_sources
+from .._program.secrets import is_secret_file
 from .installed import NATIVE_FILE, Package
 
 MAX_UNIMPORTED_FILES = 2000
 """A folder with more modules sends only those that are imported."""
+MAX_DATA_BYTES = 32 * 2**20
+"""Of the data files of one package. The smallest are sent."""
 _LIBRARY = [*(Path(sysconfig.get_path(name)) for name in ("stdlib", "platstdlib")), Path(sys.base_prefix, "DLLs")]
 _TOOLS = re.compile(
     r"__main__|__mp_main__|(site|user)customize|__editable__|_editable_|_virtualenv|_distutils_hack|_?pydev|_?debugpy|apport"
@@ -34,7 +39,7 @@ class OwnCode:
 
     def __init__(self, packages: Collection[Package]) -> None:
         self.files: dict[str, Path] = {}
-        """The own modules, by their path in the worker's folder."""
+        """The own modules and the data files of their packages, by their path in the worker's folder."""
         self.used: set[Package] = set()
         self.mentioned: set[Package] = set()
         """Named in a string, as for `importlib.import_module`."""
@@ -46,6 +51,7 @@ class OwnCode:
                 self._owners.setdefault(module, []).append(package)
         self._sites = {package.info.parent for package in packages if not package.is_editable}
         self._scanned: set[str] = set()
+        self._loaded = loaded_sources()
         self._pending: list[tuple[str, bool]] = []
         self._folders: dict[str, Path] = {}
         self._locate = functools.cache(_locate)
@@ -88,6 +94,19 @@ class OwnCode:
                     path = Path(*name.split("."), file.relative_to(folder)).as_posix()
                     if not _SECRET_NAME.search(path):
                         self.files.setdefault(path, file)
+            if name not in ("", "corpgrid"):
+                self._add_data(name, folder)
+
+    def _add_data(self, package: str, folder: Path) -> None:
+        found = _not_ignored(folder, list(itertools.islice(_data_below(folder), 10 * MAX_UNIMPORTED_FILES)))
+        room = MAX_DATA_BYTES
+        for count, (size, file) in enumerate(sorted((file.stat().st_size, file) for file in found)):
+            if is_secret_file(name := file.relative_to(folder).as_posix()):
+                continue
+            if (room := room - size) < 0 or count >= MAX_UNIMPORTED_FILES:
+                self.problems[f"the data of {package}"] = f"{name} and larger files exceed the limit; name them in Executor(files=[...])"
+                return
+            self.files.setdefault(f"{package.replace('.', '/')}/{name}", file)
 
     def owners_of(self, module: str) -> list[Package]:
         """The packages that provide a module, unless a file of the project hides them."""
@@ -138,7 +157,7 @@ class OwnCode:
                 self.files[path] = file
                 if is_package and not any(place.is_relative_to(folder) for folder in self._folders.values()):
                     self._folders[name] = place
-                source = _read_source(file)
+                source = self._loaded.get(str(file)) or _read_source(file)
                 self._note(*_imports_of(source, name if is_package else name.rpartition(".")[0]), is_needed=True)
         self._scanned.add(name)
 
@@ -186,13 +205,22 @@ def _main_imports(main: types.ModuleType | None) -> tuple[set[str], set[str]]:
                 strings.update(_names_in(each.__code__))
         if type(value) is types.FunctionType or issubclass(type(value), type):
             modules.add(str(value.__module__))
-    cells = names.get("_ih") if "get_ipython" in names else None
-    command = sys.orig_argv[-len(sys.argv) :][:1] if sys.argv[:1] == ["-c"] else []
-    for source in cells or ([_read_source(Path(names["__file__"]))] if names.get("__file__") else command):
+    for source in main_sources():
         found = _imports_of(source, names.get("__package__") or "")
         modules |= found[0]
         strings |= found[1]
     return modules, strings
+
+
+def main_sources() -> list[str]:
+    """The script, the notebook's cells, or the text after `python -c`."""
+    names = getattr(sys.modules.get("__main__"), "__dict__", {})
+    if cells := names.get("_ih") if "get_ipython" in names else None:
+        return list(cells)
+    if names.get("__file__"):
+        with contextlib.suppress(SyntaxError, UnicodeError):
+            return [importlib.util.decode_source(_read_source(Path(names["__file__"])))]
+    return sys.orig_argv[-len(sys.argv) :][:1] if sys.argv[:1] == ["-c"] else []
 
 
 def _names_in(code: types.CodeType) -> Iterator[str]:
@@ -236,6 +264,19 @@ def _modules_below(folder: Path) -> Iterator[Path]:
                 yield entry
             elif entry.name.isidentifier() and not entry.is_symlink() and _is_package(entry):
                 yield from _modules_below(entry)
+
+
+def _data_below(folder: Path) -> Iterator[Path]:
+    with contextlib.suppress(OSError):
+        for entry in [] if (folder / "pyvenv.cfg").exists() else sorted(folder.iterdir()):
+            if entry.name.startswith(".") or entry.name in ("__pycache__", "node_modules") or entry.is_symlink():
+                continue
+            if entry.is_dir():
+                yield from _data_below(entry)
+            elif (
+                entry.suffix not in (".py", ".pyc") and not NATIVE_FILE.search(entry.name) and entry.is_file() and os.access(entry, os.R_OK)
+            ):
+                yield entry
 
 
 def _not_ignored(folder: Path, files: list[Path]) -> list[Path]:

@@ -8,13 +8,16 @@ import faulthandler
 import io
 import json
 import os
+import pickle
 import struct
 import sys
 from pathlib import Path
 from typing import Any
 
+from . import script
 from .calls import Runner
-from .messages import INITIALIZER_FILE
+from .files import WorkFolder
+from .messages import INITIALIZER_FILE, SETUP_FILE, Layout, Settings
 
 _SIZES = struct.Struct("<II")
 
@@ -45,9 +48,12 @@ def main(result_limit: str, results: str) -> None:
         replies.writelines([_SIZES.pack(len(header), sum(map(len, body))), header, *body])
         replies.flush()
 
-    runner = Runner(int(result_limit), results == "pickle")
-    if Path(INITIALIZER_FILE).exists():
-        runner.initialize(Path(INITIALIZER_FILE).read_bytes())
+    setup, initializer = (Path(name).read_bytes() if Path(name).exists() else None for name in (SETUP_FILE, INITIALIZER_FILE))
+    layout, settings = pickle.loads(setup) if setup else (Layout(), Settings())
+    script.install()
+    runner = Runner(int(result_limit), results == "pickle", WorkFolder(layout))
+    if initializer:
+        runner.initialize(initializer, settings)
     send(b'{"type":"ready"}')
     while sizes := requests.read(_SIZES.size):
         header_size, body_size = _SIZES.unpack(sizes)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import pickle
+import signal
+import sys
 import time
 import traceback
 import types
@@ -13,9 +15,13 @@ from typing import Any
 import cloudpickle
 
 from .encode import OversizeError, encode
-from .messages import BATCH_BYTES, RECORD, Outcome, Pickled
+from .files import WorkFolder
+from .hints import add_hint
+from .messages import BATCH_BYTES, RECORD, Control, Outcome, Pickled, Settings
+from .paths import to_client, to_worker
 from .scientific import UnsupportedError
-from .unpickling import initialize, keep_bytes_of, load
+from .settings import AppliedSettings
+from .unpickling import awaited, initialize, keep_bytes_of, load
 
 BATCH_SECONDS = 0.5
 """A batch that takes longer was sized by faster calls. The worker then returns the rest, so that other workers can share it."""
@@ -26,15 +32,19 @@ Ending = tuple[Outcome, bytes | bytearray]
 
 
 class Runner:
-    def __init__(self, result_limit: int, pickle_results: bool) -> None:
+    def __init__(self, result_limit: int, pickle_results: bool, folder: WorkFolder) -> None:
+        self._folder = folder
+        self._settings = AppliedSettings()
+        self._applied: Pickled | None = None
         self._limit = result_limit
         self._pickle_results = pickle_results
         self._failed_start: Ending | None = None
         self._last: tuple[Pickled, Any] | None = None
 
-    def initialize(self, data: bytes) -> None:
+    def initialize(self, data: bytes, settings: Settings) -> None:
         """A failure is reported as the outcome of every call, because only an outcome can carry the exception."""
         try:
+            self._settings.apply(settings)
             initialize(data)
         except BaseException as error:
             self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
@@ -42,24 +52,61 @@ class Runner:
     def run(self, batch: bytes, files: Mapping[str, str], mark: Callable[[int], object]) -> bytearray:
         records = bytearray()
         begin = last = time.perf_counter()
-        for item, (function, arguments) in enumerate(pickle.loads(batch)):
+        calls, is_whole = pickle.loads(batch)
+        for item, (function, arguments, settings, control) in enumerate(calls):
             mark(item)
-            outcome, payload = self._failed_start or self._call(function, arguments, files)
+            outcome, payload = self._failed_start or self._call(function, arguments, settings, control, files)
+            outputs: dict[str, bytes] = {}
+            if self._folder.patterns:
+                try:
+                    outputs = self._folder.take_outputs(max(0, self._limit - len(payload)))
+                except OversizeError:
+                    outcome, payload = Outcome.TOO_LARGE, b""
+                except OSError as error:
+                    outcome, payload = Outcome.RAISED, self._describe(error)
             now = time.perf_counter()
             records += RECORD.pack(outcome, now - last, len(payload))
             records += payload
             last = now
-            if now - begin > BATCH_SECONDS or len(records) > BATCH_BYTES:
-                break
+            is_last = item + 1 == len(calls) or (not is_whole and (now - begin > BATCH_SECONDS or len(records) > BATCH_BYTES))
+            if outputs or is_last:
+                remarks = self._folder.take_remarks() if is_last else ([], [])
+                if outputs or any(remarks):
+                    payload = encode((outputs, *remarks), 2 * self._limit + BATCH_BYTES)
+                    records += RECORD.pack(Outcome.FILES, 0, len(payload)) + payload
+                if is_last or (not is_whole and len(records) > BATCH_BYTES):
+                    break
         return records
 
-    def _call(self, function: Pickled, arguments: Pickled, files: Mapping[str, str]) -> Ending:
+    def _call(self, function: Pickled, arguments: Pickled, settings: Pickled, control: Control, files: Mapping[str, str]) -> Ending:
+        retries, time_limit = control
         try:
+            if settings != self._applied:
+                self._settings.apply(load(settings, files))
+                self._applied = settings
             keep_bytes_of(arguments)
-            target = self._function(function, files)
-            args, kwargs = load(arguments, files)
-            value = target(*args, **kwargs)
+            while True:
+                # Each try gets its own arguments, because the failed one may have changed them.
+                target = self._function(function, files)
+                args, kwargs = to_worker(load(arguments, files))
+                self._settings.after_imports()
+                try:
+                    if time_limit:
+                        # The signal ends the process, which also stops compiled code that never returns to Python.
+                        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+                        signal.setitimer(signal.ITIMER_REAL, time_limit)
+                    value = to_client(awaited(target(*args, **kwargs)))
+                    break
+                except Exception as error:
+                    if (retries := retries - 1) < 0:
+                        raise
+                    print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
+                finally:
+                    if time_limit:
+                        signal.setitimer(signal.ITIMER_REAL, 0)
             del args, kwargs
+            if type(value) in (types.GeneratorType, types.AsyncGeneratorType):
+                return Outcome.GENERATOR, b""
             return self._pickled(value) if self._pickle_results else self._encoded(value)
         except BaseException as error:
             return Outcome.RAISED, self._describe(error)
@@ -90,8 +137,12 @@ class Runner:
         return (Outcome.PICKLE, data) if len(data) <= self._limit else (Outcome.TOO_LARGE, b"")
 
     def _describe(self, error: BaseException) -> bytearray:
+        with contextlib.suppress(Exception):  # An exception's class may override anything.
+            add_hint(error)
         # The first frame is that of this class.
         text = "".join(traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next))
+        if sys.version_info < (3, 11):  # Its tracebacks leave out notes.
+            text += "".join(f"{note}\n" for note in vars(error).get("__notes__", ()))
         text = text[-_TRACEBACK_CHARACTERS:]
         limit = max(self._limit, _ERROR_BYTES)
         if self._pickle_results:

@@ -1,6 +1,7 @@
 """What the client and the worker put into the input and the output of a shard.
 
-The input is a pickled list of calls, each a pair of `Pickled` values: the function, and `(args, kwargs)`.
+The input is a pickled list of calls, and whether the worker must run them all. A call has three `Pickled` values (the function,
+`(args, kwargs)` and the `Settings`), and its `Control`.
 The output is one byte that says whether the calls printed, and a record for each call that ran: `RECORD`, then the payload. A worker may
 stop after any call; the client sends the remaining ones again.
 """
@@ -9,6 +10,8 @@ from __future__ import annotations
 
 import enum
 import struct
+from collections.abc import Sequence
+from typing import Any, NamedTuple
 
 Part = bytes | tuple[str, int, int]
 """Bytes, or the name, offset and size of a range in one of the shard's files."""
@@ -23,8 +26,69 @@ BATCH_BYTES = 4 * 2**20
 """A worker stops when its output has reached this size, so an output exceeds the limit of a result by little more than this."""
 
 INITIALIZER_FILE = ".corpgrid-initializer"
+SETUP_FILE = ".corpgrid-setup"
+"""The pickled `Layout`, and the `Settings` for the initializer."""
 MODULE_MARK = "__corpgrid_module__"
 """In the globals of a function that was pickled by value: the name of the client's module whose globals they are."""
+
+
+Control = tuple[int, float | None]
+"""The retries of a call, and its own time limit in seconds."""
+
+
+class Change(NamedTuple):
+    module: str
+    key: tuple[str, ...]
+    """The name of a variable, or those of a class and its attribute."""
+    value: bytes | None
+    """A pickle; None if it was deleted."""
+    is_in_place: bool
+
+
+class OutputSetting(NamedTuple):
+    is_stdout: bool
+    level: int
+    format: tuple[Any, ...]
+    """The arguments of a `logging.Formatter`."""
+
+
+class LoggerSetting(NamedTuple):
+    name: str
+    level: int
+    propagates: bool
+    is_disabled: bool
+    outputs: list[OutputSetting]
+
+
+WarningFilter = tuple[str, Any, tuple[str, str], Any, int]
+"""As in `warnings.filters`, with the module and the name of the category."""
+
+
+def portable_filter(entry: Any) -> WarningFilter:
+    action, text, kind, module, line = entry
+    return action, text, (kind.__module__, kind.__qualname__), module, line
+
+
+class Settings(NamedTuple):
+    """What the client's program has changed."""
+
+    first: Sequence[str] = ()
+    """The modules to import before the changes are made."""
+    changes: Sequence[Change] = ()
+    loggers: Sequence[LoggerSetting] = ()
+    disabled_level: int = 0
+    filters: Sequence[WarningFilter] = ()
+
+
+class Layout(NamedTuple):
+    """Where the client's files are, relative to the folder in which the worker starts."""
+
+    cwd: str = "."
+    roots: Sequence[tuple[str, str]] = ()
+    """Absolute paths of the client, each with its place."""
+    outputs: Sequence[str] = ()
+    folders: Sequence[str] = ()
+    """To be created. Like `outputs`, they are relative to `cwd`."""
 
 
 class Outcome(enum.IntEnum):
@@ -39,3 +103,6 @@ class Outcome(enum.IntEnum):
     """The payload encodes the description of the part that is not data."""
     NOT_PICKLABLE = 5
     TOO_LARGE = 6
+    GENERATOR = 7
+    FILES = 8
+    """It belongs to the preceding call. The payload encodes its outputs by name, other written files, and searches that found nothing."""

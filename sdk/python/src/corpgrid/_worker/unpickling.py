@@ -18,6 +18,8 @@ from typing import Any
 import cloudpickle
 
 from .messages import MODULE_MARK, Part, Pickled
+from .paths import to_worker
+from .script import define
 
 _ABSENT = object()
 
@@ -35,6 +37,8 @@ _modules: dict[str, _Module] = {}
 def _make_function(code: types.CodeType, namespace: dict[str, Any], *rest: Any) -> Any:
     if MODULE_MARK in namespace:
         name = namespace[MODULE_MARK]
+        if name not in _modules and "__file__" in namespace:
+            namespace["__file__"] = to_worker(namespace["__file__"])
         namespace = (_modules.get(name) or _modules.setdefault(name, _Module(namespace))).namespace
     return cloudpickle.cloudpickle._make_function(code, namespace, *rest)
 
@@ -45,19 +49,27 @@ def _function_setstate(function: types.FunctionType, state: tuple[dict[str, Any]
         sent = state[1]["__globals__"]
         for name in list(sent):
             if module.namespace.get(name, _ABSENT) is module.received.get(name, _ABSENT):
-                module.received[name] = sent[name]
+                module.received[name] = sent[name] = to_worker(sent[name])
             else:
                 del sent[name]
     cloudpickle.cloudpickle._function_setstate(function, state)
+    define(function)
+
+
+def _class_setstate(kind: type, state: Any) -> None:
+    cloudpickle.cloudpickle._class_setstate(kind, state)
+    define(kind)
 
 
 def cached(function: Callable[..., object], parameters: dict[str, Any]) -> object:
-    return functools.lru_cache(**parameters)(function)
+    wrapper = functools.lru_cache(**parameters)(function)
+    define(wrapper)
+    return wrapper
 
 
 class _Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
-        if module == "cloudpickle.cloudpickle" and name in ("_make_function", "_function_setstate"):
+        if module == "cloudpickle.cloudpickle" and name in ("_make_function", "_function_setstate", "_class_setstate"):
             return globals()[name]
         return super().find_class(module, name)
 
@@ -102,6 +114,10 @@ def load(pickled: Pickled, files: Mapping[str, str]) -> Any:
     return unpickler.load()
 
 
+def load_bytes(data: bytes) -> Any:
+    return to_worker(_Unpickler(io.BytesIO(data)).load())
+
+
 def _fingerprint(value: object) -> bytes | None:
     try:
         return hashlib.sha256(cloudpickle.dumps(value)).digest()
@@ -109,17 +125,29 @@ def _fingerprint(value: object) -> bytes | None:
         return None
 
 
+@functools.cache
+def _event_loop() -> Any:
+    """One for all calls, so that they can use what the initializer has bound to it."""
+    import asyncio
+
+    return asyncio.new_event_loop()
+
+
+def awaited(value: Any) -> Any:
+    return _event_loop().run_until_complete(value) if type(value) is types.CoroutineType else value
+
+
 def initialize(data: bytes) -> None:
     """Runs the initializer. The globals that it has changed in place, such as a dict, count as set on the worker."""
     initializer: Callable[..., object]
-    initializer, arguments = _Unpickler(io.BytesIO(data)).load()
+    initializer, arguments = load_bytes(data)
     before = [
         (module, name, _fingerprint(value))
         for module in _modules.values()
         for name, value in module.received.items()
         if not isinstance(value, types.FunctionType | types.ModuleType | type)
     ]
-    initializer(*arguments)
+    awaited(initializer(*arguments))
     for module, name, fingerprint in before:
         if _fingerprint(module.received[name]) != fingerprint:
             del module.received[name]

@@ -1,0 +1,134 @@
+"""A `map` that needs no client while it runs: all its calls are stored in a job at once, and the job is closed.
+
+The job has the map's name. Its variable `_MARK` says how the calls are divided among the shards, and identifies them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import math
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+from urllib.parse import quote
+
+from ._batches import Call, shard_of
+from ._connection import Connection
+from ._console import Console, printable
+from ._decode import malformed
+from ._errors import ConflictError, GridError, NotFoundError, ResultError
+from ._failures import Failure
+from ._files.outputs import Outputs
+from ._open_job import OpenJob
+from ._options import Options
+from ._outcomes import ending_of, read_records
+
+_MARK = "DETACHED_CALLS"
+_FORMAT = 1
+"""Of the outputs, which a later release may have to read."""
+_MAX_SHARDS = 10_000
+"""The unfinished shards that an open job can have."""
+_SHARDS_PER_APPEND = 64
+_ATTEMPTS = 3
+"""No client is there to repeat a call whose worker was killed."""
+
+
+def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
+    """The summary and the description of the tenant's newest detached map of that name."""
+    tenant = connection.request("GET", "/api/whoami")["tenant"]
+    for job in connection.request("GET", f"/api/jobs?limit=1000&name={quote(name, safe='')}"):
+        if (job["name"], job["tenant"]) == (name, tenant) and "open" in job:
+            description = connection.request("GET", f"/api/jobs/{job['id']}/description")
+            if description.get("env", {}).get(_MARK):
+                return job, description
+    return None
+
+
+def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: list[Call]) -> None:
+    """Does nothing if the grid has these calls under this name, so that a script can be run again to get its results."""
+    size = max(1, math.ceil(len(calls) / _MAX_SHARDS))
+    shards = [shard_of(calls[at : at + size], is_whole=True) for at in range(0, len(calls), size)]
+    digest = hashlib.sha256(json.dumps([spec["bundles"], spec.get("env")], sort_keys=True).encode())
+    for data, _ in shards:
+        digest.update(data)
+    mark = f"{_FORMAT} {len(calls)} {size} {digest.hexdigest()}"
+    if (found := _find(connection, name)) is not None:
+        earlier, stored = found
+        state = earlier["state"]
+        is_usable = earlier["open"]["closed"] and state != "cancelled" and (state != "failed" or earlier["votes"] > 0)
+        if is_usable and stored["env"][_MARK] == mark:
+            return
+        if is_usable:
+            fix = f"Get their results with Executor().collect({name!r}). To run these calls, choose another name, or first use "
+            fix += f"`corpgrid {'delete' if state in ('done', 'failed') else 'cancel'} {earlier['id']}`."
+            raise ConflictError("CONFLICT", f"Other calls are already detached as {name!r}.", path="detach", fix=fix)
+    job = OpenJob(connection, lambda _: None)
+    try:
+        job.submit({"maxFailures": _ATTEMPTS, **spec, "name": name, "env": {**spec.get("env", {}), _MARK: mark}})
+        for first in range(0, len(shards), _SHARDS_PER_APPEND):
+            job.append(first, shards[first : first + _SHARDS_PER_APPEND])
+        job.detach()
+    except BaseException:
+        job.cancel()
+        raise
+
+
+class Collection:
+    """Reads the results from the grid, which keeps them until the job is deleted."""
+
+    def __init__(self, connection: Connection, options: Options, name: str) -> None:
+        if (found := _find(connection, name)) is None:
+            raise NotFoundError("NOT_FOUND", f"No map is detached as {name!r}.", fix="`corpgrid jobs` lists the names.")
+        job, description = found
+        version, *counts = description["env"][_MARK].split()
+        if version != str(_FORMAT):
+            raise ConflictError("CONFLICT", f"Another version of the client has detached {name!r}.", fix="Collect it with that version.")
+        # A pickle is loaded only with this program's consent, and only from a job that was limited to trusted devices.
+        is_pickled = description["command"][-1] == "pickle"
+        if is_pickled != options.pickle_results:
+            fix = f"Collect it with Executor(pickle_results={is_pickled})."
+            raise ConflictError("CONFLICT", f"{name!r} was detached with pickle_results={is_pickled}.", path="pickle_results", fix=fix)
+        self._calls, self._size = map(int, counts[:2])
+        self._console = Console(options.progress)
+        self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])
+        self._options = options
+        self._outputs = Outputs(connection, options)
+        self._finished: dict[int, Mapping[str, Any]] = {}
+
+    def endings(self, check_time: Callable[[], None]) -> Iterator[tuple[Any, BaseException | None]]:
+        """The result or the exception of each call, in order. `check_time` is called between the requests."""
+        for shard, first in enumerate(range(0, self._calls, self._size)):
+            while shard not in self._finished:
+                check_time()
+                self._receive(shard)
+            result, count = self._finished.pop(shard), min(self._size, self._calls - first)
+            device = printable(result.get("deviceName") or "a device")
+            if result["state"] != "done":
+                failure = Failure(result, device)
+                yield from [(None, failure.start_error() or failure.call_error())] * count
+                continue
+            try:
+                _, records = read_records(self._job.output(result), count)
+                if len(records) < count:
+                    raise malformed("its records do not match the calls")
+            except ResultError as error:
+                yield from [(None, error)] * count
+                continue
+            for record in records:
+                value, raised = ending_of(record, self._options, device)
+                yield value, self._outputs.deliver(record.files, result, raised) if record.files else raised
+
+    def _receive(self, needed: int) -> None:
+        answer = self._job.results(1)
+        self._finished.update((result["shard"], result) for result in answer["results"])
+        if "waiting" in answer and not answer["results"]:
+            self._console.waiting(answer["waiting"]["text"], f"{answer['unfinished']:,} of {answer['shards']:,} shards are left")
+        else:
+            self._console.running()
+        for entry in self._job.new_log_entries():
+            self._console.log(entry)
+        if answer["ended"] and needed not in self._finished:
+            code = "JOB_CANCELLED" if answer["state"] == "cancelled" else "JOB_FAILED"
+            raise GridError(
+                code, f"Job {self._job.id} has ended before all its calls ran: {printable(answer.get('reason') or answer['state'])}"
+            )

@@ -1,0 +1,1 @@
+"""The files that an executor sends to its workers, and those that it takes from them."""

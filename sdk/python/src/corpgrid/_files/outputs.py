@@ -1,0 +1,164 @@
+"""Writes the files that calls have sent back. The device chose their names and contents, so each is checked here."""
+
+from __future__ import annotations
+
+import contextlib
+import fnmatch
+import hashlib
+import itertools
+import json
+import os
+import re
+import shutil
+import sys
+import threading
+import uuid
+from collections.abc import Mapping
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from .._connection import Connection
+from .._console import printable
+from .._decode import decode, malformed
+from .._errors import FileWarning, OutputError, warn
+from .._options import Options
+from .._worker.patterns import literal_start, matches
+
+_BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u202e\u2066-\u206f\ufeff\ud800-\udfff].*", re.S)
+"""macOS ignores some of these characters, so a name with them could be that of a hidden or importable file."""
+_BAD_ON_WINDOWS = re.compile(r'.*[<>:"|?*].*|.*[. ]|.*~\d.*|(con(in\$|out\$)?|prn|aux|nul|(com|lpt)[\d¹²³]) *(\..*)?', re.I)
+_LOADED = re.compile(r"\..*|__pycache__|pyvenv\.cfg|.*\.(py[cdowiz]?|ipy|pth|so|dylib|dll|egg(-\w+)?|dist-info|exe|com|bat|cmd)", re.I)
+"""Hidden names, and what Python would import or Windows would start from the working directory."""
+_MAX_WARNINGS = 10
+
+
+class Outputs:
+    def __init__(self, connection: Connection, options: Options) -> None:
+        self._connection = connection
+        self._cwd = options.cwd
+        self._patterns = options.outputs
+        self._lock = threading.Lock()
+        self.written: dict[Path, bytes] = {}
+        """The hash of each file that a call has delivered."""
+        self._warned: set[str] = set()
+
+    def deliver(self, payload: bytes, result: Mapping[str, Any], raised: BaseException | None) -> BaseException | None:
+        """Takes the payload of an `Outcome.FILES` in a shard's result, and returns the call's exception, which is its own if it raised."""
+        try:
+            self._receive(payload, result)
+        except Exception as error:  # Also a warning that the program has made an error.
+            if raised is None:
+                return error.with_traceback(None)
+            with contextlib.suppress(Warning):
+                warn(str(error), FileWarning)
+        return raised
+
+    def _is_trusted(self, device: str | None) -> bool:
+        devices = self._connection.retrying(lambda: self._connection.request("GET", "/api/devices"))
+        return any(each["id"] == device and each["trusted"] for each in devices)
+
+    def _receive(self, payload: bytes, result: Mapping[str, Any]) -> None:
+        """If one file is refused, none is written."""
+        parts = decode(payload)
+        if type(parts) is not tuple or [type(part) for part in parts] != [dict, list, list]:
+            raise malformed("its list of files is invalid")
+        files, uncollected, searches = parts
+        if {*map(type, [*files, *uncollected, *searches])} - {str} or {*map(type, files.values())} - {bytes}:
+            raise malformed("its list of files is invalid")
+        with self._lock:
+            for name, data in files.items():
+                try:
+                    problem = self._problem(name, data, result.get("device"))
+                except OSError as error:
+                    problem = f"cannot be written: {error}", None
+                if problem is not None:
+                    raise _error(
+                        f"The file {name[:300]!r} of a call on {result.get('deviceName') or 'a device'} {problem[0]}.", problem[1], files
+                    )
+            try:
+                for name, data in files.items():
+                    self._write(self._cwd / name, data)
+            except OSError as error:
+                raise _error(f"A file of a call cannot be written: {error}", None, files) from None
+        self._warn_uncollected([printable(name[:300]) for name in uncollected[:20]])
+        for pattern in searches[:20]:
+            with contextlib.suppress(OSError, ValueError):
+                self._warn_search(pattern[:1000])
+
+    def _problem(self, name: str, data: bytes, device: str | None) -> tuple[str, str | None] | None:
+        parts, path = name.split("/"), self._cwd / name
+        is_bad = any(_BAD_NAME.fullmatch(part) or (os.name == "nt" and _BAD_ON_WINDOWS.fullmatch(part)) for part in parts)
+        if is_bad or len(name) > 2048 or len(parts) > 64:
+            return "has a name that cannot be used here", None
+        starts = [self._cwd / literal_start(pattern) for pattern in self._patterns if matches(pattern, name)]
+        if not starts:
+            return "matches no pattern of outputs=", "Give this executor the outputs= with which the calls were submitted."
+        real = path.resolve()
+        below = [real.relative_to(start.resolve()).parts for start in starts if real.is_relative_to(start.resolve())]
+        if not below:
+            return "is behind a symbolic link", "Name the link itself in outputs=."
+        is_loaded = any(map(_LOADED.fullmatch, [*parts, *below[0]])) or any(
+            real == Path(each).resolve() for each in sys.path if each.endswith(".zip")
+        )
+        is_installed = Path(sys.prefix).resolve() in real.parents and not self._cwd.is_relative_to(sys.prefix)
+        if (is_loaded or is_installed) and not self._is_trusted(device):
+            fix = 'Write it under another name, or use Executor(job={"constraints": {"trusted": True}}).'
+            return "is hidden or can be loaded as code, and that device is not trusted", fix
+        if self.written.get(path, digest := hashlib.sha256(data).digest()) != digest:
+            return "was also written by another call, with other content", "Give each call a file of its own."
+        if path.exists() and name not in self._patterns and (path.stat().st_size != len(data) or path.read_bytes() != data):
+            return "would replace a file of yours", f"Remove that file, or name it exactly: outputs=[{json.dumps(name)}]."
+        return None
+
+    def _write(self, path: Path, data: bytes) -> None:
+        target = path.resolve()
+        target.parent.mkdir(parents=True, exist_ok=True)
+        temporary = target.with_name(f".corpgrid-{uuid.uuid4().hex}")
+        try:
+            temporary.write_bytes(data)
+            if target.exists():
+                shutil.copymode(target, temporary)
+            os.replace(temporary, target)
+        finally:
+            temporary.unlink(missing_ok=True)
+        self.written[path] = hashlib.sha256(data).digest()
+
+    def _warn_uncollected(self, names: list[str]) -> None:
+        patterns = {name: self._pattern_for(name) for name in names}
+        if new := sorted(set(patterns.values()) - self._warned):
+            shown = ", ".join([name for name in names if patterns[name] in new][:5])
+            usable = [pattern for pattern in new if not pattern.startswith("..")]
+            fix = f"add Executor(outputs={json.dumps(usable)})" if usable else "write below the working directory, and use outputs="
+            self._warn(new, f"a call wrote {shown}, which stayed on its worker. To get such files, {fix}.")
+
+    def _pattern_for(self, name: str) -> str:
+        path = PurePosixPath(name)
+        # On Windows, even the look-up of a path with a host would send the user's credentials there.
+        if re.search(r"^/|[\\:]", name) or any(part.startswith(".") for part in path.parts) or os.path.isfile(self._cwd / name):
+            return name
+        return path.parts[0] if len(path.parts) > 1 else f"*{path.suffix}" if path.suffix else name
+
+    def _warn_search(self, pattern: str) -> None:
+        """Looks only at one folder of the project, because the device chose the pattern."""
+        path = Path(os.path.normpath(self._cwd / pattern))
+        folder = Path(literal_start(path.as_posix()))
+        main = getattr(sys.modules.get("__main__"), "__file__", None)
+        projects = [self._cwd.parent, *([Path(os.path.abspath(main)).parent] if main else [])]
+        if not any(folder.is_relative_to(project) for project in projects):
+            return
+        rest = path.relative_to(folder).parts
+        names = (each.name for each in itertools.islice(folder.iterdir(), 10_000) if not each.name.startswith("."))
+        if any(len(rest) > 1 or fnmatch.fnmatch(name, rest[0]) for name in names) if rest else folder.exists():
+            given = printable(json.dumps(Path(os.path.relpath(path if folder == self._cwd else folder, self._cwd)).as_posix()))
+            self._warn([given], f"a call found no {printable(pattern)} on its worker. To send your files, add Executor(files=[{given}]).")
+
+    def _warn(self, topics: list[str], text: str) -> None:
+        if len(self._warned) < _MAX_WARNINGS and not self._warned.issuperset(topics):
+            warn(text, FileWarning)
+            self._warned.update(topics)
+
+
+def _error(message: str, fix: str | None, files: dict[str, bytes]) -> OutputError:
+    error = OutputError("OUTPUT_REFUSED", printable(message), fix=fix)
+    error.files = files
+    return error

@@ -1,0 +1,152 @@
+"""Finds what the program has changed since it imported its modules, as the `Settings` that travel with its calls."""
+
+from __future__ import annotations
+
+import functools
+import itertools
+import logging
+import operator
+import os
+import sys
+import types
+import warnings
+from collections.abc import Collection, Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+import cloudpickle
+
+from .._errors import NotReproducibleWarning, UnpicklableError, warn
+from .._pickling import pickle_whole
+from .._worker.messages import Change, Settings, portable_filter
+from . import process
+from .earlier import autoreloader, catch_up
+from .fingerprint import Fingerprint, is_user_class, namespace_of
+from .imports import Imported, Key, record_of, records
+from .secrets import holds_secret, is_secret_file
+
+_MAX_VALUE_BYTES = 16 * 2**20
+_WATCHED_ITEMS = 256
+"""A change inside a larger container, or in an array, is found only by `settings`."""
+_level_of = operator.attrgetter("level")
+
+
+class Changes:
+    """`seems_unchanged` is quick enough for every call, and `settings` examines everything."""
+
+    def __init__(self, variables: Collection[str]) -> None:
+        self._variables = variables
+        """The environment variables that the workers get."""
+        self._sent: dict[str, bytes] = {}
+        self._known: set[str] = set()
+        self._warned: set[str] = set()
+        self._pickles: dict[tuple[str, Key], tuple[Fingerprint, bytes | str]] = {}
+        self._environment: dict[str, str] = {}
+        self._watch([])
+
+    def note_sent(self, files: Mapping[str, Path]) -> None:
+        """The workers have just been given these files."""
+        modules = {path.removesuffix(".py").removesuffix("/__init__").replace("/", "."): path for path in files if path.endswith(".py")}
+        loaded = {name: record_of(name) for name in modules}
+        self._sent = {name: record.source if record else files[modules[name]].read_bytes() for name, record in loaded.items()}
+        self._known = set(records)
+
+    def seems_unchanged(self) -> bool:
+        items = list(itertools.chain.from_iterable(self._views))
+        return len(items) == len(self._items) and all(map(operator.is_, items, self._items)) and self._marks() == self._last_marks
+
+    def settings(self) -> tuple[Settings, bool]:
+        """Also returns whether the program has loaded other code than the workers have. Warns of what cannot be sent."""
+        # The workers get a module that was imported later as soon as a call needs it.
+        names = {*self._sent, *(name for name in records.keys() - self._known if not is_secret_file(name.replace(".", "/")))}
+        own = [record for name in sorted(names - cloudpickle.list_registry_pickle_by_value()) if (record := record_of(name))]
+        problems: dict[str, str] = {}
+        for record in own:
+            if not catch_up(record):
+                problems[f"the loaded version of {record.name}"] = "its file has been edited, so they may differ. Reload the module"
+        changes = [change for record in own for change in self._changes_of(record, problems)]
+        # A module that copied a variable before it was changed must do so on the workers too.
+        first = [each.name for each in own if any(key[-1] in each.words and (module, key) not in each.saw for module, key, *_ in changes)]
+        filters = [*map(portable_filter, warnings.filters)]
+        settings = Settings(first, changes, process.logger_settings(problems), logging.root.manager.disable, filters)
+        environment = dict(os.environ)
+        for name in process.variables_set(own, self._variables) if environment != self._environment else ():
+            problems[f"the environment variable {name}"] = f'pass it with Executor(env={{"{name}": ...}}), or as a secret of the job'
+        self._warn(problems)
+        self._environment = environment
+        self._watch(own)
+        edited = {record.name: record.source for record in own if self._sent.get(record.name, record.source) != record.source}
+        self._sent.update(edited)
+        return settings, bool(edited)
+
+    def _warn(self, problems: Mapping[str, str]) -> None:
+        if lines := [f"{name}: {why}." for name, why in problems.items() if name not in self._warned]:
+            warn("the workers will not have " + "\n  nor ".join(lines), NotReproducibleWarning)
+            self._warned.update(problems)
+
+    def _changes_of(self, record: Imported, problems: dict[str, str]) -> Iterable[Change]:
+        variables = dict(record.variables())
+        for key, value in variables.items():
+            now = Fingerprint(value)
+            if not record.is_changed(key, now) or (len(key) == 2 and record.is_changed(key[:1], Fingerprint(variables[key[:1]]))):
+                continue
+            known = self._pickles.get((record.name, key))
+            if known is None or not known[0].matches(now):
+                known = self._pickles[record.name, key] = now, _pickled(record.name, key, value)
+            if isinstance(known[1], str):
+                problems[f"your change of {'.'.join((record.name, *key))}"] = known[1]
+            else:
+                yield Change(record.name, key, known[1], key in record.baseline and record.baseline[key].id == id(value))
+        yield from (Change(record.name, key, None, False) for key in record.baseline if key not in variables)
+
+    def _watch(self, own: list[Imported]) -> None:
+        """Keeps live views of the namespaces and of their small containers, whose items are then compared by identity."""
+        self._names = [record.name for record in own]
+        self._loggers = process.loggers()
+        self._views: list[Iterable[object]] = [namespace_of(record.module).values() for record in own]
+        level = [value for record in own for _, value in record.variables()]
+        for _ in range(3):
+            views = [view for view in map(_view_of, {id(value): value for value in level}.values()) if view is not None]
+            self._views += views
+            level = list(itertools.chain.from_iterable(views))
+        self._items = list(itertools.chain.from_iterable(self._views))
+        self._last_marks = self._marks()
+
+    def _marks(self) -> tuple[object, ...]:
+        reloader, manager = autoreloader(), logging.root.manager
+        reloads = reloader and [*map(reloader.modules_mtimes.get, self._names)]
+        levels = [*map(_level_of, self._loggers)]
+        return len(sys.modules), len(manager.loggerDict), manager.disable, levels, [*logging.root.handlers], [*warnings.filters], reloads
+
+
+def _view_of(value: Any) -> Collection[object] | None:
+    kind = type(value)
+    if issubclass(kind, type):
+        return vars(value).values() if is_user_class(value) else None
+    if kind is types.SimpleNamespace or kind.__name__ == "Namespace" or is_user_class(kind):
+        value = namespace_of(value)
+    view = dict.values(value) if issubclass(type(value), dict) else value if kind in (list, set) else None
+    return view if view is not None and len(view) <= _WATCHED_ITEMS else None
+
+
+def _pickled(module: str, key: Key, value: Any) -> bytes | str:
+    """The pickle, or why there is none."""
+    fix = "Pass it as an argument, or set it in an initializer"
+    inner = value.__func__ if type(value) in (staticmethod, classmethod) else value
+    if callable(inner) and (getattr(inner, "__module__", None), getattr(inner, "__qualname__", None)) == (module, ".".join(key)):
+        # It would be pickled by its name, under which the workers have the original.
+        if type(value) is not types.FunctionType:
+            return f"it has replaced a definition of the same name. {fix}"
+        copy = types.FunctionType(value.__code__, value.__globals__, value.__name__, value.__defaults__, value.__closure__)
+        copy.__kwdefaults__ = value.__kwdefaults__
+        value = functools.update_wrapper(copy, value)
+        del value.__wrapped__
+    try:
+        data = pickle_whole(value, "it")
+    except UnpicklableError as error:
+        return f"it cannot be pickled ({error.__cause__}). Set it in an initializer"
+    if len(data) > _MAX_VALUE_BYTES:
+        return f"it is larger than {_MAX_VALUE_BYTES >> 20} MiB. {fix}"
+    if holds_secret(key[-1], data):
+        return 'it looks like a secret. Use Executor(job={"secrets": [...]}), or if it is none, pass it as an argument'
+    return data

@@ -1,0 +1,57 @@
+"""Translates absolute paths between the client's folders and their copies on the worker. Without `files` or `outputs`, nothing changes."""
+
+from __future__ import annotations
+
+import pathlib
+from collections.abc import Callable
+from typing import Any
+
+roots: list[tuple[str, str]] = []
+"""Folders or files of the client, each with its place here."""
+_is_used = False
+
+
+def _to_worker(text: str) -> str:
+    global _is_used
+    for client, worker in roots:
+        separator = "/" if client.startswith("/") else "\\"
+        if text.startswith(client) and text[len(client) : len(client) + 1] in ("", "/", separator):
+            _is_used = True
+            return worker + text[len(client) :].replace(separator, "/")
+    return text
+
+
+def _to_client(text: str) -> str:
+    for client, worker in roots:
+        if text.startswith(worker) and text[len(worker) : len(worker) + 1] in ("", "/"):
+            return client + text[len(worker) :].replace("/", "/" if client.startswith("/") else "\\")
+    return text
+
+
+def local_path(text: str) -> pathlib.Path:
+    """Unpickles a `Path` of the client."""
+    return pathlib.Path(_to_worker(text))
+
+
+def _translated(value: Any, translate: Callable[[str], str], depth: int = 5) -> Any:
+    """The same object if it holds no such path."""
+    kind = type(value)
+    if kind is str:
+        return translate(value)
+    if kind is pathlib.PosixPath and translate is _to_client:
+        return pathlib.Path(translate(str(value)))
+    if depth == 0 or kind not in (list, tuple, dict):
+        return value
+    items = [each for pair in value.items() for each in pair] if kind is dict else value
+    new = [_translated(item, translate, depth - 1) for item in items]
+    if all(one is other for one, other in zip(items, new, strict=True)):
+        return value
+    return dict(zip(new[::2], new[1::2], strict=True)) if kind is dict else kind(new)
+
+
+def to_worker(value: Any) -> Any:
+    return _translated(value, _to_worker) if roots else value
+
+
+def to_client(value: Any) -> Any:
+    return _translated(value, _to_client) if _is_used else value

@@ -1,0 +1,94 @@
+"""Which changes of a program's modules the client finds. tests/slow/test_comparison.py shows that they take effect."""
+
+from __future__ import annotations
+
+import importlib
+import pickle
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from corpgrid._program.changes import Changes
+from corpgrid._program.secrets import holds_secret
+
+SOURCE = """
+import dataclasses, enum, functools, logging, os, pathlib, re, threading, time, typing
+import numpy, pandas
+STARTED, HERE, PASSWORD = time.time(), pathlib.Path(__file__).parent, os.environ.get("HOME")
+LOCK, LOG, WORD, APPEND = threading.Lock(), logging.getLogger(__name__), re.compile("a"), [].append
+ARRAY, FRAME, RANDOM = numpy.zeros(10), pandas.DataFrame({"a": [1], "b": ["x"]}), numpy.random.default_rng(1)
+NESTED, NAMES = {"a": {"b": [1]}}, {"x", "y"}
+class Flags(enum.Flag):
+    A, B = 1, 2
+@dataclasses.dataclass
+class Config:
+    rate: float = 1
+    lock: typing.Any = LOCK
+CONFIG = Config()
+@functools.cache
+def cached(x):
+    return x
+"""
+
+
+@pytest.fixture
+def watched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Any, Changes]]:
+    (tmp_path / "study.py").write_text(SOURCE)
+    monkeypatch.syspath_prepend(tmp_path)
+    module, changes = importlib.import_module("study"), Changes(())
+    changes.note_sent({"study.py": tmp_path / "study.py"})
+    changes.settings()
+    yield module, changes
+    del sys.modules["study"]
+
+
+def changed(changes: Changes) -> list[str]:
+    return [".".join(change.key) for change in changes.settings()[0].changes]
+
+
+def test_values_that_the_import_computed_or_that_were_only_used_are_not_sent(watched: tuple[Any, Changes]) -> None:
+    study, changes = watched
+    _ = study.cached(1), study.Flags.A | study.Flags.B, study.FRAME["a"].sum(), str(study.HERE), study.LOG.debug(""), study.Config()
+    assert changed(changes) == []
+    assert changes.seems_unchanged()
+
+
+@pytest.mark.parametrize(
+    ("statement", "name", "is_quick"),
+    [
+        ("STARTED = 0", "STARTED", True),
+        ("NESTED['a']['b'][0] = 1.0", "NESTED", True),
+        ("NAMES.add('z')", "NAMES", True),
+        ("Config.rate = 2", "Config.rate", True),
+        ("CONFIG.lock = None", "CONFIG", True),
+        ("ARRAY[3] = 1", "ARRAY", False),
+        ("FRAME.loc[0, 'a'] = 2", "FRAME", False),
+        ("RANDOM.random()", "RANDOM", False),
+    ],
+)
+def test_a_change_is_found(watched: tuple[Any, Changes], statement: str, name: str, is_quick: bool) -> None:
+    study, changes = watched
+    exec(statement, vars(study))
+    assert changes.seems_unchanged() is not is_quick
+    assert changed(changes) == [name]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "expected"),
+    [
+        ("DB_PASSWORD", "x", True),
+        ("API_KEYS", ["one"], True),
+        ("CONFIG", [{"apiKey": ""}, {"apiKey": "abc"}], True),
+        ("URL", "postgres://me:word@db/x", True),
+        ("HEADERS", {"x": b"Bearer 12345678"}, True),
+        ("PASSWORD", None, False),
+        ("EOS_TOKEN", "<|endoftext|>", False),
+        ("SORT_KEY", "created_at", False),
+        ("CONFIG", {"max_tokens": 5, "tokenizer": "bert-base-uncased"}, False),
+    ],
+)
+def test_secrets_are_recognized(name: str, value: object, expected: bool) -> None:
+    assert holds_secret(name, pickle.dumps(value, 5)) is expected
