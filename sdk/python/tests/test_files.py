@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 import warnings
 from collections.abc import Callable
 from pathlib import Path
@@ -111,6 +113,51 @@ def test_a_folder_sends_no_hidden_or_secret_file_unless_it_is_named(tmp_path: Pa
         assert [file.name for file in Inputs(tmp_path, [".", "server.pem"], ()).find()] == ["a.csv", "server.pem", "tokenizer.json"]
     with pytest.raises(FileNotFoundError, match=r"\*\.txt"):
         Inputs(tmp_path, ["*.txt"], ()).find(must_exist=True)
+
+
+@pytest.mark.parametrize("pattern", [".", "*", "**", "**/*.*"])
+@pytest.mark.parametrize("name", ["secrets/db.yaml", "secrets.prod.yaml", "client_secret_1-a.apps.example.json", "prod.env.bak"])
+def test_a_pattern_sends_no_secret_file(tmp_path: Path, pattern: str, name: str) -> None:
+    (tmp_path / "secrets").mkdir()
+    for each in ("a.csv", name):
+        (tmp_path / each).touch()
+    with pytest.warns(corpgrid.NotReproducibleWarning, match=name):
+        assert Inputs(tmp_path, [pattern], ()).find() == [tmp_path / "a.csv"]
+    assert Inputs(tmp_path, [name], ()).find() == [tmp_path / name]
+
+
+@pytest.mark.parametrize("name", ["out/HEAD", "matplotlibrc", "libz.so.1", "a.lnk"])
+def test_an_untrusted_device_writes_no_file_that_other_programs_load(tmp_path: Path, name: str) -> None:
+    assert "not trusted" in str(deliver(tmp_path, [""], ({name: b"x"}, [], [])))
+
+
+def test_a_path_object_in_sys_path_does_not_refuse_all_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "path", [*sys.path, tmp_path])
+    assert deliver(tmp_path, ["a"], ({"a": b"x"}, [], [])) is None
+
+
+def test_a_file_at_an_absolute_path_is_named_but_a_temporary_one_is_not(tmp_path: Path) -> None:
+    home, work = tmp_path / "home", tmp_path / "work"
+    for folder in (home, work):
+        folder.mkdir()
+    program = """
+import os, pathlib, tempfile
+from corpgrid._worker.files import Layout, WorkFolder
+folder = WorkFolder(Layout())
+tempfile.mkstemp()
+for name in (".cache", "parts"):
+    (pathlib.Path.home() / name).mkdir()
+    (pathlib.Path.home() / name / "0.txt").touch()
+print(*folder.take_remarks()[0])
+"""
+    env = {**os.environ, "HOME": str(home), "TMPDIR": str(home), "PYTHONPATH": str(Path(corpgrid.__file__).parents[1])}
+    names = subprocess.check_output([sys.executable, "-c", program], cwd=work, env=env, text=True).split()
+    assert names == [str(home / "parts/0.txt")]
+    with pytest.warns(corpgrid.FileWarning, match=r"home/parts/0\.txt, which stayed.* write below the working directory"):
+        deliver(work, [], ({}, names, []))
+    os.remove(names[0])
+    with pytest.warns(corpgrid.FileWarning, match=r'outputs=\["parts"\]'):
+        deliver(home, [], ({}, names, []))
 
 
 def test_outputs_are_relative_to_the_working_directory() -> None:

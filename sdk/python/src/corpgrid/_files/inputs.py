@@ -36,10 +36,15 @@ class Inputs:
         """A folder gives its files, except hidden ones. It warns of those that look like secrets, and of links to folders."""
         found: set[Path] = set()
         left: set[Path] = set()
+        exact = {Path(os.path.normpath(self._cwd / given)) for given in self._files}
+        starts = {Path(literal_start(path.as_posix())) for path in exact}
         for path in self._named(must_exist):
-            is_exact = any(Path(os.path.normpath(self._cwd / given)) == path for given in self._files)
+            # The parts of a path that the user has spelled out are no reason to leave it behind.
+            start = (
+                path if path in exact else max(filter(path.is_relative_to, starts), key=lambda each: len(each.parts), default=path.parent)
+            )
             for file in _below(path) if path.is_dir() else [path]:
-                is_secret = is_secret_file(file.relative_to(path).as_posix() if file != path else "" if is_exact else file.name)
+                is_secret = is_secret_file(file.relative_to(start).as_posix())
                 (found if file.is_file() and not is_secret else left).add(file)
         if left := left - found - self._warned:
             names = ", ".join(map(str, sorted(left)[:10]))

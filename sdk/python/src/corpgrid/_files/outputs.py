@@ -27,7 +27,11 @@ from .._worker.patterns import literal_start, matches
 _BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u202e\u2066-\u206f\ufeff\ud800-\udfff].*", re.S)
 """macOS ignores some of these characters, so a name with them could be that of a hidden or importable file."""
 _BAD_ON_WINDOWS = re.compile(r'.*[<>:"|?*].*|.*[. ]|.*~\d.*|(con(in\$|out\$)?|prn|aux|nul|(com|lpt)[\d¹²³]) *(\..*)?', re.I)
-_LOADED = re.compile(r"\..*|__pycache__|pyvenv\.cfg|.*\.(py[cdowiz]?|ipy|pth|so|dylib|dll|egg(-\w+)?|dist-info|exe|com|bat|cmd)", re.I)
+_LOADED = re.compile(
+    r"\..*|__pycache__|pyvenv\.cfg|matplotlibrc"
+    r"|.*\.(py[cdowiz]?|ipy|pth|so(\.\d+)*|dylib|dll|egg(-\w+)?|dist-info|exe|com|bat|cmd|vb[se]|ws[fh]|lnk|scf)",
+    re.I,
+)
 """Hidden names, and what Python would import or Windows would start from the working directory."""
 _MAX_WARNINGS = 10
 
@@ -98,8 +102,10 @@ class Outputs:
         if not below:
             return "is behind a symbolic link", "Name the link itself in outputs=."
         is_loaded = any(map(_LOADED.fullmatch, [*parts, *below[0]])) or any(
-            real == Path(each).resolve() for each in sys.path if each.endswith(".zip")
+            real == Path(each).resolve() for each in sys.path if str(each).endswith(".zip")
         )
+        # With this file, git takes the folder for a repository, and runs the commands in its `config`.
+        is_loaded = is_loaded or real.name.upper() == "HEAD"
         is_installed = Path(sys.prefix).resolve() in real.parents and not self._cwd.is_relative_to(sys.prefix)
         if (is_loaded or is_installed) and not self._is_trusted(device):
             fix = 'Write it under another name, or use Executor(job={"constraints": {"trusted": True}}).'
@@ -124,17 +130,20 @@ class Outputs:
         self.written[path] = hashlib.sha256(data).digest()
 
     def _warn_uncollected(self, names: list[str]) -> None:
+        names = [name.removeprefix(f"{self._cwd.as_posix()}/") for name in names]
         patterns = {name: self._pattern_for(name) for name in names}
         if new := sorted(set(patterns.values()) - self._warned):
             shown = ", ".join([name for name in names if patterns[name] in new][:5])
-            usable = [pattern for pattern in new if not pattern.startswith("..")]
+            usable = [pattern for pattern in new if not pattern.startswith(("..", "/"))]
             fix = f"add Executor(outputs={json.dumps(usable)})" if usable else "write below the working directory, and use outputs="
             self._warn(new, f"a call wrote {shown}, which stayed on its worker. To get such files, {fix}.")
 
     def _pattern_for(self, name: str) -> str:
         path = PurePosixPath(name)
+        if path.is_absolute():
+            return str(path.parent)
         # On Windows, even the look-up of a path with a host would send the user's credentials there.
-        if re.search(r"^/|[\\:]", name) or any(part.startswith(".") for part in path.parts) or os.path.isfile(self._cwd / name):
+        if re.search(r"[\\:]", name) or any(part.startswith(".") for part in path.parts) or os.path.isfile(self._cwd / name):
             return name
         return path.parts[0] if len(path.parts) > 1 else f"*{path.suffix}" if path.suffix else name
 

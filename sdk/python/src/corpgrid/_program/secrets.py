@@ -5,14 +5,19 @@ from __future__ import annotations
 import pickletools
 import re
 
-_NAME = re.compile(r"(pass(word|wd|phrase)|_pwd|_pass|secret|credential|authorization|(api|access|private|secret)[_-]?key)s?$", re.I)
+_NAME = re.compile(
+    r"(pass(word|wd|phrase)|(^|_)pwd|_pass|secret|credential|authorization|(^|_)auth|(api|access|private|secret)[_-]?key)s?"
+    r"(_?(\d+|prod|production|dev|test|staging|value))?$",
+    re.I,
+)
 _VALUE = re.compile(
     r"-----BEGIN [A-Z ]*PRIVATE KEY|\w://[^/\s:@]*:[^/\s@]+@|\bBearer \S{8}"
     r"|\b(sk-|sk_live_|gh[opsu]_|glpat-|hf_|xox[abp]-|AKIA|eyJ)[\w-]{16}"
+    r"|(?i:(password|pwd|secret|api_?key|accountkey|[?&]\w*token|[?&]sig)=[^\s&;{%])"
 )
 _FILE = re.compile(
-    r"(^|[/_.-])(secrets?|credentials?|creds|passwords?|api[_-]?keys?|token|service[_-]?account|id_(rsa|ecdsa|ed25519))([_-]\w+)?(\.\w+$|/|$)"
-    r"|\.(pem|key|p12|pfx|jks|keytab|kdbx|env)$",
+    r"(^|[/_.-])(secrets?|credentials?|creds|passwords?|api[_-]?keys?|token|service[_-]?account|id_(rsa|ecdsa|ed25519))([/_.-]|$)"
+    r"|\.(pem|key|p12|pfx|ppk|jks|keytab|kdbx|env)(\.(bak|old|orig|local)|~)?$|(^|/)(kubeconfig|kaggle\.json)$",
     re.I,
 )
 
@@ -36,6 +41,8 @@ def holds_secret(name: str, pickled: bytes) -> bool:
     for opcode, argument, _ in pickletools.genops(pickled):
         if opcode.name == "MEMOIZE":
             memo.append(value)
+        elif opcode.name in ("EMPTY_LIST", "EMPTY_SET", "MARK"):
+            value = None  # The first item of a container belongs to the container's key.
         elif opcode.name not in ("PROTO", "FRAME"):
             value = memo[argument] if "GET" in opcode.name and isinstance(argument, int) else argument
             text = value.decode("latin-1") if isinstance(value, bytes) else value if isinstance(value, str) else ""

@@ -7,6 +7,7 @@ import functools
 import glob
 import os
 import pathlib
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -40,6 +41,17 @@ def _open_files() -> set[str]:
     return {os.path.realpath(f"/proc/self/fd/{descriptor}") for descriptor in os.listdir("/proc/self/fd")}
 
 
+def _own_home() -> str | None:
+    """The sandbox's /tmp, which is also its home. Temporary files move to a hidden folder in it, so that the others can be reported."""
+    home = os.environ.get("HOME")
+    if not home or home != os.environ.get("TMPDIR"):
+        return None
+    with contextlib.suppress(OSError):
+        os.environ["TMPDIR"] = tempfile.tempdir = tempfile.mkdtemp(prefix=".", dir=home)
+        return home
+    return None
+
+
 class WorkFolder:
     def __init__(self, layout: Layout) -> None:
         self._top = os.getcwd()
@@ -49,7 +61,8 @@ class WorkFolder:
             os.makedirs(os.path.join(self._cwd, folder), exist_ok=True)
         os.chdir(self._cwd)
         paths.roots[:] = [(client, os.path.normpath(os.path.join(self._top, place))) for client, place in layout.roots]
-        self._known = dict(_scan(self._top))
+        self._home = _own_home()
+        self._known = self._scan_all()
         self._sent = set(self._known)
         self._next_scan = 0.0
         self._searches: list[str] = []
@@ -79,14 +92,23 @@ class WorkFolder:
         searches, self._searches = self._searches, []
         if (start := time.perf_counter()) < self._next_scan:
             return [], searches
-        before, self._known = self._known, dict(_scan(self._top))
+        before, self._known = self._known, self._scan_all()
         seconds = time.perf_counter() - start
         self._next_scan = start + 50 * seconds if seconds > _CHEAP_SECONDS else 0
         changed = [path for path, version in self._known.items() if before.get(path) != version]
         return [self._name_of(path) for path in changed[:_MAX_REPORTED]], searches
 
+    def _scan_all(self) -> dict[str, tuple[int, int]]:
+        """Without the hidden entries of the home, where libraries keep their caches."""
+        found = dict(_scan(self._top))
+        with contextlib.suppress(OSError):
+            for entry in list(os.scandir(self._home)) if self._home else ():
+                if not entry.name.startswith(".") and not entry.is_symlink():
+                    found.update(_scan(entry.path))
+        return found
+
     def _name_of(self, path: str) -> str:
-        return os.path.relpath(path, self._cwd)
+        return os.path.relpath(path, self._cwd) if path.startswith(os.path.join(self._top, "")) else path
 
     def _watch_searches(self) -> None:
         """A search in a folder that was not sent raises nothing. An audit hook would see it too, but slows down every `id()`."""
