@@ -24,7 +24,7 @@ from corpgrid._console import printable
 from corpgrid._options import Options
 from corpgrid._outcomes import Record, ending_of, read_records
 from corpgrid._pickling import Packed, Packer, pickle_whole
-from corpgrid._worker.messages import INITIALIZER_FILE, RECORD, Outcome
+from corpgrid._worker.messages import INITIALIZER_FILE, RECORD, Outcome, Settings
 
 MODEL: Any = None
 SETTINGS: dict[str, Any] = {}
@@ -107,6 +107,16 @@ def test_globals_that_the_initializer_sets_stay_and_others_follow_the_client(wor
     assert worker.run(worker.call(lambda: (MODEL, list(SETTINGS), RATE))) == [("large", ["lock"], 1)]
     monkeypatch.setitem(globals(), "RATE", 2)
     assert worker.run(worker.call(lambda: (MODEL, list(SETTINGS), RATE))) == [("large", ["lock"], 2)]
+
+
+def test_a_warning_of_an_import_is_no_error_if_the_program_set_its_filter_later(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    (worker.folder / "dated.py").write_text("import warnings\ndef run(): warnings.warn('call')\nwarnings.warn('import')")
+    monkeypatch.syspath_prepend(worker.folder)
+    with pytest.warns(UserWarning, match="import"):
+        call = worker.call(__import__("dated").run)
+    del sys.modules["dated"]
+    call.settings = worker.packer.pack(Settings(filters=[("error", None, ("builtins", "Warning"), None, 0)]), "the settings")
+    assert [repr(error) for error in worker.run(call)] == ["UserWarning('call')"]
 
 
 def test_a_failed_initializer_is_the_cause_of_a_start_error(worker: Worker) -> None:

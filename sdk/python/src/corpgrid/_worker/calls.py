@@ -87,8 +87,9 @@ class Runner:
             keep_bytes_of(arguments)
             while True:
                 # Each try gets its own arguments, because the failed one may have changed them.
-                target = self._function(function, files)
-                args, kwargs = to_worker(load(arguments, files))
+                with self._settings.importing():
+                    target = self._function(function, files)
+                    args, kwargs = to_worker(load(arguments, files))
                 self._settings.after_imports()
                 try:
                     if time_limit:

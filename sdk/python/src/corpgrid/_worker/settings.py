@@ -10,12 +10,14 @@ import importlib
 import logging
 import sys
 import warnings
+from collections.abc import Iterator
 from typing import Any
 
 from .messages import Change, LoggerSetting, OutputSetting, Settings, portable_filter
 from .unpickling import load_bytes
 
 _ABSENT = object()
+_IGNORE = ("ignore", None, Warning, None, 0)
 
 
 class _ByName(type):
@@ -43,6 +45,7 @@ class AppliedSettings:
         self._originals: dict[tuple[str, tuple[str, ...]], tuple[object, object]] = {}
         """The value that the import gave, and a copy if it was then changed in place."""
         self._modules = 0
+        self._has_errors = False
         self._filters: list[Any] = list(warnings.filters)
         self._early_loggers: list[LoggerSetting] = []
         """Those that did not exist yet. The library that creates one may set its level at import, which on the client came first."""
@@ -51,7 +54,7 @@ class AppliedSettings:
         before, self._settings = self._settings, settings
         for name in settings.first:
             # A call that needs the module gets the error itself.
-            with contextlib.suppress(Exception, SystemExit):
+            with contextlib.suppress(Exception, SystemExit), self.importing():
                 importlib.import_module(name)
         current = {change[:2] for change in settings.changes}
         for change in before.changes:
@@ -66,6 +69,19 @@ class AppliedSettings:
         if settings.filters != before.filters:
             self._set_filters()
 
+    def importing(self) -> contextlib.AbstractContextManager[object]:
+        """The client has survived these imports, so it has made warnings errors only after them."""
+        return self._without_errors() if self._has_errors else contextlib.nullcontext()
+
+    @contextlib.contextmanager
+    def _without_errors(self) -> Iterator[None]:
+        filters: Any = warnings.filters
+        filters.insert(0, _IGNORE)
+        try:
+            yield
+        finally:
+            filters[:] = [each for each in filters if each is not _IGNORE]
+
     def after_imports(self) -> None:
         if self._modules != len(sys.modules):
             self._modules = len(sys.modules)
@@ -77,6 +93,7 @@ class AppliedSettings:
     def _set_filters(self) -> None:
         """In the client's order, after those that only the worker has, such as the initializer's."""
         sent = self._settings.filters
+        self._has_errors = any(action == "error" for action, *_ in sent)
         added: list[Any] = [each for each in warnings.filters if each not in self._filters and portable_filter(each) not in sent]
         self._filters = [(action, text, _category(*kind), module, line) for action, text, kind, module, line in sent]
         warnings.resetwarnings()
