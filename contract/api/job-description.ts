@@ -34,6 +34,8 @@ export interface JobDescription {
   readonly retries: number;
   readonly maxParallel?: number | undefined;
   readonly pools?: readonly string[] | undefined;
+  /** Whether the job runs on trusted devices only. */
+  readonly trusted?: boolean | undefined;
   readonly network?: JobNetwork | undefined;
   readonly mounts?: readonly string[] | undefined;
   readonly secrets?: readonly string[] | undefined;

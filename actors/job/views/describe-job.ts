@@ -77,6 +77,7 @@ export async function describeJob(objects: Pick<ObjectReader, 'open'>, spec: Job
     retries: spec.maxFailures - 1,
     maxParallel,
     pools: spec.constraints?.pools,
+    trusted: spec.constraints?.trusted,
     network,
     mounts,
     secrets,

@@ -17,6 +17,7 @@ from corpgrid._files.inputs import Inputs
 from corpgrid._files.outputs import Outputs
 from corpgrid._options import Options, output_patterns
 from corpgrid._worker.encode import encode
+from corpgrid._worker.files import digest_of
 from corpgrid._worker.patterns import matches
 
 
@@ -32,6 +33,8 @@ class Devices:
 
 def deliver(folder: Path, patterns: list[str], parts: object, device: str = "desktop") -> BaseException | None:
     connection: Any = Devices()
+    if isinstance(parts, tuple) and len(parts) == 3:
+        parts = (*parts, {}, [], False)
     return Outputs(connection, Options(cwd=folder, outputs=tuple(patterns))).deliver(bytes(encode(parts, 2**20)), {"device": device}, None)
 
 
@@ -90,7 +93,8 @@ def test_a_file_is_replaced_only_if_it_is_named_exactly(tmp_path: Path) -> None:
     assert deliver(tmp_path, ["*"], ({"a": b"mine"}, [], [])) is None
     assert "would replace" in str(deliver(tmp_path, ["*"], ({"a": b"ours"}, [], [])))
     assert (tmp_path / "a").read_text() == "mine"
-    assert deliver(tmp_path, ["a"], ({"a": b"ours"}, [], [])) is None
+    assert "without the present content" in str(deliver(tmp_path, ["a"], ({"a": b"ours"}, [], [])))
+    assert deliver(tmp_path, ["a"], ({"a": b"ours"}, [], [], {"a": digest_of(tmp_path / "a")}, [], False)) is None
     assert (tmp_path / "a").read_text() == "ours"
 
 

@@ -88,6 +88,9 @@ class Collection:
         if is_pickled != options.pickle_results:
             fix = f"Collect it with Executor(pickle_results={is_pickled})."
             raise ConflictError("CONFLICT", f"{name!r} was detached with pickle_results={is_pickled}.", path="pickle_results", fix=fix)
+        if is_pickled and not description.get("trusted"):
+            message = f"{name!r} was not limited to trusted devices, so its pickled results are not loaded."
+            raise ConflictError("CONFLICT", message, path="pickle_results", fix="Detach the calls again under another name.")
         self._calls, self._size = map(int, counts[:2])
         self._console = Console(options.progress)
         self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])

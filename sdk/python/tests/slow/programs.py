@@ -236,7 +236,7 @@ FILES = {
         FILE = os.path.join(os.path.dirname(__file__), "data", "a.txt")
         def read(path):
             return (HERE / "data/a.txt").read_text(), Path(FILE).read_text(), Path(__file__).with_name("data").is_dir(), path, Path(path)
-        print(run(read, FILE, files=[HERE / "data"]))
+        print(run(read, Path(FILE), files=[HERE / "data"]))
         """,
         DATA,
     ),

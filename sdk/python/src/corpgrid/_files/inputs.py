@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import glob
 import os
 import sys
@@ -16,6 +17,7 @@ from .._worker.patterns import literal_start
 _MIRROR = ".corpgrid-files"
 """Holds the files unless they and the user's modules are all below the client's working directory, which is then the worker's."""
 _MAX_FOLDERS = 1000
+_MAX_OUTPUT_BYTES = 64 * 2**20
 
 
 class Inputs:
@@ -51,7 +53,15 @@ class Inputs:
             reason = "Links to folders, special files and what looks like a secret are sent only if files= names them exactly"
             warn(f"the workers will not have {names}. {reason}.", NotReproducibleWarning)
             self._warned |= left
-        return sorted(found)
+        return sorted(found.union(self._replaceable()))
+
+    def _replaceable(self) -> Iterator[Path]:
+        """A call may append to a file that `outputs` names exactly, or update it, so it needs the present content."""
+        for name in self._outputs:
+            path = self._cwd / name
+            with contextlib.suppress(OSError):
+                if path.is_file() and path.stat().st_size <= _MAX_OUTPUT_BYTES and not is_secret_file(name) and "/." not in f"/{name}":
+                    yield path
 
     def place(self, own_files: Mapping[str, Path]) -> tuple[Layout, dict[str, Path], dict[str, str]]:
         """The layout, the files by their paths on the worker, and links to those that lie beside a module, with their targets."""

@@ -22,6 +22,7 @@ from .._console import printable
 from .._decode import decode, malformed
 from .._errors import FileWarning, OutputError, warn
 from .._options import Options
+from .._worker.files import digest_of
 from .._worker.patterns import literal_start, matches
 
 _BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u202e\u2066-\u206f\ufeff\ud800-\udfff].*", re.S)
@@ -64,15 +65,16 @@ class Outputs:
     def _receive(self, payload: bytes, result: Mapping[str, Any]) -> None:
         """If one file is refused, none is written."""
         parts = decode(payload)
-        if type(parts) is not tuple or [type(part) for part in parts] != [dict, list, list]:
+        if type(parts) is not tuple or [type(part) for part in parts] != [dict, list, list, dict, list, bool]:
             raise malformed("its list of files is invalid")
-        files, uncollected, searches = parts
-        if {*map(type, [*files, *uncollected, *searches])} - {str} or {*map(type, files.values())} - {bytes}:
+        files, uncollected, searches, bases, updated, has_moved_paths = parts
+        if {*map(type, [*files, *uncollected, *searches, *updated])} - {str} or {*map(type, files.values())} - {bytes}:
             raise malformed("its list of files is invalid")
+        updated = set(updated)
         with self._lock:
             for name, data in files.items():
                 try:
-                    problem = self._problem(name, data, result.get("device"))
+                    problem = self._problem(name, result.get("device")) or self._loss(name, data, bases.get(name), name in updated)
                 except OSError as error:
                     problem = f"cannot be written: {error}", None
                 if problem is not None:
@@ -88,8 +90,13 @@ class Outputs:
         for pattern in searches[:20]:
             with contextlib.suppress(OSError, ValueError):
                 self._warn_search(pattern[:1000])
+        if has_moved_paths:
+            text = (
+                "your project has another absolute path on the workers, so a result that holds or uses the text of such a path may differ"
+            )
+            self._warn([""], f"{text}. Pass and return relative paths.")
 
-    def _problem(self, name: str, data: bytes, device: str | None) -> tuple[str, str | None] | None:
+    def _problem(self, name: str, device: str | None) -> tuple[str, str | None] | None:
         parts, path = name.split("/"), self._cwd / name
         is_bad = any(_BAD_NAME.fullmatch(part) or (os.name == "nt" and _BAD_ON_WINDOWS.fullmatch(part)) for part in parts)
         if is_bad or len(name) > 2048 or len(parts) > 64:
@@ -110,10 +117,22 @@ class Outputs:
         if (is_loaded or is_installed) and not self._is_trusted(device):
             fix = 'Write it under another name, or use Executor(job={"constraints": {"trusted": True}}).'
             return "is hidden or can be loaded as code, and that device is not trusted", fix
-        if self.written.get(path, digest := hashlib.sha256(data).digest()) != digest:
-            return "was also written by another call, with other content", "Give each call a file of its own."
-        if path.exists() and name not in self._patterns and (path.stat().st_size != len(data) or path.read_bytes() != data):
-            return "would replace a file of yours", f"Remove that file, or name it exactly: outputs=[{json.dumps(name)}]."
+        return None
+
+    def _loss(self, name: str, data: bytes, base: object, is_update: bool) -> tuple[str, str] | None:
+        """`base` is the hash of the worker's file before the call. `is_update` says that the call appended to it, or read it first."""
+        path, quoted = self._cwd / name, json.dumps(name)
+        present = digest_of(path) if path.exists() else None
+        if not is_update and present in (None, hashlib.sha256(data).digest()):
+            return None
+        if present and path in self.written:
+            how = "and this call did not overwrite it" if is_update else "with other content"
+            return f"was also written by another call, {how}", "Give each call a file of its own."
+        if present and name not in self._patterns:
+            return "would replace a file of yours", f"Remove that file, or name it exactly: outputs=[{quoted}]."
+        if present != base:
+            fix = f"Remove that file, or send it with files=[{quoted}] and leave it unchanged while the call runs."
+            return "was written without the present content of your file", fix
         return None
 
     def _write(self, path: Path, data: bytes) -> None:

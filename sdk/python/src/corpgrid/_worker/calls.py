@@ -18,7 +18,7 @@ from .encode import OversizeError, encode
 from .files import WorkFolder
 from .hints import add_hint
 from .messages import BATCH_BYTES, RECORD, Control, Outcome, Pickled, Settings
-from .paths import to_client, to_worker
+from .paths import check_result, take_may_differ, to_client, to_worker
 from .scientific import UnsupportedError
 from .settings import AppliedSettings
 from .unpickling import awaited, initialize, keep_bytes_of, load
@@ -56,10 +56,14 @@ class Runner:
         for item, (function, arguments, settings, control) in enumerate(calls):
             mark(item)
             outcome, payload = self._failed_start or self._call(function, arguments, settings, control, files)
+            if outcome in (Outcome.VALUE, Outcome.PICKLE):
+                check_result(payload)
             outputs: dict[str, bytes] = {}
+            bases: dict[str, bytes] = {}
+            updated: list[str] = []
             if self._folder.patterns:
                 try:
-                    outputs = self._folder.take_outputs(max(0, self._limit - len(payload)))
+                    outputs, bases, updated = self._folder.take_outputs(max(0, self._limit - len(payload)))
                 except OversizeError:
                     outcome, payload = Outcome.TOO_LARGE, b""
                 except OSError as error:
@@ -70,11 +74,12 @@ class Runner:
             last = now
             is_last = item + 1 == len(calls) or (not is_whole and (now - begin > BATCH_SECONDS or len(records) > BATCH_BYTES))
             if outputs or is_last:
+                is_last = is_last or (not is_whole and len(records) + sum(map(len, outputs.values())) > BATCH_BYTES)
                 remarks = self._folder.take_remarks() if is_last else ([], [])
-                if outputs or any(remarks):
-                    payload = encode((outputs, *remarks), 2 * self._limit + BATCH_BYTES)
+                if any(parts := (outputs, *remarks, bases, updated, take_may_differ())):
+                    payload = encode(parts, 2 * self._limit + BATCH_BYTES)
                     records += RECORD.pack(Outcome.FILES, 0, len(payload)) + payload
-                if is_last or (not is_whole and len(records) > BATCH_BYTES):
+                if is_last:
                     break
         return records
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import glob
+import hashlib
 import os
 import pathlib
+import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -19,7 +20,14 @@ from .patterns import literal_start, matches
 
 _MAX_REPORTED = 20
 _SKIPPED = (".packages", "__pycache__")
-_CHEAP_SECONDS = 0.002
+
+
+def digest_of(path: str | pathlib.Path) -> bytes:
+    digest = hashlib.sha256()
+    with open(path, "rb") as file:
+        while block := file.read(2**20):
+            digest.update(block)
+    return digest.digest()
 
 
 def _scan(path: str) -> Iterator[tuple[str, tuple[int, int]]]:
@@ -64,12 +72,25 @@ class WorkFolder:
         self._home = _own_home()
         self._known = self._scan_all()
         self._sent = set(self._known)
-        self._next_scan = 0.0
+        named = {name: os.path.join(self._cwd, name) for name in self.patterns}
+        self._digests = {name: digest_of(path) for name, path in named.items() if os.path.isfile(path)}
+        self._keeps_content: dict[str, bool] = {}
+        """For each path that the call has opened, whether it first did so without truncating the file."""
+        if self.patterns:  # An audit hook slows down every `id()`.
+            sys.addaudithook(self._note_open)
         self._searches: list[str] = []
         self._watch_searches()
 
-    def take_outputs(self, limit: int) -> dict[str, bytes]:
-        """Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before."""
+    def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
+        if event == "open":
+            with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
+                self._keeps_content.setdefault(os.path.abspath(os.fsdecode(args[0])), not args[2] & (os.O_TRUNC | os.O_EXCL))
+
+    def take_outputs(self, limit: int) -> tuple[dict[str, bytes], dict[str, bytes], list[str]]:
+        """The contents, the earlier hashes of the files that `outputs` names exactly, and the files that were appended to or read first.
+
+        Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before.
+        """
         found = {
             path: version
             for pattern in self.patterns
@@ -77,24 +98,24 @@ class WorkFolder:
             if self._known.get(path) != version and matches(pattern, self._name_of(path)) and os.path.isfile(path)
         }
         self._known.update(found)
+        updated = [self._name_of(path) for path in found if self._keeps_content.get(path)]
         is_small = sum(map(os.path.getsize, found)) <= limit
         contents = {self._name_of(path): pathlib.Path(path).read_bytes() for path in found if is_small}
         # What is still written to a removed file would be lost.
         for path in found.keys() - self._sent - (_open_files() if found else set()):
             os.remove(path)
             del self._known[path]
+        self._keeps_content.clear()
         if not is_small:
             raise OversizeError
-        return contents
+        bases = {name: digest for name, digest in self._digests.items() if name in contents}
+        self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in bases)
+        return contents, bases, updated
 
     def take_remarks(self) -> tuple[list[str], list[str]]:
         """The other files that were created or changed since the last time, and the patterns that found nothing."""
         searches, self._searches = self._searches, []
-        if (start := time.perf_counter()) < self._next_scan:
-            return [], searches
         before, self._known = self._known, self._scan_all()
-        seconds = time.perf_counter() - start
-        self._next_scan = start + 50 * seconds if seconds > _CHEAP_SECONDS else 0
         changed = [path for path, version in self._known.items() if before.get(path) != version]
         return [self._name_of(path) for path in changed[:_MAX_REPORTED]], searches
 
@@ -128,6 +149,9 @@ class WorkFolder:
         join = os.path.join
         glob.iglob = watched(glob.iglob, lambda pathname, root_dir=None, **_: join(root_dir or "", pathname))
         os.walk = watched(os.walk, lambda top, *_, **__: join(top, "*"))
+        listdir = watched(os.listdir, lambda path=".": join(os.fsdecode(path), "*"))
+        os.listdir = functools.wraps(listdir)(lambda *args, **kwargs: list(listdir(*args, **kwargs)))
+        pathlib.Path.iterdir = watched(pathlib.Path.iterdir, lambda path: join(path, "*"))  # type: ignore[method-assign]
         for name, middle in (("glob", ""), ("rglob", "**")):
             search = getattr(pathlib.Path, name)
             setattr(pathlib.Path, name, watched(search, lambda path, pattern, middle=middle, **_: join(path, middle, pattern)))

@@ -105,4 +105,5 @@ class Outcome(enum.IntEnum):
     TOO_LARGE = 6
     GENERATOR = 7
     FILES = 8
-    """It belongs to the preceding call. The payload encodes its outputs by name, other written files, and searches that found nothing."""
+    """It belongs to the preceding call. The payload encodes its outputs by name, other written files, searches that found nothing,
+    the outputs' earlier hashes, the outputs that were appended to or read first, and whether translated paths may have changed a result."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import pathlib
 from collections.abc import Callable
 from typing import Any
@@ -9,6 +10,7 @@ from typing import Any
 roots: list[tuple[str, str]] = []
 """Folders or files of the client, each with its place here."""
 _is_used = False
+_may_differ = False
 
 
 def _to_worker(text: str) -> str:
@@ -40,7 +42,7 @@ def _translated(value: Any, translate: Callable[[str], str], depth: int = 5) -> 
         return translate(value)
     if kind is pathlib.PosixPath and translate is _to_client:
         return pathlib.Path(translate(str(value)))
-    if depth == 0 or kind not in (list, tuple, dict):
+    if depth == 0 or kind not in (list, tuple, dict, set, frozenset):
         return value
     items = [each for pair in value.items() for each in pair] if kind is dict else value
     new = [_translated(item, translate, depth - 1) for item in items]
@@ -49,8 +51,31 @@ def _translated(value: Any, translate: Callable[[str], str], depth: int = 5) -> 
     return dict(zip(new[::2], new[1::2], strict=True)) if kind is dict else kind(new)
 
 
+def _text_to_worker(text: str) -> str:
+    """A string may be data and not a path. One that already looks like a path of the worker would change on its way back."""
+    global _may_differ
+    translated = _to_worker(text)
+    _may_differ = _may_differ or translated != text or _to_client(text) != text
+    return translated
+
+
+def check_result(payload: bytes | bytearray) -> None:
+    """Notes a path of the worker that `to_client` has not reached, as in an object or in the middle of a text."""
+    global _may_differ
+    for client, worker in roots:
+        if (count := payload.count(os.fsencode(worker))) and count > client.count(worker) * payload.count(os.fsencode(client)):
+            _may_differ = True
+
+
+def take_may_differ() -> bool:
+    """Whether the translation may have changed a result since the last time."""
+    global _may_differ
+    answer, _may_differ = _may_differ, False
+    return answer
+
+
 def to_worker(value: Any) -> Any:
-    return _translated(value, _to_worker) if roots else value
+    return _translated(value, _text_to_worker) if roots else value
 
 
 def to_client(value: Any) -> Any:

@@ -1,0 +1,96 @@
+"""Calls that use files, run by the worker's code in a process of its own and delivered by the client's."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+import corpgrid
+from corpgrid._detached import Collection
+from corpgrid._files.inputs import Inputs
+from corpgrid._files.outputs import Outputs
+from corpgrid._options import Options
+from corpgrid._outcomes import read_records
+
+WORKER = """
+import glob, os, pathlib, pickle, sys, types
+from corpgrid._worker.calls import Runner, Settings, WorkFolder
+layout, source, args, count = pickle.load(sys.stdin.buffer)
+function = eval("lambda *args: " + source)
+call = [(1, (pickle.dumps(value),), ()) for value in (types.SimpleNamespace, (args, {}), Settings())]
+runner = Runner(2**20, True, WorkFolder(layout))
+runner._function = lambda *_: function
+pickle.dump([runner.run(pickle.dumps(([(*call, (0, None))], False)), {}, int) for _ in range(count)], sys.stdout.buffer)
+"""
+APPEND = "print('new', file=open('log', 'a'), flush=True)"
+
+
+class Project:
+    def __init__(self, folder: Path, *outputs: str) -> None:
+        self._inputs = Inputs(folder, [], outputs)
+        self._outputs = Outputs(Mock(), Options(cwd=folder, outputs=outputs))
+
+    def run(self, source: str, *args: object, count: int = 1) -> Any:
+        """The exception of the last call's delivery."""
+        layout, files, _ = self._inputs.place({})
+        env = {**os.environ, "PYTHONPATH": str(Path(corpgrid.__file__).parents[1])}
+        with tempfile.TemporaryDirectory() as work:
+            for name, file in files.items():
+                Path(work, name).parent.mkdir(exist_ok=True)
+                shutil.copy(file, Path(work, name))
+            request = pickle.dumps((layout, source, args, count))
+            batches = pickle.loads(subprocess.check_output([sys.executable, "-c", WORKER], input=request, cwd=work, env=env))
+        records = [read_records(b"\0" + bytes(batch), 1)[1][0] for batch in batches]
+        return [self._outputs.deliver(record.files, {}, None) if record.files else None for record in records][-1]
+
+
+def test_an_append_keeps_the_earlier_lines(tmp_path: Path) -> None:
+    (tmp_path / "log").write_text("old\n")
+    assert Project(tmp_path, "log").run(APPEND) is None
+    assert (tmp_path / "log").read_text() == "old\nnew\n"
+
+
+def test_equal_appends_do_not_collapse_and_a_deleted_output_can_be_written_again(tmp_path: Path) -> None:
+    project = Project(tmp_path, "log")
+    assert "also written by another call" in str(project.run(APPEND, count=2))
+    (tmp_path / "log").unlink()
+    assert project.run("pathlib.Path('log').write_text('other')", count=2) is None
+    assert (tmp_path / "log").read_text() == "other"
+
+
+def test_the_file_of_a_last_call_is_named_after_a_slow_scan(tmp_path: Path) -> None:
+    source = "open('last.txt', 'w').close() if os.path.exists('many') else [os.makedirs(f'many/{n}') for n in range(500)]"
+    with pytest.warns(corpgrid.FileWarning, match=r"last\.txt"):
+        Project(tmp_path).run(source, count=2)
+
+
+@pytest.mark.parametrize("source", ["os.listdir('data')", "list(pathlib.Path('data').iterdir())", "glob.glob('data/*')"])
+def test_an_empty_listing_of_a_folder_with_unsent_files_warns(tmp_path: Path, source: str) -> None:
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/a").touch()
+    with pytest.warns(corpgrid.FileWarning, match=r'files=\["data"\]'):
+        Project(tmp_path, "data").run(source)
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_result_that_translated_paths_may_change_warns(tmp_path: Path) -> None:
+    assert "relative paths" in str(Project(tmp_path, "a").run("len(args[0])", f"{tmp_path}/a"))
+    assert "relative paths" in str(Project(tmp_path, "a").run("types.SimpleNamespace(path=os.path.abspath('a'))"))
+    assert Project(tmp_path, "a").run("len(args[0])", "a") is None
+
+
+def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
+    job = {"id": "1", "name": "n", "tenant": "t", "open": {}}
+    connection = Mock()
+    connection.request.side_effect = [{"tenant": "t"}, [job], {"command": ["pickle"], "env": {"DETACHED_CALLS": "1 1 1 x"}}]
+    with pytest.raises(corpgrid.ConflictError, match="not limited to trusted devices"):
+        Collection(connection, Options(pickle_results=True), "n")
