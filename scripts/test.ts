@@ -60,8 +60,10 @@ const reportFile = path.join(folder, 'report.json');
 const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
 
 const given = process.argv.slice(2).filter((arg) => arg !== '--full');
-// Vitest selects the files whose paths contain an argument.
-const filters = given.filter((arg) => arg.includes('/')).map((arg) => path.relative(ROOT, arg).replace(/:\d+$/, ''));
+// Vitest selects the files whose paths contain an argument, other than an option and its value.
+const filters = given
+  .filter((arg, at) => !arg.startsWith('-') && (arg.includes('/') || !/^-[^=]*$/.test(given[at - 1] ?? '')))
+  .map((arg) => path.relative(ROOT, arg).replace(/:\d+$/, ''));
 const selected = globSync('tests/**/*.test.ts', { cwd: ROOT, exclude: isFull ? [] : [SLOW] }).filter(
   (file) => filters.length === 0 || filters.some((filter) => file.includes(filter)),
 );
@@ -117,7 +119,7 @@ skipped += leftOut.size;
 if (!isFull)
   process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
 for (const { name, without } of unmet)
-  process.stdout.write(`FAILED: CORPGRID_REQUIRE names ${name}, which is missing; not tested: ${without}\n`);
+  process.stdout.write(`FAILED: ${name} is required here (CORPGRID_REQUIRE) and not installed; not tested: ${without}\n`);
 for (const obstacle of obstacles) process.stdout.write(`FAILED: ${obstacle}\n`);
 process.stdout.write(`${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}\n`);
 process.exitCode = failed > 0 || passed === 0 ? 1 : 0;

@@ -314,7 +314,9 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     const { files } = await downloadResults(page);
     expect(files).toMatchObject({ 'shard-000000': 'bytes: 0\n', 'shard-000001': 'bytes: 3000000\n', 'shard-000002': 'bytes: 3\n' });
     const packed = await packDefinition(job, folder, randomUUID());
-    const offers = await Promise.all(packed.objects.map(({ ref }) => grid.client.post('/api/objects', ref)));
+    // A browser knows the times of files but not those of folders, so its object of times differs.
+    const contents = packed.objects.filter(({ ref }) => ref.sha256 !== packed.spec.fileTimes?.sha256);
+    const offers = await Promise.all(contents.map(({ ref }) => grid.client.post('/api/objects', ref)));
     expect(offers).toEqual(Array.from({ length: 5 }, () => ({ state: 'present' })));
   });
 

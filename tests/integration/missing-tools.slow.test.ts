@@ -21,9 +21,9 @@ function testWithoutTools(required: string) {
 describe('npm test on a machine without servers', () => {
   it('skips the tests that it reports as skipped, instead of running them and failing', () => {
     const { status, stdout } = testWithoutTools('');
-    expect(stdout).toContain('skipped because redis-server is missing');
-    expect(stdout).toContain('skipped because vulkan is missing');
-    expect(stdout).toMatch(/\n[1-9]\d* passed, 0 failed\n$/);
+    expect(stdout).toContain('test files: 3, for lack of redis-server, garage\n');
+    expect(stdout, 'a tool of files that were not selected').not.toContain('vulkan');
+    expect(stdout).toMatch(/\n[1-9]\d* passed, 0 failed, 3 skipped\n$/);
     expect(status).toBe(0);
   });
 
