@@ -18,7 +18,7 @@ from .encode import OversizeError, encode
 from .files import WorkFolder
 from .hints import add_hint
 from .messages import BATCH_BYTES, RECORD, Control, Outcome, Pickled, Settings
-from .paths import check_result, take_may_differ, to_client, to_worker
+from .paths import arguments_to_worker, check_result, take_may_differ, to_client
 from .scientific import UnsupportedError
 from .settings import AppliedSettings
 from .unpickling import awaited, initialize, keep_bytes_of, load
@@ -94,7 +94,7 @@ class Runner:
                 # Each try gets its own arguments, because the failed one may have changed them.
                 with self._settings.importing():
                     target = self._function(function, files)
-                    args, kwargs = to_worker(load(arguments, files))
+                    args, kwargs = arguments_to_worker(load(arguments, files))
                 self._settings.after_imports()
                 try:
                     if time_limit:

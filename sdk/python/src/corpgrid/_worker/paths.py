@@ -75,6 +75,11 @@ def take_may_differ() -> bool:
 
 
 def to_worker(value: Any) -> Any:
+    """For `__file__` and the variables of modules, which are expected to name the project's files."""
+    return _translated(value, _to_worker) if roots else value
+
+
+def arguments_to_worker(value: Any) -> Any:
     return _translated(value, _text_to_worker) if roots else value
 
 
