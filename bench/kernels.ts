@@ -6,8 +6,8 @@ import { promisify } from 'node:util';
 
 import { parse } from 'yaml';
 
-import { KernelSettings } from '#contract/jobs/gpu-kernel.ts';
-import { backendOf } from '#contract/jobs/kernel-sources.ts';
+import { KernelSettings } from '#contract/jobs/kernels/gpu-kernel.ts';
+import { backendOf } from '#contract/jobs/kernels/kernel-sources.ts';
 import { MIB } from '#contract/primitives.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 

@@ -5,7 +5,7 @@ import { hasEffects } from '#contract/jobs/job-access.ts';
 import { classByOf, continuesOnFailure, needsDistinctOwners, needsProcessTree, quorumOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { isLongCommand } from '#contract/jobs/process-fields.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
-import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
+import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernels/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import {
   Constraints,

@@ -1,7 +1,7 @@
 import { accessBlock } from '#contract/agent/access-order.ts';
 import { forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
 import { isDiskFull } from '#contract/agent/vitals.ts';
-import { kernelBlock } from '#contract/jobs/kernel-needs.ts';
+import { kernelBlock } from '#contract/jobs/kernels/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import { mayHave } from '#contract/pools/pool-rules.ts';

@@ -2,7 +2,7 @@ import { accessBlock, type AccessNeeds } from '#contract/agent/access-order.ts';
 import { takesShards } from '#contract/agent/agent-link.ts';
 import { type BuiltEnvironment, canMount } from '#contract/environments/built-environment.ts';
 import type { JobSystems } from '#contract/jobs/job-systems.ts';
-import { kernelBlock, type KernelNeeds, kernelSupportOf } from '#contract/jobs/kernel-needs.ts';
+import { kernelBlock, type KernelNeeds, kernelSupportOf } from '#contract/jobs/kernels/kernel-needs.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { deviceMayHave, type WorkScope } from '#contract/pools/pool-rules.ts';

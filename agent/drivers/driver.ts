@@ -7,7 +7,7 @@ import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream, ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
-import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
+import type { KernelLaunch } from '#contract/jobs/kernels/gpu-kernel.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
 import type { CheckpointSignal } from '#contract/jobs/process-fields.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';

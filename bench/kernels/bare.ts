@@ -7,7 +7,7 @@ import { checked, type Out } from '#agent/drivers/kernel/child/ffi.ts';
 import { listGpus, newBuffer, newPipeline, submit, viewOf } from '#agent/drivers/kernel/child/metal/metal.ts';
 import { loadObjC, mtlSize } from '#agent/drivers/kernel/child/metal/objc.ts';
 import { WEBGPU_URL } from '#agent/drivers/kernel/kernel-process.ts';
-import type { KernelBackend } from '#contract/jobs/kernel-sources.ts';
+import type { KernelBackend } from '#contract/jobs/kernels/kernel-sources.ts';
 
 /** The peer of the kernels benchmark: queues all steps of examples/pi at once and waits once. It prints its times as JSON. */
 

@@ -4,7 +4,7 @@ import { messageOf } from '#agent/drivers/kernel/child/kernel-error.ts';
 import type { KernelPlace } from '#agent/drivers/kernel/run-kernel.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
-import type { KernelBackend, KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import type { KernelBackend, KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 import { realHost } from '#runtime/host.ts';
 import { buildCudaDouble, buildMetalDouble } from '#tests/support/gpu-doubles/build.ts';
 import { driverAt, metalPlace } from '#tests/support/gpu-doubles/places.ts';

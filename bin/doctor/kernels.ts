@@ -4,7 +4,7 @@ import type { DriverContext } from '#agent/drivers/driver.ts';
 import { type BackendReport, listKernelBackends, runKnownKernel } from '#agent/drivers/kernel/backends.ts';
 import { gpuAccess, type MachineGpus } from '#agent/sandbox/gpu-access.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
-import type { KernelBackend } from '#contract/jobs/kernel-sources.ts';
+import type { KernelBackend } from '#contract/jobs/kernels/kernel-sources.ts';
 import { realHost } from '#runtime/host.ts';
 
 import { type Finding, ok, runCheck, type Verdict, warn } from './finding.ts';

@@ -5,7 +5,7 @@ import { URL_FIX, urlProblem } from '#runtime/files/relative-path.ts';
 import { EnvironmentFields } from '../environments/environment-fields.ts';
 import { oneForm } from '../one-form.ts';
 import { Label, MAX_SHARDS, OBJECT_LIMIT } from '../primitives.ts';
-import { KernelSettings } from './gpu-kernel.ts';
+import { KernelSettings } from './kernels/gpu-kernel.ts';
 import { IndexRanges } from './index-ranges.ts';
 import { ACCESS_FIELDS } from './job-access.ts';
 import { CheckpointRule, DeadlineSeconds, fitsKind, Limits, MAX_NEEDS, Retry, STDIN_TAKEN, Trust } from './job-spec.ts';

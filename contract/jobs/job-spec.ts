@@ -6,11 +6,11 @@ import { JobId, Label, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef } from '../primi
 import { findUnstorableText } from '../unstorable-text.ts';
 import { Comparator } from './comparator.ts';
 import { FileTimesRef } from './file-times.ts';
-import { KernelLaunch, KernelSettings } from './gpu-kernel.ts';
+import { KernelLaunch, KernelSettings } from './kernels/gpu-kernel.ts';
 import { indexCount } from './index-ranges.ts';
 import { ACCESS_FIELDS, hasEffects, withEffectDefaults } from './job-access.ts';
 import { awaitedSources, type Received } from './job-sources.ts';
-import { checkKernelJob, type KernelFields, type Refuse } from './kernel-rules.ts';
+import { checkKernelJob, type KernelFields, type Refuse } from './kernels/kernel-rules.ts';
 import { ClassBy } from './machine-class.ts';
 import { fitsOpen, OpenSettings, withOpenDefaults } from './open-job.ts';
 import { combinationOf, gridSize, longestValues } from './parameter-grid.ts';

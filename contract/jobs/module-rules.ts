@@ -1,6 +1,6 @@
 import { MAX_MODULE_BYTES, validateModule } from '../wasm/wasm-module.ts';
 import type { Limits } from './job-spec.ts';
-import { KernelLanguage, MAX_KERNEL_BYTES, readSources } from './kernel-sources.ts';
+import { KernelLanguage, MAX_KERNEL_BYTES, readSources } from './kernels/kernel-sources.ts';
 import { MAX_PROGRAM_BYTES, PROGRAM_HEAD_BYTES, type ProgramArch, readProgram } from './native-program.ts';
 import type { RunnableKind } from './requirements.ts';
 

@@ -35,7 +35,7 @@ import { MAX_JOB_SECRETS, MAX_MOUNTS } from '#contract/jobs/job-access.ts';
 import { MAX_JOBS } from '#contract/jobs/job-file.ts';
 import { MAX_NEEDS } from '#contract/jobs/job-spec.ts';
 import { MAX_WORKER_HEADER_BYTES } from '#contract/jobs/worker.ts';
-import { MAX_KERNEL_BYTES } from '#contract/jobs/kernel-sources.ts';
+import { MAX_KERNEL_BYTES } from '#contract/jobs/kernels/kernel-sources.ts';
 import { MAX_PROGRAM_BYTES } from '#contract/jobs/native-program.ts';
 import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
 import { MAX_BUNDLES, MAX_CACHED_SHARDS, MAX_RUN_ARGUMENTS } from '#contract/jobs/process-fields.ts';

@@ -8,7 +8,7 @@ import { createKernelDriver } from '#agent/drivers/kernel/kernel-driver.ts';
 import { KNOWN_ARGS, KNOWN_INPUT, KNOWN_LAUNCH, KNOWN_OUTPUT, KNOWN_SOURCES } from '#agent/drivers/kernel/known-kernel.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { JobFile } from '#contract/jobs/job-file.ts';
-import { KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import { KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 import { cudaMachine, metalDouble } from '#tests/support/gpu-doubles/drivers.ts';
 import { piHits, piText } from '#tests/support/pi-example.ts';

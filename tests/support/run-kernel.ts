@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import type { Driver, PreparedAttempt, DriverResult } from '#agent/drivers/driver.ts';
-import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
+import type { KernelLaunch } from '#contract/jobs/kernels/gpu-kernel.ts';
 
 import { temporaryFolder } from './temporary-folder.ts';
 

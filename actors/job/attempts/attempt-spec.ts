@@ -1,6 +1,6 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { Disturbance } from '#contract/agent/vitals.ts';
-import type { KernelLaunch, KernelSettings } from '#contract/jobs/gpu-kernel.ts';
+import type { KernelLaunch, KernelSettings } from '#contract/jobs/kernels/gpu-kernel.ts';
 import { inputLine } from '#contract/jobs/input-list.ts';
 import { argumentsOf, inputOf, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { reservationOf } from '#contract/jobs/requirements.ts';

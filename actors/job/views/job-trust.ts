@@ -3,7 +3,7 @@ import { accessNeedsOf } from '#contract/agent/access-order.ts';
 import { awaitedSources } from '#contract/jobs/job-sources.ts';
 import { type JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
-import { kernelNeedsOf } from '#contract/jobs/kernel-needs.ts';
+import { kernelNeedsOf } from '#contract/jobs/kernels/kernel-needs.ts';
 import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import { programOf } from '#store/program.ts';
 

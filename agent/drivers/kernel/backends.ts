@@ -5,7 +5,7 @@ import path from 'node:path';
 import { completeOutput } from '#agent/drivers/complete-output.ts';
 import type { DriverContext } from '#agent/drivers/driver.ts';
 import { installCommand } from '#agent/engines/engines.ts';
-import { backendOf, type KernelBackend, KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import { backendOf, type KernelBackend, KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 import { messageOf } from '#runtime/errors.ts';
 
 import type { Failure } from './child/verdict.ts';

@@ -3,7 +3,7 @@ import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { DriverCheckpoints } from '#agent/drivers/driver.ts';
-import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
+import type { KernelLaunch } from '#contract/jobs/kernels/gpu-kernel.ts';
 import { messageOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';

@@ -1,8 +1,8 @@
 import { completeOutput } from '#agent/drivers/complete-output.ts';
 import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
-import { languagesOf } from '#contract/jobs/gpu-kernel.ts';
-import { KERNELS_2, languageFeature } from '#contract/jobs/kernel-needs.ts';
-import { backendOf, isNative, KernelLanguage, runsOn } from '#contract/jobs/kernel-sources.ts';
+import { languagesOf } from '#contract/jobs/kernels/gpu-kernel.ts';
+import { KERNELS_2, languageFeature } from '#contract/jobs/kernels/kernel-needs.ts';
+import { backendOf, isNative, KernelLanguage, runsOn } from '#contract/jobs/kernels/kernel-sources.ts';
 
 import { knownProblem, runKnownKernel } from './backends.ts';
 import { failure } from './child/verdict.ts';

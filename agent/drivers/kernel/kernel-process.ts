@@ -10,7 +10,7 @@ import { exceeded } from '#agent/drivers/limit-reasons.ts';
 import { type Ended, runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
 import { engineFolder } from '#agent/engines/engines.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
-import type { KernelBackend } from '#contract/jobs/kernel-sources.ts';
+import type { KernelBackend } from '#contract/jobs/kernels/kernel-sources.ts';
 import { MIB } from '#contract/primitives.ts';
 import { koffiFolders } from '#runtime/os/koffi.ts';
 

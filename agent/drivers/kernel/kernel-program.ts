@@ -1,5 +1,5 @@
-import { INPUT_BYTES, type KernelLaunch, languagesOf, scalarValue, splitArgument } from '#contract/jobs/gpu-kernel.ts';
-import { type KernelLanguage, readSources } from '#contract/jobs/kernel-sources.ts';
+import { INPUT_BYTES, type KernelLaunch, languagesOf, scalarValue, splitArgument } from '#contract/jobs/kernels/gpu-kernel.ts';
+import { type KernelLanguage, readSources } from '#contract/jobs/kernels/kernel-sources.ts';
 
 import type { KernelProgram, Scalar, Size3 } from './child/device.ts';
 import { KernelError } from './child/kernel-error.ts';

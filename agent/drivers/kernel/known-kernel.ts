@@ -1,5 +1,5 @@
-import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
-import type { KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import type { KernelLaunch } from '#contract/jobs/kernels/gpu-kernel.ts';
+import type { KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 
 /** A kernel with a known result, in every language. Each step adds `input[i] * factor + step` to `output[i]`. */
 

@@ -3,8 +3,8 @@ import { readFile, stat } from 'node:fs/promises';
 import type { Outcome } from '#agent/drivers/complete-output.ts';
 import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
 import { grantedAccess, grantedName, type MachineGpus } from '#agent/sandbox/gpu-access.ts';
-import { type KernelLaunch, namedBufferBytes } from '#contract/jobs/gpu-kernel.ts';
-import { backendOf, type KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import { type KernelLaunch, namedBufferBytes } from '#contract/jobs/kernels/gpu-kernel.ts';
+import { backendOf, type KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import { KernelError } from './child/kernel-error.ts';

@@ -6,7 +6,7 @@ import { AdapterPart } from '../../inference/adapted-model.ts';
 import { ComputeMessage, GenerateMessage, GenerationId, ReattachMessage } from '../../inference/generation.ts';
 import { LoadPlan } from '../../inference/model-settings.ts';
 import { ContextSize } from '../../inference/models.ts';
-import { KernelLaunch } from '../../jobs/gpu-kernel.ts';
+import { KernelLaunch } from '../../jobs/kernels/gpu-kernel.ts';
 import { Limits } from '../../jobs/job-spec.ts';
 import { CheckpointSignal, MAX_BUNDLES, MAX_RUN_ARGUMENTS, OkExitCodes } from '../../jobs/process-fields.ts';
 import { JobKind } from '../../jobs/requirements.ts';

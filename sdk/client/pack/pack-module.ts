@@ -1,5 +1,5 @@
 import type { JobFile } from '#contract/jobs/job-file.ts';
-import { backendOf, encodeSources, type KernelLanguage, languageOfFile, MAX_KERNEL_BYTES } from '#contract/jobs/kernel-sources.ts';
+import { backendOf, encodeSources, type KernelLanguage, languageOfFile, MAX_KERNEL_BYTES } from '#contract/jobs/kernels/kernel-sources.ts';
 import { MODULE_RULES } from '#contract/jobs/module-rules.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';

@@ -4,7 +4,7 @@ import { completeOutput } from '#agent/drivers/complete-output.ts';
 import type { Driver } from '#agent/drivers/driver.ts';
 import { type KernelPlace, runKernel } from '#agent/drivers/kernel/run-kernel.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
-import type { KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import type { KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 import { realHost } from '#runtime/host.ts';
 
 const PRELOAD = path.join(import.meta.dirname, 'metal-preload.ts');

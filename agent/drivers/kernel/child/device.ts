@@ -1,5 +1,5 @@
-import type { ScalarType } from '#contract/jobs/gpu-kernel.ts';
-import type { KernelLanguage } from '#contract/jobs/kernel-sources.ts';
+import type { ScalarType } from '#contract/jobs/kernels/gpu-kernel.ts';
+import type { KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 
 import type { KernelError } from './kernel-error.ts';
 

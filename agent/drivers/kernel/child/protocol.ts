@@ -1,4 +1,4 @@
-import type { KernelBackend } from '#contract/jobs/kernel-sources.ts';
+import type { KernelBackend } from '#contract/jobs/kernels/kernel-sources.ts';
 
 import type { KernelProgram } from './device.ts';
 

@@ -11,7 +11,7 @@ import { KNOWN_ARGS, KNOWN_LAUNCH, KNOWN_SOURCES } from '#agent/drivers/kernel/k
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { checkKernels } from '#bin/doctor/kernels.ts';
-import { encodeSources } from '#contract/jobs/kernel-sources.ts';
+import { encodeSources } from '#contract/jobs/kernels/kernel-sources.ts';
 import { MIB } from '#contract/primitives.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 import { commandDriver } from '#tests/support/command-driver.ts';

@@ -8,7 +8,7 @@ import { checkpointSize, type KernelState, restoreCheckpoint, writeCheckpoint } 
 import type { KernelDevice } from '#agent/drivers/kernel/child/device.ts';
 import { openKernelCheckpoints } from '#agent/drivers/kernel/kernel-checkpoints.ts';
 import { kernelProgramOf } from '#agent/drivers/kernel/kernel-program.ts';
-import type { KernelLaunch } from '#contract/jobs/gpu-kernel.ts';
+import type { KernelLaunch } from '#contract/jobs/kernels/gpu-kernel.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const LAUNCH: KernelLaunch = { workgroups: [1], outputBytes: 6, steps: 10 };

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { readSources } from '#contract/jobs/kernel-sources.ts';
+import { readSources } from '#contract/jobs/kernels/kernel-sources.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 import { packDefinition, type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

@@ -1,5 +1,5 @@
 import { languagesOf } from './gpu-kernel.ts';
-import type { JobSpec } from './job-spec.ts';
+import type { JobSpec } from '../job-spec.ts';
 import { KernelLanguage } from './kernel-sources.ts';
 
 /** Which agents can run a kernel job. */

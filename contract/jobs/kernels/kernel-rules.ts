@@ -1,4 +1,4 @@
-import { MIB, OBJECT_LIMIT } from '../primitives.ts';
+import { MIB, OBJECT_LIMIT } from '../../primitives.ts';
 import {
   INPUT_BYTES,
   type KernelLaunch,
@@ -9,7 +9,7 @@ import {
   splitArgument,
 } from './gpu-kernel.ts';
 import { backendOf, isNative } from './kernel-sources.ts';
-import type { Resources } from './requirements.ts';
+import type { Resources } from '../requirements.ts';
 
 /** The rules of a kernel job that span several fields. */
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { MIB } from '../primitives.ts';
+import { MIB } from '../../primitives.ts';
 import { backendOf, KernelLanguage } from './kernel-sources.ts';
 
 /**

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
-import { parseJson } from '../json-value.ts';
-import { MIB } from '../primitives.ts';
+import { parseJson } from '../../json-value.ts';
+import { MIB } from '../../primitives.ts';
 
 /**
  * The module of a kernel job. With one source it is that file. With several it is a JSON object of the sources by language, so that the
