@@ -4,6 +4,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import type { DeviceSummary } from '#contract/api/live.ts';
+import type { Usage } from '#gateway/dialects/openai/chunks.ts';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { NVIDIA_SERVER } from '#tests/support/gpu-golden.ts';
@@ -17,19 +18,24 @@ import { waitUntil } from '#tests/support/wait-until.ts';
  */
 const VULKAN = process.env['CORPGRID_VULKAN'] ?? '';
 const MIB = 1024 ** 2;
+const ALPHABET = 'abcdefghijklmnopqrstuvwxyz';
 
 async function startMachine(grid: Grid, options: AgentStart): Promise<string> {
   const file = path.join(grid.folder, 'tiny.gguf');
-  writeTinyLlama(file, { recite: 'abcdefgh', ends: true });
+  writeTinyLlama(file, { recite: ALPHABET, ends: true });
   const { device } = await grid.startAgent('workstation', { slots: 0, models: [file], contextSize: 512, sequences: 2, ...options });
   await untilPresent(grid, [device]);
   return device;
 }
 
-async function answer(grid: Grid): Promise<unknown> {
-  const body = { model: 'tiny', messages: [{ role: 'user', content: 'spell' }], temperature: 0 };
-  const completion = (await grid.client.post('/v1/chat/completions', body)) as { choices: { message: { content: string } }[] };
-  return completion.choices[0]?.message.content;
+/** The prompt gives a wrong draft and then right ones. A model that was just loaded tries both, whatever its rows cost. */
+async function expectAnswerWithDrafts(grid: Grid): Promise<void> {
+  const body = { model: 'tiny', messages: [{ role: 'user', content: `abcX ${ALPHABET}` }], temperature: 0 };
+  const { choices, usage } = (await grid.client.post('/v1/chat/completions', body)) as { choices: unknown; usage: Usage };
+  expect(choices).toMatchObject([{ message: { content: ALPHABET } }]);
+  const { accepted_prediction_tokens: accepted = 0, draft_tokens: proposed } = usage.completion_tokens_details ?? {};
+  expect(accepted).toBeGreaterThan(0);
+  expect(proposed).toBeGreaterThan(accepted);
 }
 
 describe('a machine without an engine for its GPUs', () => {
@@ -42,7 +48,7 @@ describe('a machine without an engine for its GPUs', () => {
     const systemRoot = path.join(grid.folder, 'machine');
     const device = await startMachine(grid, { systemRoot, environment: { PATH: `${grid.folder}:${process.env['PATH']}` } });
 
-    expect(await answer(grid)).toBe('abcdefgh');
+    await expectAnswerWithDrafts(grid);
     const summary = async (): Promise<DeviceSummary> => JSON.parse((await grid.corpgrid('devices', device, '--json')).stdout);
     await waitUntil('its GPUs were read', async () => (await summary()).gpus.every((gpu) => gpu.usedBytes !== null));
     const { gpus, models } = await summary();
@@ -64,7 +70,7 @@ describe('a machine without an engine for its GPUs', () => {
 });
 
 describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
-  it('computes on both what neither can hold alone, and on one what it can', async () => {
+  it('computes on both what neither can hold alone, and on one what it can, with drafts', async () => {
     const grid = await startTestGrid();
     const systemRoot = path.join(grid.folder, 'machine');
     // 600 MiB are free on each, of which the driver takes 512. The estimate for any model is 97 or more, and two thirds of it fit.
@@ -80,8 +86,7 @@ describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
       };
       for (const [name, text] of Object.entries(files)) await writeFile(path.join(folder, name), `${text}\n`);
     }
-    const drivers = await twice(VULKAN, grid.folder);
-    const environment = { VK_DRIVER_FILES: drivers, VK_ICD_FILENAMES: drivers, GGML_VK_VISIBLE_DEVICES: '0,1' };
+    const environment = await twice(VULKAN, grid.folder);
     const device = await startMachine(grid, { systemRoot, environment, models: [] });
     const file = path.join(grid.folder, 'tiny.gguf');
     expect(await grid.corpgrid('models', 'pull', file)).toMatchObject({ code: 0 });
@@ -93,7 +98,7 @@ describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
     };
 
     await load();
-    expect(await answer(grid)).toBe('abcdefgh');
+    await expectAnswerWithDrafts(grid);
     const lies = async (): Promise<unknown> => (await grid.client.device(device)).models[0]?.gpus;
     expect(await lies()).toEqual([0, 1]);
     const [first, second] = (await grid.client.device(device)).gpus.map((gpu) => gpu.modelBytes);
@@ -104,17 +109,20 @@ describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
     await writeFile(path.join(systemRoot, 'sys/bus/pci/devices/0000:04:00.0/mem_info_vram_used'), '0\n');
     await waitUntil('the second model fits', async () => (await grid.client.device(device)).gpus[1]?.usedBytes === 0);
     await load();
-    expect(await answer(grid)).toBe('abcdefgh');
+    await expectAnswerWithDrafts(grid);
     expect(await lies()).toEqual([1]);
   });
 });
 
-/** The Vulkan loader loads each driver once, so a copy under another name appears as a second GPU. */
-async function twice(description: string, folder: string): Promise<string> {
+/** The variables for two GPUs. The Vulkan loader loads each driver once, so a copy under another name appears as the second. */
+async function twice(description: string, folder: string): Promise<Record<string, string>> {
   const icd = JSON.parse(await readFile(description, 'utf8')) as { ICD: { library_path: string } };
   const library = path.join(folder, 'second-driver.so');
   await copyFile(icd.ICD.library_path, library);
   const second = path.join(folder, 'second-driver.json');
   await writeFile(second, JSON.stringify({ ...icd, ICD: { ...icd.ICD, library_path: library } }));
-  return `${description}:${second}`;
+  const drivers = `${description}:${second}`;
+  // The copy needs the libraries that are beside the original.
+  const LD_LIBRARY_PATH = path.dirname(icd.ICD.library_path);
+  return { VK_DRIVER_FILES: drivers, VK_ICD_FILENAMES: drivers, GGML_VK_VISIBLE_DEVICES: '0,1', LD_LIBRARY_PATH };
 }
