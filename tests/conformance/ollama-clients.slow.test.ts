@@ -65,7 +65,8 @@ it('the ollama CLI lists, shows and runs models', async () => {
   expect(JSON.parse(await ollama('run', 'mini', 'a'))).toHaveLength(384);
   expect(await ollama('ps')).toMatch(/^smol:latest .* 100% CPU +\d+ +(?:29|30) minutes from now/m);
   await expect(ollama('run', 'missing', QUESTION)).rejects.toThrow('corpgrid models pull');
-  await expect(ollama('stop', 'smol')).rejects.toThrow('corpgrid models unload');
+  await ollama('stop', 'smol');
+  expect(await ollama('ps')).toMatch(/^smol:latest /m);
 });
 
 it('the ollama package for Python works', async () => {
@@ -174,7 +175,11 @@ describe('the responses have the shape of a real Ollama’s', () => {
     const [shown, expected] = await both('/api/show', { model: 'smol' });
     // Ollama names the path of its own copy as the parent.
     expect(shown.details).toEqual({ ...expected.details, parent_model: '' });
-    const [[a], [b]] = (await both('/api/embed', { model: 'mini', input: QUESTION })).map(({ embeddings }) => embeddings);
-    expect(a.reduce((sum, value, at) => sum + value * b[at], 0)).toBeGreaterThan(0.99);
+    for (const options of [{}, { num_ctx: 5 }]) {
+      const [[a], [b]] = (await both('/api/embed', { model: 'mini', input: QUESTION, options })).map(({ embeddings }) => embeddings);
+      expect(a.reduce((sum, value, at) => sum + value * b[at], 0)).toBeGreaterThan(0.99);
+    }
+    for (const { error } of await both('/api/embed', { model: 'mini', input: 'a '.repeat(2_000), truncate: false }))
+      expect(error).toContain('the input length exceeds the context length');
   });
 });

@@ -1,3 +1,5 @@
+import { z } from 'zod';
+
 import { ModelTask } from '#contract/inference/generation.ts';
 import type { HttpReply } from '#gateway/inference/dialect.ts';
 import { followedBy, readyWhole, type Whole } from '#gateway/inference/http-reply.ts';
@@ -17,6 +19,9 @@ const MAX_INPUTS = 2_048;
 /** Of all vectors of a response, which is built in memory. */
 const MAX_NUMBERS = 2 ** 24;
 
+/** A smaller context has no room for text between the two tokens that enclose it. */
+const ContextOption = z.looseObject({ num_ctx: z.number().min(3).overwrite(Math.trunc) });
+
 const parseEmbed = lenientParser(EmbedBody);
 const parseEmbeddings = lenientParser(EmbeddingsBody);
 
@@ -24,6 +29,8 @@ interface Embedding {
   readonly model: string;
   readonly input: string | readonly string[];
   readonly truncates: boolean;
+  /** The client's limit for the tokens of one input. */
+  readonly maxTokens?: number | undefined;
   readonly dimensions?: number | undefined;
   readonly ignored: readonly string[];
   /** @param metrics empty if there was no input */
@@ -33,7 +40,9 @@ interface Embedding {
 /** `POST /api/embed`. @throws what `ollamaError` can show */
 export async function embedWhole(context: InferenceContext, call: Call): Promise<Whole> {
   const { data, ignored } = await admitAndParse(context, call, parseEmbed);
-  const { model, input, truncate, dimensions } = data;
+  const { model, input, truncate, dimensions, options } = data;
+  const { num_ctx: maxTokens, ...others } = (truncate === false ? undefined : ContextOption.safeParse(options).data) ?? {};
+  const ignoresOptions = maxTokens === undefined ? options != null : Object.keys(others).length > 0;
   // Clients rely on the unit length, which not every model or upstream server gives.
   const render: Embedding['render'] = (vectors, metrics) => ({
     model,
@@ -44,8 +53,9 @@ export async function embedWhole(context: InferenceContext, call: Call): Promise
     model,
     input: input ?? '',
     truncates: truncate !== false,
+    maxTokens,
     dimensions: dimensions || undefined,
-    ignored,
+    ignored: ignoresOptions ? [...ignored, 'options'] : ignored,
     render,
   });
 }
@@ -60,7 +70,7 @@ export async function embeddingsWhole(context: InferenceContext, call: Call): Pr
 async function embed(
   context: InferenceContext,
   call: Call,
-  { model, input, truncates, dimensions, ignored, render }: Embedding,
+  { model, input, truncates, maxTokens, dimensions, ignored, render }: Embedding,
 ): Promise<Whole> {
   if (input.length === 0) {
     await requireModel(context, call.by, model);
@@ -68,7 +78,9 @@ async function embed(
   }
   const { clock } = context.args.host;
   const [asked, texts, vectors] = [clock.now(), [input].flat(), new Vectors(dimensions)];
-  const truncation = truncates ? { truncation: { side: 'end' as const } } : {};
+  // Upstream servers may refuse a limit, so one that changes nothing is left out.
+  const isLower = maxTokens !== undefined && maxTokens < (await requireModel(context, call.by, model)).model.contextSize;
+  const truncation = truncates ? { truncation: { side: 'end' as const, ...(isLower && { maxTokens }) } } : {};
   const formatError = (error: unknown): HttpReply => ollamaError(error, call.requestId);
   let started: number | undefined;
   let promptTokens = 0;

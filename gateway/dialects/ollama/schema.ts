@@ -87,6 +87,7 @@ export const EmbedBody = z.strictObject({
   input: optional(z.union([Text, z.array(Text).max(65_536)])),
   truncate: optional(z.boolean()),
   dimensions: integer(0),
+  options: z.unknown().optional().describe('Only `num_ctx`, at which inputs are truncated.'),
 });
 
 /** The request of `/api/embeddings`, which preceded `/api/embed`. */

@@ -183,6 +183,16 @@ describe('Ollama’s API', () => {
   });
 
   it.each([
+    [{ num_ctx: 30.5 }, { side: 'end', maxTokens: 30 }],
+    [{ num_ctx: 1e9 }, { side: 'end' }],
+    [{ num_ctx: 0 }, { side: 'end' }],
+    ['text', { side: 'end' }],
+  ])('truncates the inputs of embeddings with the options %j as %j', async (options, truncation) => {
+    expect((await post('/api/embed', { input: 'a', options })).status).toBe(200);
+    expect(lastAsked().task.truncation).toEqual(truncation);
+  });
+
+  it.each([
     ['POST /api/chat', { model: 'other', messages }, 404, "'other' does not exist or you do not have access to it. GET /api/tags lists"],
     ['POST /api/chat', { model: `${MODEL}:8b`, messages }, 404, 'does not exist'],
     ['POST /api/show', {}, 400, "'model'"],
