@@ -96,7 +96,7 @@ async function run({ quick, note, share }: BenchmarkOptions): Promise<Findings> 
 }
 
 export const commands: Benchmark = {
-  about: 'commands from the start of the CLI to downloaded results, beside GNU parallel and xargs; large submissions and files',
+  about: 'commands from the start of the CLI to downloaded results, beside GNU parallel, HyperQueue and xargs; large submissions and files',
   inParts: true,
   run,
 };

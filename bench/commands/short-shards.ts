@@ -5,7 +5,9 @@ import path from 'node:path';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import type { Grid } from '#tests/support/grid.ts';
 
+import { pythonWith } from '../../scripts/python.ts';
 import type { Findings } from '../benchmark.ts';
+import { startIsolated } from '../functions/contender.ts';
 import { startDelayProxy } from '../split/delay-proxy.ts';
 import { measure, measureCorpgrid, type Measured } from './measure.ts';
 
@@ -33,6 +35,17 @@ function xargs({ cwd }: Scene, count: number, command: readonly string[]): Promi
   return measure('/bin/sh', ['-c', `seq ${count} | xargs -P ${SLOTS} -I '{index}' "$@"`, 'sh', ...command], { cwd });
 }
 
+type Each<T> = Readonly<Record<'trivial' | 'tenth' | 'second', T>>;
+type Timed = Pick<Measured, 'seconds' | 'stdout'>;
+
+/** HyperQueue's server, its worker and the Python that submits are running before the clock starts. */
+async function hyperQueue(counts: Each<number>, commands: Each<readonly string[]>): Promise<Each<Timed>> {
+  await using peer = startIsolated([pythonWith('bench'), 'peers.py', 'hyperqueue', String(SLOTS)], { COMMANDS: JSON.stringify(commands) });
+  await peer.step('trivial', SLOTS);
+  const timed = (name: keyof typeof counts): Promise<Timed> => peer.step<Timed>(name, counts[name]);
+  return { trivial: await timed('trivial'), tenth: await timed('tenth'), second: await timed('second') };
+}
+
 /** Runs `work` while the agent reaches the grid at `url`. */
 async function through<T>({ grid }: Scene, url: string, work: () => Promise<T>): Promise<T> {
   const restart = async (address: string): Promise<void> => {
@@ -52,14 +65,15 @@ export async function shortCommands(scene: Scene): Promise<Part> {
   const { grid, cwd, quick } = scene;
   const counts = quick ? { trivial: 400, tenth: 20, second: 6 } : { trivial: 5_000, tenth: 400, second: 120 };
   const commands = { trivial: ['/bin/echo', '{index}'], tenth: busyFor(0.1), second: busyFor(1) };
-  const all = async (one: typeof xargs): Promise<Record<keyof typeof counts, Measured>> => ({
+  const all = async (one: typeof xargs): Promise<Each<Measured>> => ({
     trivial: await one(scene, counts.trivial, commands.trivial),
     tenth: await one(scene, counts.tenth, commands.tenth),
     second: await one(scene, counts.second, commands.second),
   });
-  const [peer, ours] = [await all(xargs), await all(run)];
+  const [peer, ours, queue] = [await all(xargs), await all(run), await hyperQueue(counts, commands)];
   const expected = Array.from({ length: counts.trivial }, (_, n) => `${n + 1}\n`).join('');
-  if (ours.trivial.stdout !== expected) throw new Error('the commands did not print their indexes in order');
+  if ([ours, queue].some(({ trivial }) => trivial.stdout !== expected))
+    throw new Error('the commands did not print their indexes in order');
   const proxy = await startDelayProxy(grid.url);
   proxy.delayMs = ROUND_TRIP_MS;
   const far = await through(scene, proxy.url, () => all(run)).finally(() => proxy.close());
@@ -86,11 +100,15 @@ export async function shortCommands(scene: Scene): Promise<Part> {
         parallelTrivialPerSecond: counts.trivial / parallel.seconds,
         parallelTrivialCpuMs: parallel.cpuMs / counts.trivial,
       }),
+      hyperQueueTrivialPerSecond: counts.trivial / queue.trivial.seconds,
       busySeconds: ours.second.seconds,
       xargsBusySeconds: peer.second.seconds,
     },
     ratios: {
       ...(parallel && { trivialOfParallel: parallel.seconds / ours.trivial.seconds }),
+      trivialOfHyperQueue: queue.trivial.seconds / ours.trivial.seconds,
+      tenthOfHyperQueue: queue.tenth.seconds / ours.tenth.seconds,
+      busyOfHyperQueue: queue.second.seconds / ours.second.seconds,
       trivialOfXargs: peer.trivial.seconds / ours.trivial.seconds,
       tenthOfXargs: peer.tenth.seconds / ours.tenth.seconds,
       busyOfXargs: peer.second.seconds / ours.second.seconds,

@@ -53,10 +53,11 @@ export function startPeer(name: 'pool' | 'dask' | 'ray' | 'joblib'): Contender {
 }
 
 /** Peers open ports, so they get only loopback. Their processes and files end with them. */
-export function startIsolated(command: readonly string[]): Contender {
-  const isolated = ['bwrap', '--dev-bind', '/', '/', '--proc', '/proc', '--unshare-net', '--unshare-pid', '--die-with-parent'];
+export function startIsolated(command: readonly string[], env: Readonly<Record<string, string>> = {}): Contender {
+  const network = ['--unshare-net', '--unshare-uts', '--hostname', 'localhost'];
+  const isolated = ['bwrap', '--dev-bind', '/', '/', '--proc', '/proc', ...network, '--unshare-pid', '--die-with-parent'];
   const home = mkdtempSync(path.join(tmpdir(), 'peer-'));
-  const peer = startContender([...isolated, ...command], { HOME: home, TMPDIR: home, RAY_TMPDIR: home });
+  const peer = startContender([...isolated, ...command], { ...env, HOME: home, TMPDIR: home, RAY_TMPDIR: home });
   return {
     ...peer,
     async [Symbol.asyncDispose]() {

@@ -1,12 +1,16 @@
-"""`peers.py NAME CORES`: a peer as a contender. functions.ts starts it in a network namespace that has only loopback."""
+"""`peers.py NAME CORES`: a peer as a contender. contender.ts starts it in a network namespace that has only loopback."""
 
 from __future__ import annotations
 
+import json
 import os
 import sys
+import tempfile
+import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from workloads import empty, rate, results_of, round_trip_ms, search, serve
@@ -50,5 +54,26 @@ def with_joblib(_cores: int) -> None:
     serve({"search": search})
 
 
+def with_hyperqueue(cores: int) -> None:
+    """Has a step for each command of the JSON object in COMMANDS. A step times an array, from its submission until all output is read."""
+    from hyperqueue import Job, LocalCluster
+    from hyperqueue.cluster import WorkerConfig
+
+    def array(command: list[str], count: int) -> dict[str, object]:
+        folder = Path(tempfile.mkdtemp())
+        started = time.perf_counter()
+        job = Job(default_workdir=folder)
+        for index in range(1, count + 1):
+            job.program([word.replace("{index}", str(index)) for word in command], stdout=f"{index}.out")
+        client.wait_for_jobs([client.submit(job)])
+        stdout = "".join((folder / f"{index}.out").read_text() for index in range(1, count + 1))
+        return {"seconds": time.perf_counter() - started, "stdout": stdout}
+
+    with LocalCluster(worker_config=WorkerConfig(cores=cores)) as cluster:
+        client = cluster.client()
+        serve({name: partial(array, command) for name, command in json.loads(os.environ["COMMANDS"]).items()})
+
+
 if __name__ == "__main__":
-    {"pool": with_pool, "dask": with_dask, "ray": with_ray, "joblib": with_joblib}[sys.argv[1]](int(sys.argv[2]))
+    PEERS = {"pool": with_pool, "dask": with_dask, "ray": with_ray, "joblib": with_joblib, "hyperqueue": with_hyperqueue}
+    PEERS[sys.argv[1]](int(sys.argv[2]))
