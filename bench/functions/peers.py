@@ -69,6 +69,9 @@ def with_hyperqueue(cores: int) -> None:
         stdout = "".join((folder / f"{index}.out").read_text() for index in range(1, count + 1))
         return {"seconds": time.perf_counter() - started, "stdout": stdout}
 
+    # The server prints its status to file descriptor 1, which is for the replies.
+    sys.stdout = os.fdopen(os.dup(1), "w")
+    os.dup2(2, 1)
     with LocalCluster(worker_config=WorkerConfig(cores=cores)) as cluster:
         client = cluster.client()
         serve({name: partial(array, command) for name, command in json.loads(os.environ["COMMANDS"]).items()})
