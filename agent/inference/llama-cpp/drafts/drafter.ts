@@ -65,7 +65,7 @@ export class Drafter {
     this.#forced = forced?.predict() ?? [];
     const copied = proposalOf(lookup.predict(count), (n) => this.#ofMatch(lookup.matched + n));
     const required = proposalOf(this.#forced.slice(0, count), () => this.#ofForced);
-    const contradicts = required.tokens.length > 0 && required.tokens[0] !== copied.tokens[0];
+    const contradicts = required.tokens.some((token, n) => token !== copied.tokens[n]);
     return contradicts || sumOf(required.chances) > sumOf(copied.chances) ? required : copied;
   }
 

@@ -37,3 +37,20 @@ it('the chances of a draft follow the recent acceptance, although no draft was v
   expect(chanceAfter(`${marks.map((mark) => `ab${mark}`).join('')}ab`)).toBeLessThan(0.1);
   expect(chanceAfter('ab.'.repeat(40))).toBeGreaterThan(0.98);
 });
+
+it.each([
+  { what: 'the grammar’s text if the lookup departs from it later', forced: '"no', draft: '"no' },
+  { what: 'the lookup’s text if it continues the grammar’s', forced: '"na', draft: '"name": ' },
+])('the draft is $what', ({ forced, draft }) => {
+  const tokens = Array.from({ length: 128 }, (_, byte) => String.fromCharCode(byte));
+  const model = { fileInfo: { metadata: { tokenizer: { ggml: { model: 'gpt2', tokens } } } }, tokenize: tokensOf };
+  const rest = tokensOf(forced);
+  const scout = { allows: (token) => rest.length === 0 || token === rest[0], accept: () => rest.shift() };
+  const drafter = new Drafter({
+    loaded: { model, bytesOf: (token) => Uint8Array.of(token) },
+    prompt: tokensOf('a match of many tokens, "name": 1; a match of many tokens, '),
+    before: [],
+    grammar: { fresh: () => scout },
+  } as unknown as DrafterOptions);
+  expect(textOf(drafter.propose(8).tokens)).toBe(draft);
+});
