@@ -65,7 +65,9 @@ export class Drafter {
     this.#forced = forced?.predict() ?? [];
     const copied = proposalOf(lookup.predict(count), (n) => this.#ofMatch(lookup.matched + n));
     const required = proposalOf(this.#forced.slice(0, count), () => this.#ofForced);
-    const contradicts = required.tokens.some((token, n) => token !== copied.tokens[n]);
+    // The model may join the end of the forced text with what follows it, so the last of several tokens is not certain.
+    const certain = required.tokens.length > 1 ? required.tokens.slice(0, -1) : required.tokens;
+    const contradicts = certain.some((token, n) => token !== copied.tokens[n]);
     return contradicts || sumOf(required.chances) > sumOf(copied.chances) ? required : copied;
   }
 

@@ -39,7 +39,8 @@ it('the chances of a draft follow the recent acceptance, although no draft was v
 });
 
 it.each([
-  { what: 'the grammar’s text if the lookup departs from it later', forced: '"no', draft: '"no' },
+  { what: 'the grammar’s text if the lookup departs from it later', forced: '"not', draft: '"not' },
+  { what: 'the lookup’s text if only the last forced token differs', forced: '"nab', draft: '"name": ' },
   { what: 'the lookup’s text if it continues the grammar’s', forced: '"na', draft: '"name": ' },
 ])('the draft is $what', ({ forced, draft }) => {
   const tokens = Array.from({ length: 128 }, (_, byte) => String.fromCharCode(byte));
