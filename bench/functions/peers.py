@@ -55,16 +55,16 @@ def with_joblib(_cores: int) -> None:
 
 
 def with_hyperqueue(cores: int) -> None:
-    """Has a step for each command of the JSON object in COMMANDS. A step times an array, from its submission until all output is read."""
+    """Has a step for each command of the JSON object in COMMANDS. A step times a job, from its submission until all output is read."""
     from hyperqueue import Job, LocalCluster
     from hyperqueue.cluster import WorkerConfig
 
-    def array(command: list[str], count: int) -> dict[str, object]:
+    def run_job(command: list[str], count: int) -> dict[str, object]:
         folder = Path(tempfile.mkdtemp())
         started = time.perf_counter()
         job = Job(default_workdir=folder)
         for index in range(1, count + 1):
-            job.program([word.replace("{index}", str(index)) for word in command], stdout=f"{index}.out")
+            job.program([word.replace("{index}", str(index)) for word in command], stdout=f"{index}.out", stderr=None)
         client.wait_for_jobs([client.submit(job)])
         stdout = "".join((folder / f"{index}.out").read_text() for index in range(1, count + 1))
         return {"seconds": time.perf_counter() - started, "stdout": stdout}
@@ -74,7 +74,7 @@ def with_hyperqueue(cores: int) -> None:
     os.dup2(2, 1)
     with LocalCluster(worker_config=WorkerConfig(cores=cores)) as cluster:
         client = cluster.client()
-        serve({name: partial(array, command) for name, command in json.loads(os.environ["COMMANDS"]).items()})
+        serve({name: partial(run_job, command) for name, command in json.loads(os.environ["COMMANDS"]).items()})
 
 
 if __name__ == "__main__":
