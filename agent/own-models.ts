@@ -13,6 +13,7 @@ import { isProjectorName, withProjectors } from '#agent/models/own-projectors.ts
 import { memoryBytes } from '#agent/telemetry/memory.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { defaultUseOf } from '#contract/gguf/default-context.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 
@@ -89,7 +90,7 @@ async function readUpstreams(
       // Drop the publisher's prefix before a slash.
       offered.push({
         name: (id.split('/').at(-1) ?? id).slice(0, 120),
-        file: { sha256, size: 1 },
+        file: { sha256, size: UPSTREAM_SIZE },
         contextSize: traits.contextSize ?? contextSize,
         takesImages: traits.takesImages,
         engine,

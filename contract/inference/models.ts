@@ -11,6 +11,9 @@ import { MAX_STAGES, type SplitPreview, type StageReport } from './split-plan.ts
 
 /** The requests and responses of `/api/models`. */
 
+/** The size that an agent reports for the model of an upstream, which has no file. */
+export const UPSTREAM_SIZE = 1;
+
 /** A model's name in URLs and requests. Upstream names usually contain a slash, as in `Qwen/Qwen3-8B`. */
 export const ModelName = z
   .string()

@@ -51,6 +51,8 @@ export interface ScriptedAgentOptions {
   readonly model: string;
   readonly sequences?: number;
   readonly contextSize?: number;
+  /** Of the model's file. Default: that of an upstream's model. */
+  readonly size?: number;
   /** The hash of the model's file, for tests in which other agents offer the same model. */
   readonly sha256?: string;
   readonly features?: readonly string[];
@@ -66,7 +68,7 @@ export interface ScriptedAgentOptions {
 /** Enrols with the token and resolves when the link is open. */
 export async function startScriptedAgent(options: ScriptedAgentOptions): Promise<ScriptedAgent> {
   const { url, token, name, model, sequences = 64, contextSize = 4_096, sha256 = 'ab'.repeat(32), features = [], script } = options;
-  const { host = realHost(), loads = () => true } = options;
+  const { host = realHost(), loads = () => true, size = 1 } = options;
   const key = generateKeyPair();
   const { publicKey } = key;
   const proof = Buffer.from(key.sign(enrolBytes({ token, publicKey, name }))).toString('hex');
@@ -97,7 +99,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
         kinds: ['inference'],
         gpus: [],
         features: ['generation-2', 'unsorted-draws', 'thoughts', 'native-templates', ...features],
-        models: [{ name: model, sha256, size: 1, contextSize, sequences }],
+        models: [{ name: model, sha256, size, contextSize, sequences }],
       },
       vitals: { power: 'mains', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] },
       held: [],

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { ModelTask } from '#contract/inference/generation.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { HttpReply } from '#gateway/inference/dialect.ts';
 import { followedBy, readyWhole, type Whole } from '#gateway/inference/http-reply.ts';
 import { admitAndParse, type Call, type InferenceContext, requireModel } from '#gateway/inference/intake.ts';
@@ -41,7 +42,11 @@ interface Embedding {
 export async function embedWhole(context: InferenceContext, call: Call): Promise<Whole> {
   const { data, ignored } = await admitAndParse(context, call, parseEmbed);
   const { model, input, truncate, dimensions, options } = data;
-  const { num_ctx: maxTokens, ...others } = (truncate === false ? undefined : ContextOption.safeParse(options).data) ?? {};
+  const { num_ctx: limit, ...others } = (truncate === false ? undefined : ContextOption.safeParse(options).data) ?? {};
+  const found = limit === undefined ? undefined : (await requireModel(context, call.by, model)).model;
+  // An upstream may refuse a request with a limit.
+  const maxTokens =
+    limit !== undefined && found !== undefined && found.size > UPSTREAM_SIZE ? Math.min(limit, found.contextSize) : undefined;
   const ignoresOptions = maxTokens === undefined ? options != null : Object.keys(others).length > 0;
   // Clients rely on the unit length, which not every model or upstream server gives.
   const render: Embedding['render'] = (vectors, metrics) => ({
@@ -78,9 +83,7 @@ async function embed(
   }
   const { clock } = context.args.host;
   const [asked, texts, vectors] = [clock.now(), [input].flat(), new Vectors(dimensions)];
-  // Upstream servers may refuse a limit, so one that changes nothing is left out.
-  const isLower = maxTokens !== undefined && maxTokens < (await requireModel(context, call.by, model)).model.contextSize;
-  const truncation = truncates ? { truncation: { side: 'end' as const, ...(isLower && { maxTokens }) } } : {};
+  const truncation = truncates ? { truncation: { side: 'end' as const, ...(maxTokens !== undefined && { maxTokens }) } } : {};
   const formatError = (error: unknown): HttpReply => ollamaError(error, call.requestId);
   let started: number | undefined;
   let promptTokens = 0;

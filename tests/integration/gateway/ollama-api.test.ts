@@ -1,7 +1,7 @@
 import path from 'node:path';
 
 import OpenAI from 'openai';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import { readCredentials, writeCredentials } from '#sdk/client/credentials.ts';
@@ -61,6 +61,7 @@ beforeAll(async () => {
   grid = await startGrid({ more: ['--keep-answers', '10'] });
   const features = ['tokenizer', 'search-tasks', 'free-arguments'];
   agent = await startScriptedAgent({
+    size: 1_000,
     url: grid.url,
     token: await newToken(grid),
     name: 's',
@@ -184,12 +185,30 @@ describe('Ollama’s API', () => {
 
   it.each([
     [{ num_ctx: 30.5 }, { side: 'end', maxTokens: 30 }],
-    [{ num_ctx: 1e9 }, { side: 'end' }],
+    [{ num_ctx: 1e300 }, { side: 'end', maxTokens: CONTEXT }],
     [{ num_ctx: 0 }, { side: 'end' }],
     ['text', { side: 'end' }],
   ])('truncates the inputs of embeddings with the options %j as %j', async (options, truncation) => {
     expect((await post('/api/embed', { input: 'a', options })).status).toBe(200);
     expect(lastAsked().task.truncation).toEqual(truncation);
+  });
+
+  it('sends num_ctx to no upstream, and reports it as ignored', async () => {
+    const token = await newToken(grid);
+    const upstream = await startScriptedAgent({
+      url: grid.url,
+      token,
+      name: 'upstream',
+      model: 'served',
+      features: ['search-tasks'],
+      script,
+    });
+    onTestFinished(() => upstream.close());
+    await untilPresent(grid, [upstream.device]);
+    const body = JSON.stringify({ model: 'served', input: 'a', options: { num_ctx: 30 } });
+    const { status, headers } = await fetch(`${proxy.url}/api/embed`, { method: 'POST', body });
+    expect([status, headers.get('x-corpgrid-ignored')]).toEqual([200, 'options']);
+    expect(upstream.asked.at(-1).message.task.truncation).toEqual({ side: 'end' });
   });
 
   it.each([
