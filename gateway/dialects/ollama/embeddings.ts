@@ -21,7 +21,12 @@ const MAX_INPUTS = 2_048;
 const MAX_NUMBERS = 2 ** 24;
 
 /** A smaller context has no room for text between the two tokens that enclose it. */
-const ContextOption = z.looseObject({ num_ctx: z.number().min(3).overwrite(Math.trunc) });
+const ContextOption = z.looseObject({
+  num_ctx: z
+    .number()
+    .min(3)
+    .overwrite((tokens) => Math.min(Math.trunc(tokens), Number.MAX_SAFE_INTEGER)),
+});
 
 const parseEmbed = lenientParser(EmbedBody);
 const parseEmbeddings = lenientParser(EmbeddingsBody);
@@ -44,9 +49,8 @@ export async function embedWhole(context: InferenceContext, call: Call): Promise
   const { model, input, truncate, dimensions, options } = data;
   const { num_ctx: limit, ...others } = (truncate === false ? undefined : ContextOption.safeParse(options).data) ?? {};
   const found = limit === undefined ? undefined : (await requireModel(context, call.by, model)).model;
-  // An upstream may refuse a request with a limit.
-  const maxTokens =
-    limit !== undefined && found !== undefined && found.size > UPSTREAM_SIZE ? Math.min(limit, found.contextSize) : undefined;
+  // An upstream may refuse a request with a limit. The catalog's context is no bound, because each agent has its own.
+  const maxTokens = found !== undefined && found.size > UPSTREAM_SIZE ? limit : undefined;
   const ignoresOptions = maxTokens === undefined ? options != null : Object.keys(others).length > 0;
   // Clients rely on the unit length, which not every model or upstream server gives.
   const render: Embedding['render'] = (vectors, metrics) => ({

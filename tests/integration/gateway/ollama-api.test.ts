@@ -185,7 +185,8 @@ describe('Ollama’s API', () => {
 
   it.each([
     [{ num_ctx: 30.5 }, { side: 'end', maxTokens: 30 }],
-    [{ num_ctx: 1e300 }, { side: 'end', maxTokens: CONTEXT }],
+    [{ num_ctx: 2 * CONTEXT }, { side: 'end', maxTokens: 2 * CONTEXT }],
+    [{ num_ctx: 1e300 }, { side: 'end', maxTokens: Number.MAX_SAFE_INTEGER }],
     [{ num_ctx: 0 }, { side: 'end' }],
     ['text', { side: 'end' }],
   ])('truncates the inputs of embeddings with the options %j as %j', async (options, truncation) => {
