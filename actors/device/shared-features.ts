@@ -1,4 +1,5 @@
 import type { AgentHello, Capabilities } from '#contract/agent/agent-link.ts';
+import { featuresOfLevel } from '#contract/agent/protocol-level.ts';
 
 /** A fleet has a few distinct feature lists, but agents can send any, so the cache is bounded. */
 const MAX_LISTS = 256;
@@ -10,12 +11,12 @@ interface Features {
 
 const known = new Map<string, Features>();
 
-function shared(list: string[]): Features {
-  const key = JSON.stringify(list);
+function shared({ features: list = [], level }: Pick<Capabilities, 'features' | 'level'>): Features {
+  const key = JSON.stringify([list, level]);
   let features = known.get(key);
   if (features === undefined) {
     if (known.size >= MAX_LISTS) known.clear();
-    known.set(key, (features = { list, set: new Set(list) }));
+    known.set(key, (features = { list, set: new Set([...list, ...featuresOfLevel(level)]) }));
   }
   return features;
 }
@@ -24,10 +25,10 @@ function shared(list: string[]): Features {
 export function withSharedFeatures(hello: AgentHello): AgentHello {
   const { capabilities } = hello;
   if (capabilities.features === undefined) return hello;
-  return { ...hello, capabilities: { ...capabilities, features: shared(capabilities.features).list } };
+  return { ...hello, capabilities: { ...capabilities, features: shared(capabilities).list } };
 }
 
-/** The agent's features. Agents with the same features share the set. */
-export function featuresOf({ features = [] }: Pick<Capabilities, 'features'>): ReadonlySet<string> {
-  return shared(features).set;
+/** The features that the agent lists, and those of its protocol level. Agents with the same features share the set. */
+export function featuresOf(capabilities: Pick<Capabilities, 'features' | 'level'>): ReadonlySet<string> {
+  return shared(capabilities).set;
 }

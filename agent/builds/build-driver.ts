@@ -28,6 +28,8 @@ import { packBuild } from './pack-build.ts';
 import { installPip, resolvePip } from './pip.ts';
 import { builderMachine, type Machine, SettingsError } from './sources/settings.ts';
 
+export const BUILD_FEATURES: readonly string[] = [ENVIRONMENT_BUILDS, PIP_OVERRIDES, CROSS_BUILDS];
+
 /**
  * The files of an environment have a fixed time, so Python would take its bytecode for stale and compile it at every start. Packages ship
  * tests and templates that do not compile, and pip cannot change a finished environment. The history has the time of the build, which
@@ -82,7 +84,7 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
     async fingerprint() {
       const found = await driver.fingerprint();
       return found.state === 'healthy' && process.platform === 'linux'
-        ? { ...found, features: [...(found.features ?? []), ENVIRONMENT_BUILDS, PIP_OVERRIDES, CROSS_BUILDS] }
+        ? { ...found, features: [...(found.features ?? []), ...BUILD_FEATURES] }
         : found;
     },
     run(request) {

@@ -19,6 +19,7 @@ import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts';
 import { installRelease } from '#tests/support/release.ts';
 import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { largestCapabilities } from '#tests/support/largest-capabilities.ts';
 
 /** A grid is set up and used with a release's own code. Then its coordinator is replaced by the current code, on the same data folder. */
 
@@ -26,6 +27,7 @@ const RELEASES = [
   { commit: '89efb181', format: 1 },
   { commit: 'a82aa617', format: 2 },
   { commit: '889ad600', format: 3 },
+  { commit: 'ea80240e', format: 4 },
 ];
 const WORDS = 'end\t1\ngrid\t2\nthe\t3\n';
 
@@ -224,6 +226,13 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     const [current, own, ofCurrent, ofOwn] = [createCodec(), release.createCodec(), release.createCodec(), release.createCodec()];
     for (const batch of fc.sample(fc.array(message), { seed: 1, numRuns: 200 }))
       assert.deepStrictEqual(ofCurrent.decode(current.encode(batch)), ofOwn.decode(own.encode(batch)));
+  });
+
+  it('has a largest hello that the released coordinator accepts with all its features', async () => {
+    const contract = format === 1 ? 'actors/contract/agent-link.ts' : 'contract/agent/agent-link.ts';
+    const { AgentHello } = await import(path.resolve(released, '../..', contract));
+    const capabilities = largestCapabilities();
+    expect(AgentHello.parse({ capabilities, held: [], epochs: {} }).capabilities.features).toEqual(capabilities.features);
   });
 
   it('can be rolled back to the release with its export', async () => {

@@ -8,6 +8,8 @@ import { knownProblem, runKnownKernel } from './backends.ts';
 import { failure } from './child/verdict.ts';
 import { runKernel } from './run-kernel.ts';
 
+export const kernelFeatures = (languages: readonly KernelLanguage[]): string[] => [KERNELS_2, ...languages.map(languageFeature)];
+
 const NO_OPT_IN = 'the agent was started without --native-kernels';
 
 /**
@@ -39,7 +41,7 @@ export function createKernelDriver(context: DriverContext): Driver {
         const problem = await runKnownKernel(context, language);
         if (problem !== null) reasons.set(language, problem.missing);
       }
-      if (available().length > 0) return { state: 'healthy', features: [KERNELS_2, ...available().map(languageFeature)] };
+      if (available().length > 0) return { state: 'healthy', features: kernelFeatures(available()) };
       const relevant: readonly KernelLanguage[] = tried.length > 0 ? tried : ['wgsl'];
       const reason = [...new Set(relevant.map((language) => reasons.get(language)))].join('; ');
       return { state: tried.length > 0 ? 'unhealthy' : 'undetected', reason };

@@ -75,6 +75,8 @@ export const Capabilities = z.object({
   sequences: z.number().int().min(1).max(4096).optional(),
   /** The features that the agent supports beyond the first version of this contract, such as `generation-2` (all of generation.ts). */
   features: z.array(z.string().max(40)).max(64).optional(),
+  /** See protocol-level.ts. */
+  level: z.number().int().nonnegative().optional(),
   /** The machine's site, if one is configured. */
   site: Label.optional(),
   /** The sandbox grade that its self-test found; absent if it was not tested. */

@@ -1,0 +1,18 @@
+/**
+ * An agent states its age as one number, the protocol level. Released coordinators refuse a hello with more than 64 features, so that list
+ * must not grow. What every agent of a version supports goes into a level. What depends on the machine gets a field in `Capabilities`,
+ * which released coordinators ignore.
+ */
+
+/** Every input of a command is a regular file that the command may change, at any count and size. */
+export const REGULAR_INPUTS = 'regular-inputs';
+
+/** The features that each level adds, starting with level 1. Never change a level that has been released. */
+const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS]];
+
+export const PROTOCOL_LEVEL = LEVELS.length;
+
+/** The features that an agent of this level has besides those that it lists. An agent that states no level has level 0. */
+export function featuresOfLevel(level = 0): string[] {
+  return LEVELS.slice(0, level).flat();
+}
