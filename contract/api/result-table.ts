@@ -7,7 +7,7 @@ export const ResultTable = z.strictObject({
   columns: z.array(z.strictObject({ name: z.string(), kind: z.enum(['shard', 'parameter', 'outcome', 'result']) })),
   /** False if `limit` left rows out. */
   complete: z.boolean(),
-  /** The number of shards whose result could not be read into fields. Their `error` says why. */
+  /** The number of shards whose result could not be read into fields, or only in part. Their `error` says why. */
   unread: z.number().int(),
   /** In shard order; a result with several records has a row for each. A cell is the text that the program wrote, or null. */
   rows: z.array(z.array(z.string().nullable())),

@@ -6,11 +6,13 @@ import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runt
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { ByteRange } from '#runtime/objects/objects.ts';
 
-import { recordsOf, type ResultRecord, UnreadResult } from './result-records.ts';
+import { recordsOf, type Report, type ResultRecord, UnreadResult } from './result-records.ts';
 
 /** Parsing more would hold up the coordinator's other work. */
 const MAX_RESULT_BYTES = MIB;
 const MAX_DATA_FILES = 16;
+/** Enough of a file to tell whether it is text. */
+const SAMPLE_BYTES = 64 * 1024;
 const DATA_FILE = /\.(json|jsonl|ndjson|csv|tsv)$/i;
 
 /** Opens an output that is too large to be in its report. Null if it is lost. */
@@ -29,7 +31,11 @@ async function verified(chunks: AsyncIterable<Uint8Array>, { sha256 }: ObjectRef
 }
 
 /** The records of a shard's standard output, or of the data files among its declared outputs. @throws UnreadResult */
-export async function readResult({ output, outputBase64, outputPatterns }: ShardReport, open: OpenStored): Promise<ResultRecord[]> {
+export async function readResult(
+  { output, outputBase64, outputPatterns }: ShardReport,
+  open: OpenStored,
+  report: Report,
+): Promise<ResultRecord[]> {
   if (output === null) return [];
   const read: Read = async function* (range) {
     const { first = 0, last = output.size } = range ?? {};
@@ -37,9 +43,9 @@ export async function readResult({ output, outputBase64, outputPatterns }: Shard
     if (chunks === null) throw new UnreadResult('the result is missing from the store');
     yield* chunks;
   };
-  if (outputPatterns !== undefined) return readDeclared(read, output);
+  if (outputPatterns !== undefined) return readDeclared(read, output, report);
   if (output.size > MAX_RESULT_BYTES) throw tooLarge('the result has');
-  return recordsOf(await verified(read(), output));
+  return recordsOf(await verified(read(), output), '', report);
 }
 
 /** The files of a set with their positions in it, so that large ones can be skipped. */
@@ -56,21 +62,24 @@ async function listFiles(read: Read, { size }: ObjectRef): Promise<(FileEntry & 
   }
 }
 
-async function readDeclared(read: Read, output: ObjectRef): Promise<ResultRecord[]> {
+async function readDeclared(read: Read, output: ObjectRef, report: Report): Promise<ResultRecord[]> {
   const files = await listFiles(read, output);
   const contentsOf = (file: (typeof files)[number]): Promise<Buffer> =>
     verified(read({ first: file.first, last: file.first + file.size - 1 }), file);
   const data = files.filter(({ path, size }) => DATA_FILE.test(path) && size > 0);
   const [only] = files;
-  if (data.length === 0 && files.length === 1 && only !== undefined && only.size > 0 && only.size <= MAX_RESULT_BYTES) {
-    const bytes = await contentsOf(only);
+  if (data.length === 0 && files.length === 1 && only !== undefined && only.size > 0) {
+    const isLarge = only.size > MAX_RESULT_BYTES;
+    const bytes = await (isLarge ? buffer(read({ first: only.first, last: only.first + SAMPLE_BYTES - 1 })) : contentsOf(only));
     // A picture is a complete result without any field.
-    return bytes.includes(0) ? [] : recordsOf(bytes, only.path);
+    if (bytes.includes(0)) return [];
+    if (isLarge) throw tooLarge(`${only.path} has`);
+    return recordsOf(bytes, only.path, report);
   }
   if (data.length > MAX_DATA_FILES) throw new UnreadResult(`a table reads at most ${MAX_DATA_FILES} JSON and CSV files of a shard`);
   if (data.reduce((sum, { size }) => sum + size, 0) > MAX_RESULT_BYTES) throw tooLarge('its JSON and CSV files have');
   const parts: Part[] = [];
-  for (const file of data) parts.push({ path: file.path, records: recordsOf(await contentsOf(file), file.path) });
+  for (const file of data) parts.push({ path: file.path, records: recordsOf(await contentsOf(file), file.path, report) });
   return joined(parts);
 }
 

@@ -1,3 +1,5 @@
+import { isUtf8 } from 'node:buffer';
+
 import { parse } from 'csv-parse/sync';
 
 import { isNumber } from '#contract/csv.ts';
@@ -14,6 +16,11 @@ const MAX_VALUE_LENGTH = 32_767;
 
 export const MAX_FIELDS = 1_000;
 const MAX_NAME_LENGTH = 500;
+/** A failure to parse is slow. A result with more counts as text. */
+const MAX_DAMAGED_LINES = 10_000;
+
+/** Takes a description of what the records lack. */
+export type Report = (loss: string) => void;
 
 /** The result has no place in a table. The message says why. */
 export class UnreadResult extends Error {}
@@ -44,6 +51,7 @@ function flatten(object: object, prefix = '', record = new Map<string, string>()
   for (const [key, value] of Object.entries(object) as [string, unknown][]) {
     if (prefix.length + key.length > MAX_NAME_LENGTH) throw new UnreadResult(`a field's name has more than ${MAX_NAME_LENGTH} characters`);
     if (isObject(value)) flatten(value, `${prefix}${key}.`, record);
+    else if (record.has(prefix + key)) throw new UnreadResult(`two fields of a record have the name ${prefix}${key}`);
     else record.set(prefix + key, typeof value === 'string' ? value : value === null ? '' : JSON.stringify(value));
   }
   return record;
@@ -54,21 +62,55 @@ function objectsOf(value: unknown): object[] | null {
   return Array.isArray(value) && value.every(isObject) ? value : null;
 }
 
-/** An object, an array of objects, or an object on each line. Messages before them are skipped. */
-function jsonRecords(text: string): ResultRecord[] | null {
-  if (!/[}\]]$/.test(text)) return null;
-  const lines = text.split('\n').filter((line) => line.trim() !== '');
-  const trailing: object[] = [];
-  for (const line of lines.toReversed()) {
-    const value = line.startsWith('{') ? parseJson(line) : undefined;
-    if (!isObject(value)) break;
-    trailing.push(value);
+/** For each line that opens brackets, the later line that closes them. */
+function closingLines(lines: readonly string[]): Map<number, number> {
+  const ends = new Map<number, number>();
+  const open: number[] = [];
+  for (const [n, line] of lines.entries()) {
+    for (const token of line.match(/"[^"\\]*(?:\\.[^"\\]*)*"?|[{}[\]]/g) ?? []) {
+      if (token === '{' || token === '[') open.push(n);
+      else if (token === '}' || token === ']') ends.set(open.pop() ?? n, n);
+    }
   }
-  const lastStart = lines.findLastIndex((line) => /^[{[]/.test(line));
-  const objects =
-    objectsOf(parseJson(text)) ??
-    (trailing.length > 0 ? trailing.reverse() : lastStart > 0 ? objectsOf(parseJson(lines.slice(lastStart).join('\n'))) : null);
-  return objects?.map((object) => flatten(object)) ?? null;
+  return ends;
+}
+
+/** Whether a line among JSON records is a damaged record or other data, as opposed to a message. */
+function isData(line: string): boolean {
+  return (
+    /^\s*\{|\{\s*"|"\s*:.*[,}]\s*$/.test(line.slice(0, MAX_NAME_LENGTH)) ||
+    line.split(/[,;\t]/).some((cell) => isNumber(cell.trim().slice(0, 50)))
+  );
+}
+
+/** Objects and arrays of objects that start and end with a line. `isNamed`: the file's name says that it has no messages between them. */
+function jsonRecords(text: string, isNamed: boolean, report: Report): ResultRecord[] | null {
+  const whole = parseJson(text);
+  if (whole !== undefined) return objectsOf(whole)?.map((object) => flatten(object)) ?? null;
+  const lines = text.trimEnd().split('\n');
+  const ends = closingLines(lines);
+  const records: ResultRecord[] = [];
+  const others: { readonly number: number; readonly line: string }[] = [];
+  for (let [n, tried, damaged] = [0, -1, 0]; n < lines.length; n++) {
+    const line = lines[n] ?? '';
+    const isStart = /^\s*(\{|\[\s*([{\]]|$))/.test(line);
+    // Inside a damaged value only single lines are tried, so that no text is parsed more than twice.
+    const end = isStart && n > tried ? (tried = ends.get(n) ?? n) : n;
+    const objects = isStart ? objectsOf(parseJson(lines.slice(n, end + 1).join('\n'))) : null;
+    if (objects !== null) n = end;
+    else if (isStart && ++damaged > MAX_DAMAGED_LINES) return null;
+    else if (line.trim() !== '') others.push({ number: n + 1, line });
+    for (const object of objects ?? []) records.push(flatten(object));
+  }
+  const endsInText = others.at(-1)?.number === lines.length;
+  if (endsInText && records.every(({ size }) => size === 0)) return null;
+  const isMostlyText = endsInText && 2 * others.reduce((sum, { line }) => sum + line.length, 0) > text.length;
+  const [first, ...more] = others.filter(({ line }) => isNamed || isMostlyText || isData(line));
+  if (first !== undefined)
+    report(
+      `line ${first.number}${more.length === 0 ? ' is not a JSON record, and is' : ` and ${more.length} more are not JSON records, and are`} left out`,
+    );
+  return records;
 }
 
 /** Commas come last, as they also occur in numbers and text. */
@@ -83,6 +125,21 @@ function rowsOf(text: string, delimiter: string): string[][] {
   }
 }
 
+/** Numbers name columns only if they form a series, such as years, and their row differs in kind from the others. A doubtful row is data. */
+function isHeader(first: readonly string[], others: readonly (readonly string[])[]): boolean {
+  const numbers = first.filter(isNumber);
+  if (numbers.length === 0) return true;
+  if (others.length === 0 || numbers.length === first.length) return false;
+  const isAbove = (n: number, test: (cell: string) => boolean): boolean => others.every((row) => test(row[n] ?? ''));
+  const isYear = (cell: string): boolean => /^(19|20)\d\d$/.test(cell);
+  const step = Number(numbers[1]) - Number(numbers[0]);
+  const isSeries = [1, 5, 10].includes(Math.abs(step)) && numbers.every((cell, n) => Number(cell) === Number(numbers[0]) + n * step);
+  // pandas numbers unnamed columns from 0, after an empty cell for the index.
+  if (isSeries && first[0] === '' && first[1] === '0') return true;
+  if (isSeries && numbers.every(isYear)) return first.some((cell, n) => isYear(cell) && !isAbove(n, isYear));
+  return isSeries && /^(?!(n\/?a|nan|inf|null|none)$)\p{L}/iu.test(first[0] ?? '') && isAbove(0, isNumber);
+}
+
 /** `isNamed`: the file's name says that it is a table. Other text must look like one: several lines with equal columns, or of numbers. */
 function csvRecords(text: string, isNamed: boolean): ResultRecord[] | null {
   if (!isNamed && !text.includes('\n')) return null;
@@ -94,7 +151,7 @@ function csvRecords(text: string, isNamed: boolean): ResultRecord[] | null {
   const [first, ...others] = rows;
   if (first === undefined || (!isNamed && first.length === 1 && !others.every(([cell = '']) => isNumber(cell)))) return null;
   if (first.length > MAX_FIELDS) throw new UnreadResult(`a table has at most ${MAX_FIELDS} fields of results`);
-  const hasHeader = !first.some(isNumber);
+  const hasHeader = isHeader(first, others);
   const names = new Set<string>();
   for (const [n, cell] of first.entries()) {
     let name = hasHeader && cell !== '' ? cell : first.length === 1 ? VALUE : `${VALUE}_${n + 1}`;
@@ -105,16 +162,20 @@ function csvRecords(text: string, isNamed: boolean): ResultRecord[] | null {
 }
 
 /** `name` is the path of a declared output, and empty for a standard output. @throws UnreadResult */
-export function recordsOf(bytes: Uint8Array, name = ''): ResultRecord[] {
+export function recordsOf(bytes: Uint8Array, name: string, report: Report): ResultRecord[] {
   const what = name === '' ? 'the result' : name;
   if (bytes.includes(0)) throw new UnreadResult(`${what} is not UTF-8 text`);
   // Not `trim`: a tab at either end may belong to an empty cell.
   const lines = new TextDecoder().decode(bytes).replaceAll('\r\n', '\n');
   const text = lines.trim();
   if (text === '') return [];
+  const reportHere: Report = (loss) => report(`${what}: ${loss}`);
+  if (!isUtf8(bytes)) reportHere('bytes that are not UTF-8 were replaced');
   const isTable = /\.[ct]sv$/i.test(name);
   const isJson = /^[{[]/.test(text) && /[}\]]$/.test(text) && !isTable;
-  const records = (isTable ? null : jsonRecords(text)) ?? (isJson ? null : csvRecords(text.includes('\n') ? lines : text, isTable));
+  const records =
+    (isTable ? null : jsonRecords(lines, /\.(nd)?jsonl?$/i.test(name), reportHere)) ??
+    (isJson ? null : csvRecords(text.includes('\n') ? lines : text, isTable));
   if (records !== null) return records;
   if (isTable) throw new UnreadResult(`the rows of ${what} do not have the same columns`);
   if (text.length > MAX_VALUE_LENGTH) throw new UnreadResult(`${what} is neither JSON nor CSV, and too long for one cell`);

@@ -22,6 +22,13 @@ type Row = readonly [outcome: (string | null)[], parameters: Pairs, fields: Pair
 
 type Column = ResultTable['columns'][number] & { readonly key: string };
 
+interface ShardResult {
+  readonly report: ShardReport;
+  readonly records: readonly ResultRecord[];
+  /** What the records lack. */
+  readonly losses: readonly string[];
+}
+
 function parametersOf({ input: { file, line, values = {} } }: ShardReport): Map<string, string> {
   const parameters = new Map(Object.entries(values));
   if (file !== undefined && !parameters.has('file')) parameters.set('file', file);
@@ -65,19 +72,26 @@ export class TableBuilder {
 
   /** Adds the next shards. @throws GridError TOO_LARGE */
   async add(reports: readonly ShardReport[]): Promise<void> {
-    const read = (report: ShardReport): Promise<ResultRecord[] | UnreadResult> =>
-      readResult(report, this.#options.open).catch((error: unknown) => (error instanceof UnreadResult ? error : Promise.reject(error)));
+    const read = async (report: ShardReport): Promise<ShardResult> => {
+      const losses: string[] = [];
+      try {
+        return { report, records: await readResult(report, this.#options.open, (loss) => losses.push(loss)), losses };
+      } catch (error) {
+        if (!(error instanceof UnreadResult)) throw error;
+        return { report, records: [], losses: [error.message] };
+      }
+    };
     for (let from = 0; from < reports.length && this.complete; from += PARALLEL_READS) {
       const some = reports.slice(from, from + PARALLEL_READS);
-      const results = await mapBounded(some, PARALLEL_READS, read);
-      for (const [n, report] of some.entries()) this.#addShard(report, results[n] ?? []);
+      for (const result of await mapBounded(some, PARALLEL_READS, read)) this.#addShard(result);
     }
   }
 
-  #addShard(report: ShardReport, read: ResultRecord[] | UnreadResult): void {
+  #addShard({ report, ...read }: ShardResult): void {
     const parameters = parametersOf(report);
-    const result = read instanceof UnreadResult ? read : (this.#sizeProblem(read, parameters) ?? read);
-    const [records, error] = result instanceof UnreadResult ? [[], result.message] : [result, report.reason];
+    const problem = this.#sizeProblem(read.records, parameters);
+    const { records, losses } = problem === null ? read : { records: [], losses: [problem] };
+    let error = losses.length === 0 ? report.reason : losses.join('; ');
     const { shard, exitCode, seconds } = report;
     const time = seconds === null ? null : String(Number(seconds.toFixed(3)));
     const outcome = [String(shard), stateOf(report, this.#options.hasEnded), exitCode === null ? null : String(exitCode), time];
@@ -90,17 +104,19 @@ export class TableBuilder {
       this.#isAscii &&= bytes.length === line.length;
       this.#spool.write(bytes);
       this.rows += 1;
+      // The shard's first row has it.
+      if (losses.length > 0) error = null;
       if (this.#spool.size <= MAX_TABLE_BYTES) continue;
       throw new GridError('TOO_LARGE', `the table has more than ${MAX_TABLE_BYTES / MIB} MiB`, { fix: 'download the results with --out' });
     }
-    if (result instanceof UnreadResult) this.unread += 1;
+    if (losses.length > 0) this.unread += 1;
   }
 
-  #sizeProblem(records: readonly ResultRecord[], parameters: ResultRecord): UnreadResult | null {
+  #sizeProblem(records: readonly ResultRecord[], parameters: ResultRecord): string | null {
     const length = records.reduce((sum, record) => sum + lengthOf(record), records.length * lengthOf(parameters));
-    if (length > MAX_SHARD_LENGTH) return new UnreadResult(`the rows of this shard would have more than ${MAX_SHARD_LENGTH / MIB} MiB`);
+    if (length > MAX_SHARD_LENGTH) return `the rows of this shard would have more than ${MAX_SHARD_LENGTH / MIB} MiB`;
     const added = new Set(records.flatMap((record) => [...record.keys()].filter((name) => !this.#fields.has(name))));
-    return this.#fields.size + added.size > MAX_FIELDS ? new UnreadResult(`a table has at most ${MAX_FIELDS} fields of results`) : null;
+    return this.#fields.size + added.size > MAX_FIELDS ? `a table has at most ${MAX_FIELDS} fields of results` : null;
   }
 
   /** A parameter or field whose name is taken gets its kind as a prefix. */

@@ -18,7 +18,7 @@ export const TO_STDOUT = '-';
 export interface WrittenTable {
   readonly file: string;
   readonly rows: number;
-  /** Shards whose result is not in the table. */
+  /** Shards whose result is not in the table, or only in part. */
   readonly unread: number;
 }
 
@@ -96,6 +96,8 @@ export async function writeLocalTable(report: ShardReport, output: string, file:
 export function tableLines({ file, rows, unread }: WrittenTable): string[] {
   return [
     ...(file === TO_STDOUT ? [] : [`a table of ${counted(rows, 'row')} in ${file}`]),
-    ...(unread === 0 ? [] : [`  warning: the table lacks the result of ${counted(unread, 'shard')}; its column "error" says why`]),
+    ...(unread === 0
+      ? []
+      : [`  warning: the table lacks all or part of the result of ${counted(unread, 'shard')}; its column "error" says why`]),
   ];
 }

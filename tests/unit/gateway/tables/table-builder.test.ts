@@ -41,11 +41,17 @@ describe('the records of a result', () => {
         { result_1: '3', result_2: '4' },
       ],
     ],
+    ['{"n":1}\n{"n":2}\nsaved a checkpoint\n{"n":3}\ndone\n', [{ n: '1' }, { n: '2' }, { n: '3' }]],
+    ['{\n "n": "}"\n}\n[INFO] half [\n[\n{"n":2},\n{"n":3}\n]\n {"n":4}', [{ n: '}' }, { n: '2' }, { n: '3' }, { n: '4' }]],
+    ['int f()\n{\n}\nend', [{ result: 'int f()\n{\n}\nend' }]],
+    ['region,2025,2026\nnorth,1,2\n', [{ region: 'north', 2025: '1', 2026: '2' }]],
+    [',0,1\n0,7,8\n', [{ result_1: '0', 0: '7', 1: '8' }]],
+    ['step,5,10\n1,7,8\n', [{ step: '1', 5: '7', 10: '8' }]],
     ['loss\n0.3\n', [{ loss: '0.3' }]],
     ['1,2\n', [{ result_1: '1', result_2: '2' }], 'row.csv'],
     ['a,b\n', [], 'empty.csv'],
-  ])('reads %j', (text, records, name) => {
-    expect(recordsOf(Buffer.from(text), name).map((record) => Object.fromEntries(record))).toEqual(records);
+  ])('reads %j', (text, records, name = '') => {
+    expect(recordsOf(Buffer.from(text), name, expect.unreachable).map((record) => Object.fromEntries(record))).toEqual(records);
   });
 
   it.each([
@@ -53,9 +59,10 @@ describe('the records of a result', () => {
     ['too long for one cell', `${'['.repeat(200_000)}${']'.repeat(200_000)}x`, ''],
     ['too long for one cell', `${'{"a":'.repeat(50_000)}1${'}'.repeat(50_000)}`, ''],
     ['more than 500 characters', `{"${'k'.repeat(501)}": {}}`, ''],
+    ['two fields of a record have the name a.b', '{"a.b": 1, "a": {"b": 2}}', ''],
     ['do not have the same columns', 'a,b\n1\n', 'ragged.csv'],
   ])('refuses what is %s', (message, text, name) => {
-    expect(() => recordsOf(Buffer.from(text), name)).toThrow(message);
+    expect(() => recordsOf(Buffer.from(text), name, expect.unreachable)).toThrow(message);
   });
 });
 
@@ -105,6 +112,44 @@ describe('the table of a job', () => {
       '2,0.3,done,0,1.235,1e-3,2,',
       '',
     ]);
+  });
+
+  it.each(['north,1,2\nsouth,3,4', 'a,2020,2021\nb,1999,2024', 'NA,1,2\n3,4,5', 'a,2000\nb,3500'])(
+    'keeps the first row of %j',
+    async (text) => {
+      expect((await tableOf([[{}, text]])).records).toHaveLength(2);
+    },
+  );
+
+  it.each<[string | Files, string]>([
+    ['{"n":1}\n{"n":\n{"n":3}', 'the result: line 2 is not a JSON record, and is left out'],
+    ['{"n":1}\n50%{"n":2}\n{"n":3}\n{"n', 'the result: line 2 and 1 more are not JSON records, and are left out'],
+    ['a,7\n{"n":1}\n{"n":3}', 'the result: line 1 is not a JSON record, and is left out'],
+    ['{"n":1}\n{"n":3}\nThese are two examples of the format.', 'the result: line 3 is not a JSON record, and is left out'],
+    [{ 'a.jsonl': '\n{"n":1}\noops\n{"n":3}' }, 'a.jsonl: line 3 is not a JSON record, and is left out'],
+  ])('keeps the records of %j, and says what it left out', async (result, error) => {
+    const { records, json } = await tableOf([[{}, result]]);
+    expect(records).toMatchObject([
+      { n: '1', error },
+      { n: '3', error: '' },
+    ]);
+    expect(json.unread).toBe(1);
+  });
+
+  const fields = (length: number): string => JSON.stringify(Object.fromEntries(Array.from({ length }, (_, n) => [`f${n}`, n])));
+  it.each<[string, number, (n: number) => string | Files]>([
+    ['bytes of stdout', 2 ** 20, (n) => '{"a":1}'.padEnd(n)],
+    ['bytes of a JSON file', 2 ** 20, (n) => ({ 'a.json': '{"a":1}'.padEnd(n) })],
+    ['bytes of a text file', 2 ** 20, (n) => ({ 'a.txt': '1'.padEnd(n) })],
+    ['files', 16, (length) => Object.fromEntries(Array.from({ length }, (_, n) => [`${n}.json`, '{"a":1}']))],
+    ['characters of a cell', 32_767, (n) => 'x'.repeat(n)],
+    ['fields', 1_000, fields],
+  ])('reports a result with too many %s', async (_what, limit, resultOf) => {
+    const { records } = await tableOf([
+      [{}, resultOf(limit)],
+      [{}, resultOf(limit + 1)],
+    ]);
+    expect(records).toMatchObject([{ error: '' }, { error: expect.stringMatching(/at most|too long/) }]);
   });
 
   it('loses no column to another of the same name', async () => {

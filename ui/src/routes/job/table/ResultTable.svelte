@@ -58,7 +58,7 @@
   <div class="toolbar">
     <FindField label="Find a row" value={find} onfind={(words) => show({ find: words })} />
     <p class="quiet">
-      {table.value.complete ? counted(all.length, 'row') : `The first ${counted(all.length, 'row')}; the export has all`}{table.value.unread > 0 ? `, without the result of ${counted(table.value.unread, 'shard')}` : ''}
+      {table.value.complete ? counted(all.length, 'row') : `The first ${counted(all.length, 'row')}; the export has all`}{table.value.unread > 0 ? `, without the full result of ${counted(table.value.unread, 'shard')}` : ''}
     </p>
     <div class="end"><Button busy={action.busy} onclick={() => action.run(save)}>Export CSV</Button></div>
   </div>
