@@ -3,6 +3,7 @@ import { CommanderError } from 'commander';
 import { pathFix } from '#bin/advice/foreign-paths.ts';
 import { messageOf } from '#runtime/errors.ts';
 import { useProxy } from '#runtime/net/proxy.ts';
+import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 
 import { EXIT, exitCodeOf, printError } from './print.ts';
 
@@ -14,10 +15,16 @@ function isAboutMissingFile(error: unknown): error is Error {
 
 /** Runs a command line, prints its failure and sets the exit code. */
 export async function runCli(run: () => Promise<unknown>): Promise<void> {
+  let writeError: unknown;
   // A reader such as `head` may close the pipe early, and a terminal may hang up. The command continues, and its exit code still counts.
   for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {
-      if (error.code !== 'EPIPE' && !(error.code === 'EIO' && stream.isTTY)) throw error;
+      if (writeError !== undefined || error.code === 'EPIPE' || (error.code === 'EIO' && stream.isTTY)) return;
+      writeError = error;
+      const fix = isOutOfSpace(error) ? 'free space there, or redirect it to another disk' : 'redirect it to another place';
+      if (stream === process.stdout) process.stderr.write(`corpgrid: cannot write the standard output: ${error.message}\n  fix: ${fix}\n`);
+      // The command still cleans up, but it must not succeed with a part of its output.
+      process.once('exit', () => void (process.exitCode ||= EXIT.failed));
     });
   }
   useProxy(process.env, (warning) => void process.stderr.write(`corpgrid: ${warning}\n`));
@@ -28,7 +35,7 @@ export async function runCli(run: () => Promise<unknown>): Promise<void> {
       process.exitCode = error.exitCode === 0 ? EXIT.done : EXIT.usage;
       return;
     }
-    printError(error, isAboutMissingFile(error) ? pathFix(error.message, process.argv.slice(2)) : undefined);
+    if (error !== writeError) printError(error, isAboutMissingFile(error) ? pathFix(error.message, process.argv.slice(2)) : undefined);
     process.exitCode = exitCodeOf(error);
   }
 }

@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readdir, readFile, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -95,6 +95,19 @@ it('keeps the times of files, and names a file that is not collected', async () 
     stdout: './source\n',
     stderr: expect.stringContaining('add --output answer.txt'),
   });
+});
+
+it.runIf(process.platform === 'linux')('fails without a stack trace if its standard output is on a full disk', async () => {
+  const { folder, corpgrid } = await userFolder(grid);
+  await corpgrid('run', '--no-wait', '--name', 'entered', '--', 'sh', '-c', 'echo up >&2; sleep 600');
+  onTestFinished(async () => void (await corpgrid('cancel', 'entered')));
+  await expect.poll(async () => (await corpgrid('logs', 'entered', '--stderr')).stdout).toContain('up');
+  const env = { ...process.env, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+  for (const command of ['exec entered -- yes', 'run -- seq 100000', 'jobs']) {
+    const args = ['-c', `exec "$@" ${command} > /dev/full`, 'sh', process.execPath, CORPGRID];
+    const { status, stderr } = spawnSync('sh', args, { cwd: folder, env, encoding: 'utf8', timeout: 120_000 });
+    expect([status, stderr.match(/.*ENOSPC|^ +at /gm)], stderr).toEqual([1, ['corpgrid: cannot write the standard output: ENOSPC']]);
+  }
 });
 
 it('runs a command for a program that uses the SDK', async () => {
