@@ -55,6 +55,12 @@ class Packed(NamedTuple):
     """The name and the file set of each uploaded part."""
 
 
+def _keep_slots(kind: type, namespace: dict[str, Any]) -> None:
+    """cloudpickle creates a class without its slots, so the worker's instances would keep their fields where the client's cannot."""
+    if "__slots__" in vars(kind) and not issubclass(kind, tuple):
+        namespace["__slots__"] = vars(kind)["__slots__"]
+
+
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     def reducer_override(self, value: Any) -> Any:
         if type(value) is types.CodeType:
@@ -66,6 +72,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             # It would be pickled by a name that the workers do not have.
             return cached, (value.__wrapped__, value.cache_parameters())
         reduced = super().reducer_override(value)
+        if reduced is not NotImplemented and reduced[0] is cloudpickle.cloudpickle._make_skeleton_class:
+            _keep_slots(value, namespace=reduced[1][3])
         if reduced is not NotImplemented and type(value) is types.FunctionType:
             source_files.add(value.__code__.co_filename)
             name = value.__globals__.get("__name__")

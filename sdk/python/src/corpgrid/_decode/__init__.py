@@ -45,7 +45,9 @@ def decode(data: bytes) -> Any:
 
 
 def malformed(reason: str) -> ResultError:
-    return ResultError("RESULT_MALFORMED", f"The worker sent a malformed result: {reason!r}.", fix="Run the call again.")
+    """Hashes protect a result on its way, so the same call on the same worker would fail again."""
+    fix = "Return plain data, and check that the workers have your versions of its classes. If plain data fails too, tell the grid's admin."
+    return ResultError("RESULT_MALFORMED", f"The client cannot rebuild the result, or it is malformed: {reason!r}.", fix=fix)
 
 
 def _read(data: bytes, at: int, depth: int, is_shown: bool) -> tuple[Any, int]:

@@ -29,7 +29,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from .arrow import arrow_parts, polars_parts
-from .objects import CONSTANTS, describes_memory, is_own, is_shared, object_parts, slot_values
+from .objects import CONSTANTS, describes_memory, is_own, is_shared, object_parts, slot_values, tracked_id
 from .scientific import Parts, UnsupportedError, numpy_parts, pandas_parts, scipy_parts, time_zone, type_name
 
 MAX_DEPTH = 200
@@ -187,7 +187,7 @@ def _parts(value: Any, limit: int) -> Parts:
     if library and (parts := library(value)):
         return parts
     try:
-        return "object", (class_name(kind), *object_parts(value, lambda base: is_own(base) or _tracked(base) is not None))
+        return "object", (class_name(kind), *object_parts(value, lambda base: is_own(base) or tracked_id(base) is not None))
     except UnsupportedError:
         for name, (module, attribute) in CONSTANTS.items():
             if getattr(sys.modules.get(module), attribute, None) is value:
@@ -195,14 +195,9 @@ def _parts(value: Any, limit: int) -> Parts:
         raise
 
 
-def _tracked(kind: type) -> str | None:
-    """The id that a class has in both processes if it was pickled by value."""
-    return getattr(sys.modules.get("cloudpickle.cloudpickle"), "_DYNAMIC_CLASS_TRACKER_BY_CLASS", {}).get(kind)
-
-
 def class_name(kind: type) -> tuple[str, str, str | None]:
     """Module, name and id. The name may not be unique."""
-    return str(kind.__module__), kind.__qualname__, _tracked(kind)
+    return str(kind.__module__), kind.__qualname__, tracked_id(kind)
 
 
 def builtin_base(kind: type[BaseException]) -> type[BaseException]:

@@ -27,14 +27,22 @@ ARRAY_MODULES = ("numpy", "scipy._lib.array_api_compat.numpy", "scipy._external.
 
 _RESULT_CLASS = re.compile(
     r"scipy\.(optimize|stats|integrate|_lib)\.[\w.]+:(\w*Result(s|Base)?|ConfidenceInterval)|sklearn\.utils\._bunch:Bunch|types:SimpleNamespace"
-    r"|dask\.[\w.]+:(ShuffleGroupResult|SimpleSizeof|CombinedOutput)"
+    r"|dask\.[\w.]+:(ShuffleGroupResult|SimpleSizeof|CombinedOutput)|argparse:(Namespace|_AttributeHolder)"
 )
 _NEUTRAL_BASE = re.compile(r"abc:ABC|typing:(Generic|Protocol)|collections\.abc:\w+|pydantic\.(main:BaseModel|root_model:RootModel)")
 _PYDANTIC_SLOTS = ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
 
 
+def tracked_id(kind: type) -> str | None:
+    """The id that a class has in both processes if it was pickled by value."""
+    return getattr(sys.modules.get("cloudpickle.cloudpickle"), "_DYNAMIC_CLASS_TRACKER_BY_CLASS", {}).get(kind)
+
+
 def is_own(kind: type) -> bool:
     """Whether the user's program defines the class, as opposed to Python or an installed package."""
+    if kind.__module__ == "types" and "__dataclass_fields__" in vars(kind):
+        # Before Python 3.12, `make_dataclass` does not record its caller's module. The class counts if the program has sent it.
+        return tracked_id(kind) is not None
     top = str(kind.__module__).partition(".")[0]
     file = getattr(sys.modules.get(kind.__module__), "__file__", None)
     return top in ("__main__", "__mp_main__") or (top != "corpgrid" and isinstance(file, str) and not _is_installed(file))
