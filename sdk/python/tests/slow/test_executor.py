@@ -7,6 +7,8 @@ import ctypes
 import dataclasses
 import itertools
 import os
+import pickle
+import random
 import signal
 import subprocess
 import sys
@@ -14,6 +16,7 @@ import textwrap
 import threading
 import time
 import uuid
+import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -22,8 +25,9 @@ import cloudpickle
 import pytest
 
 import corpgrid
-from corpgrid import _open_job
+from corpgrid import _batches, _chunks, _open_job, _pickling
 from corpgrid._connection import Connection
+from corpgrid._worker.messages import BATCH_BYTES
 
 cloudpickle.register_pickle_by_value(sys.modules[__name__])
 
@@ -229,3 +233,16 @@ def test_a_program_waits_for_its_calls_at_exit(tmp_path: Path) -> None:
     with start_script(tmp_path, source) as script:
         out, err = script.communicate()
     assert (script.returncode, out) == (0, "apple\napple\n"), err
+
+
+def test_values_on_both_sides_of_each_threshold() -> None:
+    with corpgrid.Executor(1, memory="4G") as grid:
+        for threshold in (_open_job._INLINE_BYTES, _batches._MAX_BYTES, BATCH_BYTES, _chunks._PART_BYTES):
+            values = [random.Random(n).randbytes(threshold + n) for n in (-4096, -1, 0, 1)]
+            assert [grid.submit(bytes, value).result() for value in values] == values == list(grid.map(bytes, values))
+        assert list(grid.map(abs, range(10 * _batches._MAX_CALLS))) == list(range(10 * _batches._MAX_CALLS))
+        # An argument becomes a file when it is repeated.
+        values = 2 * [random.Random(n).randbytes(2 * _pickling._SHARED_BYTES) for n in range(3 * _batches._MAX_FILES)]
+        assert list(grid.map(bytes, values)) == values
+        large = pickle.PickleBuffer(bytearray(b"1234567") * (_pickling._COPIED_BYTES // 7 + 1))
+        assert grid.submit(zlib.crc32, large).result() == zlib.crc32(large)

@@ -1,0 +1,98 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { runInNewContext } from 'node:vm';
+
+/**
+ * The counts and sizes at which CorpGrid handles a user's files, output or values in another way. None may change a result without a
+ * message. Limits, beyond which input is refused, are in docs/reference/limits.md.
+ */
+
+/** The comparisons in comparisons.ts. Each takes its sizes from the constants that name it. */
+export type Comparison = 'sizes' | 'total' | 'counts' | 'lines' | 'table' | 'values' | 'calls' | 'bucket';
+
+/** `lowered` is the value in the quick tests. */
+type Compared = readonly [file: string, constant: string, beyond: string, comparison: Comparison, lowered?: number];
+type Tested = readonly [file: string, constant: string, beyond: string, test: string];
+
+const KIB = 1024;
+
+// prettier-ignore
+export const COMPARED: readonly Compared[] = [
+  ['contract/primitives.ts', 'INLINE_LIMIT', 'an output is an object, and not part of its vote', 'sizes'],
+  ['contract/data/uploads.ts', 'CHUNKED_ABOVE_BYTES', 'an input travels in chunks', 'sizes', 768 * KIB],
+  ['contract/data/uploads.ts', 'OUTPUTS_CHUNKED_ABOVE_BYTES', 'an output travels in chunks', 'sizes', 768 * KIB],
+  ['runtime/chunks/cut-chunks.ts', 'MIN_BYTES', 'an object may have several chunks', 'sizes'],
+  ['runtime/chunks/upload-chunks.ts', 'MAX_PART_BYTES', 'an upload takes several requests', 'sizes', 768 * KIB],
+  ['runtime/files/file-set-disk.ts', 'CHUNK_BYTES', 'a file is read in pieces', 'sizes', 64 * KIB],
+  ['runtime/objects/verified-reads.ts', 'MAX_BUFFERED_BYTES', 'an object is checked while it is sent', 'sizes', 256 * KIB],
+  ['sdk/client/pack/file-shards.ts', 'LARGE_FILE_BYTES', 'the file of a shard is not packed with others', 'sizes'],
+  ['sdk/client/pack/joined-files.ts', 'PIECE_BYTES', 'a bundle is read in pieces', 'sizes', 64 * KIB],
+  ['sdk/client/pack/scan.ts', 'MIN_BYTES', 'the client caches the hashes of a folder', 'sizes', 256 * KIB],
+  ['bin/terminal/output-printer.ts', 'BLOCK_BYTES', 'outputs are printed in several writes', 'sizes'],
+  ['actors/job/sources/source-files.ts', 'SMALL_OUTPUT_BYTES', 'a step’s output is not joined with others', 'sizes'],
+  ['actors/job/sources/receive-sources.ts', 'LARGE_OUTPUT_BYTES', 'a step’s output is a bundle as it is', 'sizes', 256 * KIB],
+  ['actors/job/sources/source-shards.ts', 'PACK_BYTES', 'the folders for a step’s shards fill several packs', 'total', 256 * KIB],
+  ['sdk/client/pack/scan.ts', 'MIN_FILES', 'the client caches the hashes of a folder', 'counts', 8],
+  ['contract/jobs/process-fields.ts', 'SHORT_COMMAND_ARGUMENTS', 'a command needs a newer agent', 'counts', 8],
+  ['contract/api/shard-reports.ts', 'MAX_SHARD_REPORTS', 'the client reads results in pages', 'counts', 8],
+  ['actors/job/sources/source-files.ts', 'WINDOW', 'a step’s outputs are read in pages', 'counts', 8],
+  ['actors/job/evidence/read-evidence.ts', 'WINDOW', 'receipts are read in pages', 'counts', 8],
+  ['agent/drivers/process/walk-folder.ts', 'BATCH', 'the agent lists a folder in batches', 'counts', 8],
+  ['sdk/client/pack/csv-table.ts', 'SAMPLE_LINES', 'rows do not decide the delimiter', 'counts', 8],
+  ['contract/primitives.ts', 'INLINE_LIMIT', 'a JSON line is in a pack, and not in its row', 'lines'],
+  ['sdk/client/pack/jsonl-table.ts', 'PACK_BYTES', 'JSON lines fill several packs', 'lines', 64 * KIB],
+  ['runtime/files/spool.ts', 'BUFFER_BYTES', 'tables and standard input wait on disk', 'lines', 64 * KIB],
+  ['actors/job/attempts/table-rows.ts', 'PAGE_BYTES', 'a shard table is read in pages', 'table', 8 * KIB],
+  ['sdk/client/pack/jsonl-table.ts', 'MAX_INLINE_TABLE_BYTES', 'short JSON lines go into packs too', 'table', 32 * KIB],
+  ['sdk/workers/worker-channel.ts', 'SMALL_BYTES', 'a worker’s message takes several writes', 'values'],
+  ['runtime/link/large-message.ts', 'BODY_BYTES', 'bytes travel outside the head of a message', 'values'],
+  ['contract/api/open-jobs.ts', 'MAX_INLINE_INPUT_BYTES', 'an argument is uploaded', 'values'],
+  ['contract/api/open-jobs.ts', 'MAX_INLINE_OUTPUT_BYTES', 'a result is downloaded', 'values'],
+  ['contract/agent/lease-link.ts', 'MAX_LEASE_BYTES', 'a call is stored although `durable` is off', 'values'],
+  ['actors/job/open/open-job-service.ts', 'OUTPUT_PAGE_BYTES', 'results fill several responses', 'values', 64 * KIB],
+  ['sdk/workers/batch-size.ts', 'MAX_CALLS', 'calls fill several batches', 'calls'],
+  ['sdk/workers/map-calls.ts', 'MAX_READ_AHEAD', 'a map waits before it reads more', 'calls'],
+  ['actors/job/sources/bucket-files.ts', 'SMALL_BYTES', 'a bucket’s object is not packed with others', 'bucket'],
+  ['actors/job/sources/bucket-files.ts', 'PACK_BYTES', 'small objects fill several packs', 'bucket'],
+  ['actors/services/buckets/prefix-writer.ts', 'SMALL_BYTES', 'a result is streamed to its bucket', 'bucket'],
+  ['actors/services/buckets/bucket.ts', 'PART_BYTES', 'a result is written in parts', 'bucket'],
+];
+
+const PYTHON = 'sdk/python/src/corpgrid';
+const TABLES = 'tests/unit/gateway/tables/table-builder.test.ts › reports a result with too many %s';
+const ARGUMENTS = 'sdk/python/tests/test_thresholds.py › test_arguments_of_any_size_arrive_unchanged';
+const BATCHES = 'sdk/python/tests/slow/test_executor.py › test_values_on_both_sides_of_each_threshold';
+
+/** Those that a test of their own crosses. */
+// prettier-ignore
+export const TESTED: readonly Tested[] = [
+  ['gateway/tables/read-result.ts', 'MAX_RESULT_BYTES', 'a table says that it lacks the result', TABLES],
+  ['gateway/tables/read-result.ts', 'MAX_DATA_FILES', 'a table says that it lacks the result', TABLES],
+  ['gateway/tables/result-records.ts', 'MAX_VALUE_LENGTH', 'a table says that it lacks the result', TABLES],
+  ['gateway/tables/result-records.ts', 'MAX_FIELDS', 'a table says that it lacks the result', TABLES],
+  [`${PYTHON}/_pickling.py`, '_SHARED_BYTES', 'a repeated argument is a file', ARGUMENTS],
+  [`${PYTHON}/_pickling.py`, '_PAYLOAD_BYTES', 'a pickle is cut around the value', ARGUMENTS],
+  [`${PYTHON}/_pickling.py`, '_LARGE_BYTES', 'an argument is a file', ARGUMENTS],
+  [`${PYTHON}/_pickling.py`, '_COPIED_BYTES', 'an argument is uploaded without a copy', ARGUMENTS],
+  [`${PYTHON}/_pickling.py`, 'MAX_FILES', 'large arguments share one file', ARGUMENTS],
+  [`${PYTHON}/_open_job.py`, '_INLINE_BYTES', 'a batch is uploaded', BATCHES],
+  [`${PYTHON}/_chunks.py`, '_PART_BYTES', 'an upload takes several requests', BATCHES],
+  [`${PYTHON}/_batches.py`, '_MAX_BYTES', 'calls fill several batches', BATCHES],
+  [`${PYTHON}/_batches.py`, '_MAX_CALLS', 'calls fill several batches', BATCHES],
+  [`${PYTHON}/_batches.py`, '_MAX_FILES', 'calls fill several batches', BATCHES],
+  [`${PYTHON}/_worker/messages.py`, 'BATCH_BYTES', 'a worker hands back the rest of its batch', BATCHES],
+];
+
+export const ROOT = path.join(import.meta.dirname, '..', '..', '..');
+
+/** Matches the value in the definition of a constant, in TypeScript and Python. */
+export function definitionOf(constant: string): RegExp {
+  return new RegExp(String.raw`(?<=^(?:export )?(?:const )?${constant} = )[^;#\n]+`, 'm');
+}
+
+/** Reads a constant from the source, so that the product need not export it. */
+export function valueOf(file: string, constant: string): number {
+  const text = definitionOf(constant).exec(readFileSync(path.join(ROOT, file), 'utf8'))?.[0];
+  if (text === undefined) throw new Error(`${file} does not define ${constant}: update the table of thresholds`);
+  return Number(runInNewContext(text.replaceAll(/\b[A-Z_]+\b/g, (name) => String(name === 'MIB' ? KIB * KIB : valueOf(file, name)))));
+}
