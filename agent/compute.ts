@@ -54,6 +54,11 @@ export function openRunner(
     sandbox: confinement?.sandbox ?? bareProcess,
     gpus: confinement === undefined || offersNoGpu ? null : gpuAccess(process.env, offered, options.systemRoot),
     nativeKernels: options.nativeKernels,
+    onCopying: (reason) =>
+      options.log.warn(
+        { reason },
+        'large inputs are copied for each sandbox, because overlays do not work here: see docs/reference/sandbox.md',
+      ),
   });
   return selectDrivers(drivers, { allowed: options.jobs, log: options.log });
 }

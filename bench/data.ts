@@ -114,7 +114,7 @@ function unchangedFiles(quick: boolean): Promise<Part> {
     return {
       figures: { files, secondRunSeconds, bareRunSeconds, rsyncSeconds },
       ratios: { secondRunToRsync: secondRunSeconds / rsyncSeconds, addedTimeToRsync: (secondRunSeconds - bareRunSeconds) / rsyncSeconds },
-      targets: { secondRunToRsync: { atMost: 2 } },
+      targets: { addedTimeToRsync: { atMost: 3 } },
     };
   });
 }

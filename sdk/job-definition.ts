@@ -12,7 +12,7 @@ interface CoercedFields {
   readonly name?: string;
   /** The command and its arguments, with placeholders such as `{file}`. No shell interprets them. */
   readonly run?: readonly Scalar[];
-  /** Files and folders that all shards share, read-only. */
+  /** Files and folders that all shards share. */
   readonly inputs?: OneOrMore;
   /** Globs of the files to collect from each shard. Without them, a shard's result is its standard output. */
   readonly outputs?: OneOrMore;

@@ -10,7 +10,7 @@ export interface OpenJobDefinition extends Omit<JobDefinition, 'shards' | 'from'
 export interface NewShard {
   /** Its standard input. */
   readonly input?: string | Uint8Array;
-  /** Read-only files in its working directory, by relative path. A file that many shards have is sent once to each machine. */
+  /** Files in its working directory, by relative path. A file that many shards have is sent once to each machine. */
   readonly files?: Readonly<Record<string, Uint8Array>>;
 }
 

@@ -161,7 +161,7 @@ const PREEMPTION = 'gives-way';
 
 /** Adapts a command to the agent: one without checkpoint support gets no checkpoint order and starts every shard from the beginning. */
 export function commandFor(command: AttemptSpec, features: ReadonlySet<string>): AttemptSpec {
-  const { checkpoint, through, process, gpus, about, terms, chunkLists, ...plain } = command;
+  const { checkpoint, through, process, gpus, about, terms, chunkLists, needsRegularInputs: _systems, ...plain } = command;
   const [takesChunks, outputMiB] = [features.has(CHUNKS), SINGLE_UPLOAD_LIMIT / MIB];
   return {
     ...plain,

@@ -16,6 +16,7 @@ import { inheritableResults, type ProvenResult } from './inheritance.ts';
 import type { EvidenceSource } from './evidence/read-evidence.ts';
 import { inputDigest } from './attempts/attempt-spec.ts';
 import { TableRows } from './attempts/table-rows.ts';
+import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 
 /** Finds the shards of a job with `cache` whose command, environment and inputs equal those of an accepted shard of an earlier job. */
 
@@ -87,6 +88,7 @@ export async function unusableBecause(earlier: JobSpec, spec: JobSpec, objects: 
   if (mapShardCount(earlier) > MAX_CACHED_SHARDS) return `it has more than ${MAX_CACHED_SHARDS} shards`;
   if ((seesPosition(earlier) || seesPosition(spec)) && mapShardCount(earlier) !== mapShardCount(spec))
     return 'it has another number of shards, which a command can read if it uses {shard} or runs without `cache`';
+  if (await mayHaveLinkedInputs(objects, earlier)) return LINKED_INPUTS;
   const isLost = 'table' in earlier.shards && (await objects.head(earlier.shards.table.object.sha256)) === null;
   return isLost ? 'the list of its inputs is missing from the store' : null;
 }

@@ -24,6 +24,7 @@ function asKept(spec: JobSpec): unknown {
     environmentBuild: undefined,
     environmentForms: undefined,
     reusedShards: undefined,
+    regularInputs: undefined,
     env: ownVariables(spec),
   };
   return JSON.parse(JSON.stringify({ ...spec, ...added }));

@@ -32,6 +32,7 @@ import { requireJob } from './require-job.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { TableRows } from './attempts/table-rows.ts';
 import { withUsableFileTimes } from './usable-file-times.ts';
+import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 
 const digestsOf = (targets: JobRow['notify'] = []): string => targets.map(({ on, digest }) => on + digest).join();
 
@@ -128,6 +129,7 @@ export function createSubmissionService(
     submission: Parameters<JobService['submit']>[0],
     by: Submitter,
     inherited?: readonly InheritedShard[],
+    warning?: string,
   ): Promise<JobSummary> {
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
@@ -135,7 +137,8 @@ export function createSubmissionService(
     const checked = await admitSpec(services, sent, { tenant, uploader: by.tenant }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has decided before it inherited results.
-    const spec = inherited === undefined ? await withUsableFileTimes({ store, placement, at: clock.wall() }, checked, tenant) : checked;
+    const timed = inherited === undefined ? await withUsableFileTimes({ store, placement, at: clock.wall() }, checked, tenant) : checked;
+    const spec: JobSpec = timed.kind === 'process' ? { ...timed, regularInputs: true } : timed;
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const submittedKey = spec.network?.grid === true ? by.keyId : undefined;
@@ -147,6 +150,7 @@ export function createSubmissionService(
     if (!created && (!isMadeFrom(job.spec, spec) || digestsOf(job.notify) !== digestsOf(notify))) {
       throw new GridError('CONFLICT', `id: job ${id} already exists with a different spec`, { path: 'id', fix: 'use a fresh random UUID' });
     }
+    if (created && warning !== undefined) await store.noteWarning(id, warning);
     if (!isFinal(job.state)) jobs.created(id);
     const provisional = inherited?.length ?? 0;
     const counts = { ...emptyTally().counts, pending: mapShardCount(spec) - provisional, provisional, blocked: spec.merge ? 1 : 0 };
@@ -173,8 +177,14 @@ export function createSubmissionService(
       // The comparison of rows reads the new table, which the tenant must own.
       if (changes.table !== undefined)
         await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(changed), clock.wall());
-      const { spec, inherited } = failedOnly ? await withInheritance(services, row, changed) : { spec: changed };
-      return submit({ id, spec, targets: row.notify }, by, inherited);
+      const isSuspect = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
+      const { spec, inherited } = failedOnly && !isSuspect ? await withInheritance(services, row, changed) : { spec: changed };
+      return submit(
+        { id, spec, targets: row.notify },
+        by,
+        inherited,
+        isSuspect ? `no result of job ${job} is kept, because ${LINKED_INPUTS}` : undefined,
+      );
     },
     async environment(wanted, id, by) {
       await checkPools(store, by.tenant, wanted.pools);

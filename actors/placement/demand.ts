@@ -40,6 +40,8 @@ export interface Demand {
   readonly inputMiB?: number;
   /** An object is too large for released agents. For an open job that becomes known only with the shard that has it. */
   needsChunks?: boolean;
+  /** The systems whose older agents would get the job's inputs wrong. Each becomes known with the first attempt that is leased to one. */
+  needsRegularInputs?: Set<string>;
   readonly gpus: number;
   /** The memory needed on each GPU; null for whole GPUs. */
   readonly vramMiB: number | null;

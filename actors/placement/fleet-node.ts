@@ -15,6 +15,7 @@ import { WORKERS } from '#contract/jobs/worker.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
 import { type Membership, UNPOOLED } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
+import { featuresOfLevel, REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
 
 import { rankOf, type Demand } from './demand.ts';
 
@@ -81,6 +82,7 @@ export interface FleetNode {
   readonly runsWorkers: boolean;
   readonly hasQueues: boolean;
   readonly takesChunks: boolean;
+  readonly hasRegularInputs?: boolean;
   /** The layouts of environments that it can mount. */
   readonly layouts: readonly EnvironmentLayout[];
   /** The machine's agent can build environments. It gets builds only if an admin has also made it a builder. */
@@ -157,6 +159,7 @@ export function fleetNode({
     runsWorkers: c.features?.includes(WORKERS) === true,
     hasQueues: c.features?.includes(QUEUES) === true,
     takesChunks: c.features?.includes(CHUNKS) === true,
+    hasRegularInputs: featuresOfLevel(c.level).includes(REGULAR_INPUTS),
     layouts: layoutsOf(c.features),
     takesPipOverrides: c.features?.includes(PIP_OVERRIDES) === true,
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,

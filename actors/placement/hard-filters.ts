@@ -40,6 +40,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   if (demand.hasFileTimes === true && !node.setsFileTimes) return 'agentVersion';
   if (demand.hasWorker === true && !node.runsWorkers) return 'agentVersion';
   if (demand.needsChunks === true && !node.takesChunks) return 'agentVersion';
+  if (demand.needsRegularInputs?.has(node.os) === true && node.hasRegularInputs !== true) return 'agentVersion';
   const kernelReason = demand.kernel && kernelBlock(demand.kernel, node.kernels);
   if (kernelReason !== null) return kernelReason;
   if (c.os !== undefined && !c.os.includes(node.os)) return 'os';

@@ -47,11 +47,13 @@ export const placementActor = defineActor({
         loop.claim();
       },
       freed({ fences, outcome, ...session }) {
-        if (sessions.nodeOf(session) === undefined) return;
+        const node = sessions.nodeOf(session);
+        if (node === undefined) return;
         const end = { outcome, at: clock.wall() };
         for (const fence of fences) {
           const open = placement.release(fence, end);
           if (open !== null && outcome === 'needsChunks') open.demand.needsChunks = true;
+          else if (open !== null && outcome === 'needsRegularInputs') (open.demand.needsRegularInputs ??= new Set()).add(node.os);
           else if (open !== null) placement.reputations.ended(session.device, open, end);
         }
         sessions.tellPromised([session.device]);

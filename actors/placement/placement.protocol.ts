@@ -24,9 +24,9 @@ export interface SessionOf {
 
 /**
  * How an attempt ended on its device. `unserved`: it failed because the device could not get an object from the grid. `programFailed`: the
- * agent reports that the program itself failed. `needsChunks`: an input was too large for the device's agent.
+ * agent reports that the program itself failed. `needsChunks`, `needsRegularInputs`: the device's agent is too old for an input.
  */
-export type AttemptOutcome = 'accepted' | 'failed' | 'programFailed' | 'unserved' | 'needsChunks' | 'none';
+export type AttemptOutcome = 'accepted' | 'failed' | 'programFailed' | 'unserved' | 'needsChunks' | 'needsRegularInputs' | 'none';
 
 export interface BlocksQuestion {
   readonly job: string;

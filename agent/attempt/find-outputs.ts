@@ -3,12 +3,11 @@ import { readdir, readlink } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Layer } from '#agent/drivers/driver.ts';
-import { planLayers, type WorkPlan } from '#agent/drivers/process/working-directory.ts';
 import { type Entry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import { resolveLink, type WorkView } from './resolve-link.ts';
+import { resolveLink } from './resolve-link.ts';
 
 /** Finds the files that a shard's output patterns name. A symbolic link stands for what it leads to in the working directory. */
 
@@ -29,15 +28,14 @@ export interface FoundOutput {
 }
 
 export interface Search {
-  /** As the program left it, without the files that were mounted. No process writes to it any more. */
+  /** As the program left it. No process writes to it any more. */
   readonly workdir: string;
+  /** As in `TreeFiles`. */
+  readonly changes?: string | undefined;
   /** What the working directory started with. */
   readonly layers: readonly Layer[];
   readonly patterns: readonly string[];
 }
-
-/** Deeper paths cannot be outputs. */
-const MAX_DEPTH = 64;
 
 export const quoted = (name: string): string => JSON.stringify(name.slice(0, 300));
 
@@ -65,15 +63,12 @@ interface Place {
 }
 
 /** One search. `leaveOut` is told of each match that cannot be collected; its reason continues a sentence that starts with the name. */
-export class OutputFinder implements WorkView {
+export class OutputFinder {
   readonly workdir: string;
   /** The empty folders that the program created among its outputs. A result has only files. */
   readonly emptyFolders: string[] = [];
   readonly #given: ReadonlyMap<string, { readonly entry: Entry; readonly layer: Layer }>;
-  readonly #plans = new Map<Layer, WorkPlan>();
-  readonly #layers: readonly Layer[];
-  /** The limit of mounts applies to all layers together. */
-  #wholePlan: WorkPlan | undefined;
+  readonly #changes: string | undefined;
   readonly #matches: (name: string) => boolean;
   readonly #literals: ReadonlySet<string>;
   /** The folders that patterns name before their first wildcard. */
@@ -85,9 +80,9 @@ export class OutputFinder implements WorkView {
   /** The entries that were visited below links. Many links to one folder must not multiply the work. */
   #linked = 0;
 
-  constructor({ workdir, layers, patterns }: Search, leaveOut: (name: string, reason: string) => void) {
+  constructor({ workdir, changes, layers, patterns }: Search, leaveOut: (name: string, reason: string) => void) {
     this.workdir = workdir;
-    this.#layers = layers;
+    this.#changes = changes;
     this.#given = new Map(layers.flatMap((layer) => layer.entries.map((entry) => [entry.path, { entry, layer }] as const)));
     this.#matches = globMatcher(patterns);
     this.#literals = new Set(patterns.flatMap((pattern) => literalOf(pattern) ?? []));
@@ -98,32 +93,8 @@ export class OutputFinder implements WorkView {
   /** The optional files come last. `missing` are the paths without wildcards that the program did not write. @throws BadOutput */
   async find(): Promise<{ readonly files: FoundOutput[]; readonly missing: string[] }> {
     await this.#visit({ name: '', real: '', isTaken: this.#literals.has('') });
-    const missing: string[] = [];
-    for (const name of this.#literals) {
-      if (this.#files.has(name) || this.#folders.has(name)) continue;
-      const location = this.mountedAt(name, false);
-      if (location === undefined) missing.push(name);
-      else this.#add(name, location, undefined, false);
-    }
+    const missing = [...this.#literals].filter((name) => !this.#files.has(name) && !this.#folders.has(name));
     return { files: [...this.#files.values()].sort((a, b) => Number(a.isOptional) - Number(b.isOptional)), missing };
-  }
-
-  mountedAt(name: string, isPresent: boolean): string | undefined {
-    const { entry, layer } = this.#given.get(name) ?? {};
-    if (layer === undefined || entry?.type !== 'file') return undefined;
-    // A reference is a symbolic link, which a program such as `sed -i` replaces with a file.
-    if (isPresent && layer.readOnly && this.#isReference(name)) return undefined;
-    if (layer.readOnly) return path.join(layer.folder, name);
-    if (isPresent) return undefined;
-    const plan = this.#plans.get(layer) ?? planLayers([layer]);
-    this.#plans.set(layer, plan);
-    // A copy that is missing was deleted by the program.
-    return plan.entries.get(name)?.kind === 'copy' ? undefined : path.join(layer.folder, name);
-  }
-
-  #isReference(name: string): boolean {
-    this.#wholePlan ??= planLayers(this.#layers);
-    return this.#wholePlan.entries.get(name)?.kind === 'reference';
   }
 
   #add(name: string, location: string, original: Entry | undefined, isLinked: boolean): void {
@@ -131,7 +102,7 @@ export class OutputFinder implements WorkView {
     const isOptional = isLinked && !isNamed;
     const time = original && this.#given.get(original.path)?.layer.timeOf?.(original.path);
     this.#files.set(name, { name, location, original: isNamed ? undefined : original, time, isLinked, isOptional });
-    if (!isOptional && (this.#required += 1) > MAX_FILE_SET_ENTRIES)
+    if (!isOptional && original === undefined && (this.#required += 1) > MAX_FILE_SET_ENTRIES)
       throw new BadOutput(`there are more than ${MAX_FILE_SET_ENTRIES} output files: pack them into an archive`);
   }
 
@@ -145,21 +116,23 @@ export class OutputFinder implements WorkView {
     const listing = readdir(path.join(this.workdir, folder.real), { withFileTypes: true });
     const entries = await (folder.isTaken ? readable(folder.name, listing) : listing.catch(ignoreUnreadable));
     if (folder.isTaken && entries.length === 0 && folder.real !== '' && !this.#given.has(folder.real)) this.emptyFolders.push(folder.name);
+    const changed =
+      this.#changes === undefined ? undefined : new Set(await readdir(path.join(this.#changes, folder.real)).catch(ignoreUnreadable));
     for (const entry of entries) {
       if (folder.name !== folder.real && (this.#linked += 1) > MAX_FILE_SET_ENTRIES)
         return this.#leaveOut(folder.name, `is behind a symbolic link, and links lead to more than ${MAX_FILE_SET_ENTRIES} files`);
       const below = (parent: string): string => (parent === '' ? entry.name : `${parent}/${entry.name}`);
       const name = below(folder.name);
+      if (changed?.has(entry.name) === false && !this.#named.has(name)) continue;
       await this.#take({ name, real: below(folder.real), isTaken: folder.isTaken || this.#matches(name) }, entry);
     }
   }
 
   async #take(place: Place, entry: Dirent): Promise<void> {
     const { name, real, isTaken } = place;
-    if (entry.isDirectory()) return isTaken || parentsOf(name).length < MAX_DEPTH ? this.#visit(place) : undefined;
+    if (entry.isDirectory()) return this.#visit(place);
     if (!isTaken && !this.#named.has(name)) return;
     const original = this.#given.get(real)?.entry;
-    if (this.mountedAt(real, entry.isFile()) !== undefined) return;
     if (entry.isSymbolicLink()) return this.#follow(place, original);
     if (!isTaken) return;
     if (entry.isFile()) return this.#add(name, path.join(this.workdir, real), original, name !== real);
@@ -169,7 +142,7 @@ export class OutputFinder implements WorkView {
   async #follow({ name, real, isTaken }: Place, original: Entry | undefined): Promise<void> {
     const isGiven = original?.type === 'link' && original.target === (await readlink(path.join(this.workdir, real)));
     if (isGiven && !this.#named.has(name)) return;
-    const target = await resolveLink(this, real);
+    const target = await resolveLink(this.workdir, real);
     if (target.kind === 'none') return this.#skip(name, `is a symbolic link that ${target.problem}`);
     if (target.kind === 'file') return isTaken ? this.#add(name, target.location, undefined, true) : undefined;
     const isAbove = target.name === '' || real.startsWith(`${target.name}/`);

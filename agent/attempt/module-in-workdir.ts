@@ -28,6 +28,6 @@ export async function moduleInWorkdir(
   await copyFile(file, copy);
   await chmod(copy, 0o755);
   const entry = { type: 'file', path: name, size, sha256, executable: true } as const;
-  const layer = { folder, entries: [entry], readOnly: false, isOwn: true, timeOf: shared[0]?.timeOf };
+  const layer = { folder, entries: [entry], isOwn: true, timeOf: shared[0]?.timeOf };
   return { ...request, argv, layers: [...request.layers, layer] };
 }

@@ -5,7 +5,7 @@ import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cac
 import { isListed } from '#agent/bundle/fetch-listed.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { Environment, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
-import { stampOf } from '#agent/drivers/process/working-directory.ts';
+import { stampOf } from '#agent/drivers/process/overlay-layers.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
@@ -41,17 +41,13 @@ export async function withPreparedProcess<T>(
   return withBundles(order, place, async (shared, times) => {
     const timeOf = fileTimes?.own === true ? times?.submitted : times?.received;
     function runWith(own: readonly Tree[]): Promise<T> {
-      const request = preparedProcessOf(
-        order,
-        [...shared, ...own.map((tree) => ({ ...tree, readOnly: false, isOwn: true, timeOf }))],
-        place,
-      );
+      const request = preparedProcessOf(order, [...shared, ...own.map((tree) => ({ ...tree, isOwn: true, timeOf }))], place);
       return wanted === undefined ? run(request) : withEnvironment(wanted, place, (environment) => run({ ...request, environment }));
     }
     // In the cache, the chunks of a large file set outlive the attempt.
     if (fileSet !== undefined && isListed(fileSet, place.transfer))
-      return place.bundles.with([fileSet], place.transfer, runWith, (tree) => stampOf({ ...tree, timeOf }));
-    return runWith(await ownTrees(order, place));
+      return place.bundles.with([fileSet], place.transfer, runWith, (tree) => stampOf({ ...tree, isOwn: true, timeOf }));
+    return withOwnTrees(order, place, runWith);
   });
 }
 
@@ -64,12 +60,12 @@ function withBundles<T>(
     const times = list && (await readJobTimes(list));
     const layerOf = (tree: Tree, n: number): Layer => ({
       ...tree,
-      readOnly: bundles[n]?.readOnly === true,
       isOwn: n >= (worker?.sharedBundles ?? Infinity),
       timeOf: n < (fileTimes?.bundles ?? 0) ? times?.submitted : times?.received,
     });
     const bodies = bundles.map(({ body }) => body);
-    const stamp = (tree: Tree, n: number): string | undefined => (bundles[n]?.readOnly === true ? stampOf(layerOf(tree, n)) : undefined);
+    // Only Linux has overlays.
+    const stamp = (tree: Tree, n: number): string | undefined => (process.platform === 'linux' ? stampOf(layerOf(tree, n)) : undefined);
     return cache.with(bodies, transfer, (trees) => use(trees.map(layerOf), times), stamp);
   });
 }
@@ -100,25 +96,31 @@ export function preparedProcessOf(
   const maxBytes = limits.outputMiB * MIB;
   const collect: PreparedProcess['collect'] =
     patterns &&
-    ((workdir, note, tooLarge, onConverted) =>
-      collectOutputs({ workdir, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted }));
+    ((files, note, tooLarge, onConverted) =>
+      collectOutputs({ ...files, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted }));
   const collectFailed: PreparedProcess['collectFailed'] =
     patterns === undefined || failedPath === undefined
       ? undefined
-      : (workdir, note) => collectFailedOutputs({ workdir, layers, patterns, maxBytes, outputPath: failedPath, note });
+      : (files, note) => collectFailedOutputs({ ...files, layers, patterns, maxBytes, outputPath: failedPath, note });
   const isCommand = argv !== undefined && build === undefined;
   return { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed, outputs: patterns, ...(isCommand && { warn }) };
 }
 
-async function ownTrees({ file, fileSet }: ProcessSpec, { folder, bundles, transfer }: ProcessPlace): Promise<Tree[]> {
+async function withOwnTrees<T>(
+  { file, fileSet }: ProcessSpec,
+  { folder, bundles, transfer }: ProcessPlace,
+  use: (trees: readonly Tree[]) => Promise<T>,
+): Promise<T> {
   const target = path.join(folder, 'files');
-  if (fileSet !== undefined) return [await fetchTree({ body: fileSet, listed: null }, target, transfer)];
-  if (file === undefined) return [];
+  if (fileSet !== undefined) return use([await fetchTree({ body: fileSet, listed: null }, target, transfer)]);
+  if (file === undefined) return use([]);
   const { path: name, executable, body } = file;
   const problem = pathProblem(name) ?? (process.platform === 'win32' ? windowsNamesProblem([name]) : null);
   if (problem !== null) throw new Error(`the input file ${JSON.stringify(name.slice(0, 300))} cannot be created: ${problem}`);
   const location = path.join(target, name);
   await mkdir(path.dirname(location), { recursive: true, mode: 0o755 });
-  await bundles.download(location, body, transfer, executable ? 0o755 : 0o644);
-  return [{ folder: target, entries: [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable }] }];
+  const entries = [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable }] as const;
+  return bundles.withFile({ folder: target, name, mode: executable ? 0o755 : 0o644 }, body, transfer, (place) =>
+    use([{ folder: place, entries }]),
+  );
 }

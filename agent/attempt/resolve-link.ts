@@ -3,13 +3,6 @@ import path from 'node:path';
 
 /** Follows a program's symbolic links as it would see them, one name at a time, so that nothing outside its working directory is read. */
 
-export interface WorkView {
-  /** The working directory on the agent's disk. No process writes to it any more. */
-  readonly workdir: string;
-  /** Where the agent has the file that was mounted at this path, if one was. `isPresent`: a regular file is at that path. */
-  mountedAt(name: string, isPresent: boolean): string | undefined;
-}
-
 /** `name` is relative to the working directory, and has no link in it. `problem` continues "a symbolic link that". */
 export type LinkTarget =
   | { readonly kind: 'file'; readonly name: string; readonly location: string }
@@ -24,9 +17,10 @@ const SANDBOX_WORKDIR = '/work';
 const OUTSIDE = { kind: 'none', problem: 'leads out of the working directory' } as const;
 const MISSING = { kind: 'none', problem: 'leads to no file or folder' } as const;
 
-export async function resolveLink(view: WorkView, link: string): Promise<LinkTarget> {
+/** @param workdir no process writes to it any more */
+export async function resolveLink(workdir: string, link: string): Promise<LinkTarget> {
   const slashed = (text: string): string => text.replaceAll(path.sep, '/');
-  const roots = [SANDBOX_WORKDIR, slashed(view.workdir)];
+  const roots = [SANDBOX_WORKDIR, slashed(workdir)];
   const pending = link.split('/');
   let reached: string[] = [];
   let links = 0;
@@ -37,10 +31,9 @@ export async function resolveLink(view: WorkView, link: string): Promise<LinkTar
       continue;
     }
     const name = [...reached, part].join('/');
-    const location = path.join(view.workdir, name);
+    const location = path.join(workdir, name);
     const stats = await lstat(location).catch(() => null);
-    const file = view.mountedAt(name, stats?.isFile() === true) ?? (stats?.isFile() === true ? location : undefined);
-    if (file !== undefined) return pending.length === 0 ? { kind: 'file', name, location: file } : MISSING;
+    if (stats?.isFile() === true) return pending.length === 0 ? { kind: 'file', name, location } : MISSING;
     if (stats?.isDirectory() === true) {
       reached.push(part);
       continue;

@@ -17,7 +17,7 @@ import { hasRoom, requireRoom } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
 import { type Listed, listedOf, receive, useOf, type Wanted } from './fetch-listed.ts';
 import { appendObject, downloadTo } from './fetch-object.ts';
-import { KEPT, keptFile, overlapOf, readNote, writeNote } from './kept-object.ts';
+import { adoptFolder, KEPT, keptFile, overlapOf, readNote, writeNote } from './kept-object.ts';
 import { type Transfer, TransferError } from './transfer.ts';
 
 /** An extracted file set. */
@@ -157,11 +157,34 @@ export class BundleCache implements SharedCache {
    * Downloads an attempt's own input into the new file `target`. The cache keeps a link to a large one, so that its chunks outlive the
    * attempt. After a failure the caller removes the file.
    */
-  async download(target: string, body: Body, transfer: Transfer, mode?: number): Promise<void> {
+  async download(target: string, body: Body, transfer: Transfer): Promise<void> {
+    await this.#download(target, body, transfer);
+  }
+
+  /** Like `download`, for the file `name` of a folder. `use` gets the folder that then has the file, which stays until it has settled. */
+  async withFile<T>(
+    file: { folder: string; name: string; mode: number },
+    body: Body,
+    transfer: Transfer,
+    use: (folder: string) => Promise<T>,
+  ): Promise<T> {
+    const cached = await this.#download(path.join(file.folder, file.name), body, transfer, file.mode);
+    if (cached?.isStored !== true || process.platform !== 'linux') return use(file.folder);
+    cached.users += 1;
+    try {
+      // An overlay would show the cache's hard link, and programs such as gzip refuse a file that has one.
+      return await use(await adoptFolder(this.#placeOf(cached), file.folder, file.name));
+    } finally {
+      cached.users -= 1;
+    }
+  }
+
+  async #download(target: string, body: Body, transfer: Transfer, mode?: number): Promise<Cached | undefined> {
     const listed = await listedOf(body, transfer);
     if (listed !== null) return this.#keep(body, listed, transfer, { target, mode });
     await requireRoom(body.size, () => diskOf(path.dirname(target)));
     await downloadTo(target, body, transfer, mode);
+    return undefined;
   }
 
   get maxBytes(): number {
@@ -277,7 +300,7 @@ export class BundleCache implements SharedCache {
   }
 
   /** Downloads an object as one file: into the cache, or into the file of an attempt, to which the cache links. */
-  async #keep(body: Body, listed: Listed, transfer: Transfer, own?: { target: string; mode: number | undefined }): Promise<void> {
+  async #keep(body: Body, listed: Listed, transfer: Transfer, own?: { target: string; mode: number | undefined }): Promise<Cached> {
     await this.#openOnce();
     const cached = Object.assign(this.#entryOf(body), { users: 1, usedAt: this.#options.now(), isSpare: listed.use === undefined });
     const [kept, fits] = [path.join(this.#placeOf(cached), KEPT.object), body.size <= this.#options.maxBytes];
@@ -293,6 +316,7 @@ export class BundleCache implements SharedCache {
       await receive({ body, listed, copies, file }, transfer, (bytes) => appendObject(body, handle, transfer, bytes));
       stays &&= fits;
       if (stays) await this.#supersede(cached);
+      return cached;
     } catch (error) {
       stays &&= mayResume(error);
       throw error;

@@ -1,5 +1,5 @@
 import { createReadStream } from 'node:fs';
-import { access, readFile, writeFile } from 'node:fs/promises';
+import { access, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type ByteFile, bytesFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
@@ -18,6 +18,8 @@ export const KEPT = {
   note: 'chunks',
   /** The bytes of an object that is not extracted. */
   object: 'object',
+  /** Has a shard's own file at its path in the working directory. `object` is then a symbolic link to it. */
+  own: 'own',
   /** The tree of a file set, and its listing. That has the early name until the tree is complete. */
   files: 'files',
   listing: 'listing',
@@ -37,6 +39,14 @@ export async function readNote(place: string, size: number): Promise<Listed | nu
   } catch {
     return null;
   }
+}
+
+/** Moves a folder whose file `name` is a hard link to the entry's object into the entry, where the file has no other link. Returns its new path. */
+export async function adoptFolder(place: string, folder: string, name: string): Promise<string> {
+  await rename(folder, path.join(place, KEPT.own));
+  await rm(path.join(place, KEPT.object));
+  await symlink(path.join(KEPT.own, name), path.join(place, KEPT.object));
+  return path.join(place, KEPT.own);
 }
 
 async function openKept(place: string, size: number): Promise<ByteFile> {

@@ -1,6 +1,6 @@
 import type { ProxyOptions } from '#agent/network/proxy.ts';
 import type { MachineGpus } from '#agent/sandbox/gpu-access.ts';
-import type { EnvironmentTree, ProcessTree, TreeOptions, TreeUsage } from '#agent/sandbox/process-tree.ts';
+import type { EnvironmentTree, ProcessTree, TreeFiles, TreeOptions, TreeUsage } from '#agent/sandbox/process-tree.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { AccessOrder } from '#contract/agent/access-order.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
@@ -57,6 +57,8 @@ export interface DriverContext extends Place {
   readonly nativeKernels?: boolean | undefined;
   /** An existing private folder for trial runs and sandboxes, on the same file system as the files of attempts. */
   readonly trialFolder: string;
+  /** Told why large inputs are copied on a system that could have overlays. */
+  readonly onCopying?: ((problem: string) => void) | undefined;
   /** Whether a command that has written this much must end, so that the machine keeps to its disk limit. */
   readonly isOverDiskLimit?: ((writtenBytes: number) => boolean) | undefined;
 }
@@ -134,14 +136,14 @@ export interface PreparedProcess {
    */
   readonly collect?:
     | ((
-        workdir: string,
+        files: TreeFiles,
         note: (text: string) => void,
         tooLarge?: () => void,
         onConverted?: (text: string) => void,
       ) => Promise<string | null>)
     | undefined;
   /** Like `collect`, after a failure of the program or of `collect`. Its outcome does not change that of the attempt. */
-  readonly collectFailed?: ((workdir: string, note: (text: string) => void) => Promise<void>) | undefined;
+  readonly collectFailed?: ((files: TreeFiles, note: (text: string) => void) => Promise<void>) | undefined;
   /** The patterns that `collect` takes. */
   readonly outputs?: readonly string[] | undefined;
   /** Receives what the user should know if the attempt succeeds. Left out: the driver does not look for uncollected files. */
@@ -188,14 +190,12 @@ export interface KeptWorker {
 
 /**
  * A folder on the agent's disk that the attempt must not change. Its symbolic links stay inside it. The driver may make its files
- * readable to every user and set their modification time, so it must be the agent's own copy, below a private folder.
+ * readable to every user and set their owner and time, so it must be the agent's own copy, below a private folder.
  */
 export interface Layer {
   readonly folder: string;
   /** What the folder contains, sorted by path. */
   readonly entries: readonly Entry[];
-  /** The files may be large: they are not copied, and the program need not be able to change them. It can create files beside them. */
-  readonly readOnly: boolean;
   /** The layer belongs to this attempt alone. Other layers are the same for all attempts of the job. */
   readonly isOwn: boolean;
   /** The modification time of a file or folder, as in `WorkFile.time`. Attempts with the same times get the same function. */

@@ -63,12 +63,12 @@ export interface GpuAccess {
 /** One entry of the working directory. A list of them names every folder before its contents. */
 export type WorkEntry =
   | { readonly kind: 'folder'; readonly path: string; readonly time?: number | undefined }
-  | { readonly kind: 'link'; readonly path: string; readonly target: string }
+  | { readonly kind: 'link'; readonly path: string; readonly target: string; readonly time?: number | undefined }
   | WorkFile;
 
-/** The file `path` below the agent's folder `layer`: a writable copy, a read-only mount, or a symbolic link to a read-only mount of `layer`. */
+/** A regular, writable file with the contents of `path` below the agent's folder `layer`. */
 export interface WorkFile {
-  readonly kind: 'copy' | 'mount' | 'reference';
+  readonly kind: 'file';
   readonly path: string;
   readonly layer: string;
   readonly executable: boolean;
@@ -95,6 +95,11 @@ export interface TreeOptions {
   readonly tasks: number;
   /** What the working directory of every command starts with. */
   readonly entries: readonly WorkEntry[];
+  /**
+   * In place of `entries`: folders whose union every working directory starts with, without a copy. Later ones take precedence. Their files
+   * keep their times and modes, and must belong to `Overlays.owner`. Only with `Sandbox.overlays`.
+   */
+  readonly overlay?: readonly string[] | undefined;
   /** Only on Linux. */
   readonly program?: string | undefined;
   /** Further files of the machine that commands may read, at their own paths. Not on Linux. */
@@ -158,6 +163,8 @@ export interface CommandExit {
   readonly maxResidentBytes: number;
   /** Processes that outlived the main process and were killed. */
   readonly leftovers: number;
+  /** The command renamed a folder of an overlay that a process had open, and that process then saw an empty folder. */
+  readonly hasStaleFolder?: boolean;
 }
 
 /** The sandbox itself failed or was killed. A command cannot cause this, except by exceeding the memory limit of a cgroup. */
@@ -198,6 +205,14 @@ export interface WorkerChannel {
   drainOutput(): Promise<void>;
 }
 
+/** Where the agent can read what a command sees. */
+export interface TreeFiles {
+  readonly workdir: string;
+  readonly tmp: string;
+  /** With an overlay: the one of `ProcessTree.scratchFolders` that has an entry for each path that the command created, changed or deleted. */
+  readonly changes?: string | undefined;
+}
+
 /**
  * A sandbox that runs one command at a time, each as a tree of processes. Every command gets a new process, a working directory with only
  * its entries, and an empty /tmp and /dev/shm.
@@ -217,11 +232,8 @@ export interface ProcessTree {
   readonly channel: WorkerChannel | undefined;
   /** Rejects only if the command's files cannot be handed over. */
   run(command: TreeCommand): Promise<CommandEnd>;
-  /**
-   * The working directory as the last command left it, on the agent's disk. A mounted file appears there as an empty file, unless its path is
-   * in `without`. Removing a mount ends the sandbox's reuse.
-   */
-  results(without: readonly string[]): Promise<string>;
+  /** The files of the running or the last command. */
+  files(): TreeFiles;
   /** Starts a command beside the running one, with the same folder, variables and confinement, and ends the reuse. Only on Linux. */
   enter?(command: ExecCommand): ExecChannel;
   readonly isEntered?: boolean;

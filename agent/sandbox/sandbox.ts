@@ -43,6 +43,8 @@ export interface Sandbox {
   readonly takesPrograms: boolean;
   /** The layouts of environments that `openTree` can mount. Default: none. */
   readonly layouts?: readonly EnvironmentLayout[];
+  /** Present if the system may have overlays. */
+  readonly overlays?: Overlays | undefined;
   /** Starts the program at low priority in a process group of its own, with pipes for its three standard streams. */
   spawn(program: ConfinedProgram): ChildProcess;
   /** Whether this text on the stderr of a spawned program comes from the sandbox, which then never started the program. */
@@ -51,6 +53,13 @@ export interface Sandbox {
   exceededMemory(child: ChildProcess): boolean;
   /** Starts a sandbox for native commands. @throws if the machine cannot start one */
   openTree(options: TreeOptions): Promise<ProcessTree>;
+}
+
+export interface Overlays {
+  /** The user and group that must own the files, so that commands can change them. Undefined: the agent's. */
+  readonly owner: number | undefined;
+  /** Why `TreeOptions.overlay` does not work with this `parentFolder`; null if it has passed its self-test there. */
+  problemIn(parentFolder: string): Promise<string | null>;
 }
 
 /** Bubblewrap reports the signal that ended its program as the exit code 128 + N. */

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
+import { chown, mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import { type AddressInfo, createServer } from 'node:net';
 import { devNull, tmpdir } from 'node:os';
 import path from 'node:path';
@@ -50,6 +50,8 @@ const fromHere = (file: string): string => fileURLToPath(new URL(file, import.me
 const PROCESS_PROBE = fromHere('process-probe.main.ts');
 const PORTABLE_PROBE = fromHere('portable-probe.main.ts');
 const TREE_PROBE = readFileSync(fromHere('tree-probe.pl'), 'utf8');
+const OVERLAY_PROBE = `open F, '>>a/file' and syswrite F, 'x' and rename 'a', 'b' and mkdir 'a' and -s 'b/file' and !-e 'a/file'
+  or die "changing the files of an overlay: $!\\n"; print 'done'`;
 const MANIFEST = fromHere('../../package.json');
 /** Any file of the agent that no probe is given. */
 const SECRET = fromHere('self-test.ts');
@@ -86,6 +88,24 @@ export async function testImage(sandbox: Sandbox): Promise<Violations> {
     const { end, stderr } = await runCommand(sandbox, options, { argv: ['/bin/sh', '-c', ''], env: {} });
     if (end.kind === 'lost') throw new ProbeFailed(firstLines(stderr));
     return end.startError === 'ENOENT' ? [] : ['sees the programs of the machine'];
+  } finally {
+    await removeTree(folder);
+  }
+}
+
+/** Tests that a command can change, rename and replace the files of an overlay. Resolves to null, or to the problem. */
+export async function testOverlay(sandbox: Sandbox, perl: Perl, parentFolder: string): Promise<string | null> {
+  const folder = await mkdtemp(path.join(parentFolder, 'corpgrid-self-test-'));
+  try {
+    const [inner, file, owner] = [path.join(folder, 'a'), path.join(folder, 'a/file'), sandbox.overlays?.owner];
+    await mkdir(inner);
+    await writeFile(file, '');
+    if (owner !== undefined) for (const each of [inner, file]) await chown(each, owner, owner);
+    const start = typeof perl === 'string' ? { argv: [perl], env: {} } : perl;
+    const options = { memoryBytes: 64 * MIB, tasks: TASKS, overlay: [folder], parentFolder };
+    const { stdout, stderr } = await runCommand(sandbox, options, { argv: [...start.argv, '-e', OVERLAY_PROBE], env: start.env });
+    if (readFileSync(file).length > 0) return 'a command changes the files below the overlay';
+    return stdout === 'done' ? null : firstLines(stderr);
   } finally {
     await removeTree(folder);
   }
@@ -154,10 +174,10 @@ async function runNode(sandbox: Sandbox, program: Omit<ConfinedProgram, 'file' |
 
 async function runCommand(
   sandbox: Sandbox,
-  options: Pick<TreeOptions, 'memoryBytes' | 'tasks' | 'reads' | 'environment'>,
+  options: Pick<TreeOptions, 'memoryBytes' | 'tasks' | 'reads' | 'environment' | 'overlay'> & { readonly parentFolder?: string },
   { argv, env }: Pick<TreeCommand, 'argv' | 'env'>,
 ): Promise<Printed & { end: CommandEnd }> {
-  const tree = await sandbox.openTree({ ...options, scheduler: realHost().scheduler, parentFolder: tmpdir(), entries: [] });
+  const tree = await sandbox.openTree({ parentFolder: tmpdir(), ...options, scheduler: realHost().scheduler, entries: [] });
   const limit = setTimeout(() => tree.kill(), TIMEOUT_MS);
   try {
     const printed = { stdout: '', stderr: '' };

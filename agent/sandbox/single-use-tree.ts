@@ -1,12 +1,13 @@
 import type { ChildProcess } from 'node:child_process';
-import { constants, existsSync } from 'node:fs';
-import { chmod, copyFile, mkdir, mkdtemp, realpath, rm, symlink, utimes } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { chmod, lutimes, mkdir, mkdtemp, realpath, symlink, utimes } from 'node:fs/promises';
 import path from 'node:path';
 import type { Duplex, Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
+import { cloneFile } from '#runtime/os/clone-file.ts';
 
 import {
   type CommandEnd,
@@ -17,7 +18,7 @@ import {
   type WorkEntry,
   type WorkerChannel,
 } from './process-tree.ts';
-import { fileProvider, linkOrCopy } from './provided-files.ts';
+import { fileProvider } from './provided-files.ts';
 
 /**
  * A process tree for systems without mounts. Its command sees the real paths of a new folder, and the sandbox grants access to them. It runs
@@ -41,8 +42,8 @@ export interface RunningCommand extends Pick<ProcessTree, 'sample' | 'openFiles'
 }
 
 export interface TreeSystem {
-  /** Whether read-only files become symbolic links to their layers. Otherwise they are copied. */
-  readonly linksLayers: boolean;
+  /** Creates a file of `WorkerChannel.provide`. */
+  readonly provideFile: (source: string, target: string) => Promise<void>;
   environment(folders: TreeFolders): Record<string, string>;
   /** @param reads the files and folders outside `folders` that the command must be able to read */
   start(folders: TreeFolders, command: TreeCommand, reads: readonly string[]): Promise<RunningCommand>;
@@ -66,24 +67,20 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   let running: RunningCommand | undefined;
   let finished: Promise<unknown> = Promise.resolve();
   let isKilled = false;
-  // On Windows a hard link would not inherit the container's access to the folder.
-  const provide = fileProvider(given, system.linksLayers ? linkOrCopy : copyFile);
+  const provide = fileProvider(given, system.provideFile);
 
   async function run(command: TreeCommand): Promise<CommandEnd> {
     // A command's own entry replaces a shared one at the same path.
     const entries = new Map([...options.entries, ...command.entries].map((entry) => [entry.path, entry]));
-    const linked = new Set<string>();
     for (const entry of entries.values()) {
       if (isKilled) return CLOSED;
-      const isLinked = system.linksLayers && (entry.kind === 'mount' || entry.kind === 'reference');
-      if (isLinked) linked.add(entry.layer);
-      await create(path.join(folders.work, entry.path), entry, isLinked);
+      await create(path.join(folders.work, entry.path), entry);
     }
     // Creating an entry changes the time of its folder.
     for (const entry of entries.values())
-      if (entry.kind === 'folder') await utimes(path.join(folders.work, entry.path), secondsOf(entry.time), secondsOf(entry.time));
+      await (entry.kind === 'link' ? lutimes : utimes)(path.join(folders.work, entry.path), secondsOf(entry.time), secondsOf(entry.time));
     // The system libraries of macOS exist only in dyld's cache.
-    const reads = [...linked, ...readable, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
+    const reads = [...readable, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
     running = await system.start(folders, command, reads);
     if (isKilled) running.kill();
     return running.ended;
@@ -116,14 +113,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       finished = end.catch(() => undefined);
       return end;
     },
-    async results(without) {
-      for (const file of without.map((name) => path.join(folders.work, name))) {
-        // The command may have put a link in the place of a folder above it.
-        const parent = path.dirname(file);
-        if ((await realpath(parent).catch(() => null)) === parent) await rm(file, { force: true, recursive: true });
-      }
-      return folders.work;
-    },
+    files: () => ({ workdir: folders.work, tmp: folders.tmp }),
     sample: async () => running?.sample() ?? { memoryBytes: 0, exceeded: null },
     openFiles: async () => running?.openFiles() ?? [],
     signalHandlers: async (signal) => running?.signalHandlers(signal) ?? 0,
@@ -139,14 +129,11 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   };
 }
 
-async function create(target: string, entry: WorkEntry, isLinked: boolean): Promise<void> {
+async function create(target: string, entry: WorkEntry): Promise<void> {
   if (entry.kind === 'folder') return mkdir(target);
   if (entry.kind === 'link') return symlink(entry.target, target);
-  const source = path.join(entry.layer, entry.path);
-  if (isLinked) return symlink(source, target);
-  await copyFile(source, target, constants.COPYFILE_FICLONE);
+  await cloneFile(path.join(entry.layer, entry.path), target);
   await chmod(target, entry.executable ? 0o755 : 0o644);
-  await utimes(target, secondsOf(entry.time), secondsOf(entry.time));
 }
 
 /** @param first the child's descriptor for requests. That for replies is the next one */

@@ -74,7 +74,7 @@ async function run(folder: string, workFolder: string, work: { step: string; max
       started() {},
       output: (_stream, bytes) => void (log = (log + Buffer.from(bytes).toString()).slice(-8_000)),
     });
-    const written = path.join(await tree.results([]), OUTPUT);
+    const written = path.join(tree.files().workdir, OUTPUT);
     const stats = await lstat(written).catch(() => null);
     const isDone = (end.kind === 'exit' && end.code === 0) || stats?.size === HEADER_BYTES;
     if (!isDone || stats?.isFile() !== true) throw failure(end, log);

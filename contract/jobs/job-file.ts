@@ -106,7 +106,7 @@ const Work = {
   worker: WorkerSettings.optional(),
   /** A folder or a tar archive. Default: the job file's folder with `run`, and none with `module`. */
   workdir: z.union([FilePath, z.literal(false)], { error: 'expected a folder, a .tar.gz file, or false' }).optional(),
-  /** Files and folders that all shards share, read-only. */
+  /** Files and folders that all shards share. */
   inputs: z
     .preprocess(asList, z.array(InputPath).max(MAX_INPUTS, `expected at most ${MAX_INPUTS} paths: name their folder instead`))
     .optional(),

@@ -337,6 +337,8 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly earlierRuns?: readonly EarlierRun[] | undefined;
   /** With `cache`, the coordinator sets this when the job starts. */
   readonly reusedShards?: number | undefined;
+  /** The coordinator sets this for a process job: no agent that changes the nature of its inputs has run it. */
+  readonly regularInputs?: true | undefined;
   /** With `environment`, the coordinator sets this when it has found or started the build. `builder` comes with `builtEnvironment`. */
   readonly environmentBuild?: EnvironmentBuild | undefined;
   /** The coordinator sets this if `environment` is built for several platforms. `builtEnvironment` is then the first, once all have ended. */

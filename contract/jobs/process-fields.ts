@@ -68,7 +68,7 @@ export const OkExitCodes = z.array(z.number().int().min(0).max(255)).min(1).max(
 /** A file set (runtime/files/file-set.ts) that every shard finds in its working directory. Later bundles take precedence. */
 export const Bundle = z.strictObject({
   object: ObjectRef,
-  /** The bundle's files are mounted instead of copied, so their size costs a shard nothing. */
+  /** An agent without the feature `regular-inputs` mounts the files read-only instead of copying them. Other agents ignore this. */
   readOnly: z.boolean().optional(),
 });
 export type Bundle = z.infer<typeof Bundle>;

@@ -20,6 +20,7 @@ import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts'
 import { installRelease } from '#tests/support/release.ts';
 import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { largestCapabilities } from '#tests/support/largest-capabilities.ts';
+import { writeFiles } from '#tests/support/file-sets.ts';
 
 /** A grid is set up and used with a release's own code. Then its coordinator is replaced by the current code, on the same data folder. */
 
@@ -29,6 +30,8 @@ const RELEASES = [
   { commit: '889ad600', format: 3 },
   { commit: 'ea80240e', format: 4 },
 ];
+const countFiles = (folder: string) => ['run', '--no-workdir', '--cache', '--input', folder, '--', 'sh', '-c', 'find . -type f | wc -l'];
+const FAILS_ON_LINKS = 'find . -type f | wc -l; test {index} = 1 -o -z "$(find . -type l)"';
 const WORDS = 'end\t1\ngrid\t2\nthe\t3\n';
 
 describe.each(RELEASES)('a grid of release $commit after an upgrade of its coordinator', ({ commit, format }) => {
@@ -38,6 +41,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
   let model: string;
   let key: string;
   let oldJob: JobSummary;
+  let halfDone: JobSummary;
   let oldModel: ModelReport;
   let oldChat: Awaited<ReturnType<typeof chat>>;
   const file = (name: string): string => path.join(grid.folder, name);
@@ -95,6 +99,13 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     oldChat = await chat();
     writeArchitecture(file('windowed.gguf'), 'sliding-window', { ...SMALL, layers: 6, width: 64, hidden: 64, vocabulary: 512 });
     oldModel = await json<ModelReport>(released, 'models', 'pull', 'windowed.gguf');
+    if (format >= 3) {
+      await writeFiles(file('many'), Object.fromEntries(Array.from({ length: 300 }, (_, n) => [String(n), 'x'])));
+      for (const folder of ['many', 'texts']) await json(released, ...countFiles(folder));
+      const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+      const args = ['run', '--json', '--no-workdir', '--input', 'many', '--array', '1-2', '--', 'sh', '-c', FAILS_ON_LINKS];
+      halfDone = JSON.parse((await runCorpgrid(args, env, grid.folder, released)).stdout) as JobSummary;
+    }
     await json(released, 'db', 'export', 'grid.export', '--data', 'data');
 
     expect(await grid.coordinator.stop()).toBe(0);
@@ -176,6 +187,18 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     const names = (await grid.client.shardReports(command.id, 0)).map(({ deviceName }) => deviceName);
     if (format === 1) expect(names).toEqual(['new', 'new', 'new', 'new']);
     else expect(command).toMatchObject({ state: 'done', votes: 8 });
+  });
+
+  it.runIf(format >= 3)('keeps no result that the release computed with links in place of inputs, and keeps the others', async () => {
+    const printed = async ({ id }: JobSummary) =>
+      (await grid.client.shardReports(id, 0)).map(({ outputBase64 = '' }) => atob(outputBase64));
+    expect(await printed(halfDone)).toEqual(['256\n', '']);
+    expect(await json(CORPGRID, ...countFiles('texts'))).toMatchObject({ reused: 1 });
+    expect(await printed(await json(CORPGRID, ...countFiles('many')))).toEqual(['300\n']);
+    expect(await json(CORPGRID, ...countFiles('many'))).toMatchObject({ reused: 1 });
+    const retry = await json<JobSummary>(CORPGRID, 'retry', halfDone.id, '--failed');
+    expect(await printed(retry)).toEqual(['300\n', '300\n']);
+    expect(retry.warning).toContain(`no result of job ${halfDone.id} is kept`);
   });
 
   it('warns of devices of one owner in receipts that the released CLI still fetches and accepts', async () => {

@@ -4,6 +4,7 @@ import path from 'node:path';
 import type { Driver, PreparedAttempt, DriverResult, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
 import type { Limits } from '#contract/jobs/job-spec.ts';
 import { type Entry, sortEntries } from '#runtime/files/file-set.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 
 const LIMITS = { memoryMiB: 256, timeoutSeconds: 50, outputMiB: 1 };
 const MAX_LOG_LENGTH = 1024 * 1024;
@@ -63,7 +64,7 @@ export async function runCommand(driver: Driver, parent: string, command: Comman
 export function writeLayer(
   parent: string,
   files: Record<string, string | null>,
-  flags: Partial<Pick<Layer, 'readOnly' | 'isOwn'>> = {},
+  flags: Partial<Pick<Layer, 'isOwn' | 'timeOf'>> = {},
 ): Layer {
   const folder = mkdtempSync(path.join(parent, 'layer-'));
   chmodSync(folder, 0o755);
@@ -77,7 +78,7 @@ export function writeLayer(
     }
     const executable = text.startsWith('#!');
     writeFileSync(location, text, { mode: executable ? 0o755 : 0o644 });
-    return { type: 'file', path: name, size: Buffer.byteLength(text), sha256: '0'.repeat(64), executable };
+    return { type: 'file', path: name, size: Buffer.byteLength(text), sha256: sha256Hex(Buffer.from(text)), executable };
   });
-  return { folder, entries: sortEntries(entries), readOnly: false, isOwn: false, ...flags };
+  return { folder, entries: sortEntries(entries), isOwn: false, ...flags };
 }

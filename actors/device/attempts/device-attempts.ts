@@ -13,6 +13,7 @@ import { RECLAIMED } from '#store/history.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { AttemptRow } from '#store/rows.ts';
+import { REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
 
 import { commandFor, lacksChunks, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
 import { attemptEndOf } from './attempt-ends.ts';
@@ -165,7 +166,7 @@ export class DeviceAttempts {
 
   /** The commands are sent by the next `flush`. */
   run(commands: readonly AttemptSpec[]): void {
-    const { features, jobs, onChange, gate, vitals, placement } = this.#options;
+    const { features, jobs, onChange, gate, vitals, placement, hello } = this.#options;
     const heldBefore = this.#held.size;
     for (const command of commands) {
       const { fence, job, shard: index } = command;
@@ -183,6 +184,17 @@ export class DeviceAttempts {
       if (lacksChunks(command, features)) {
         this.#free([fence], 'needsChunks');
         jobs().attempt({ job, index, fence, event: 'released', reason: 'the agent of the device is too old for an input above 4 GiB' });
+        continue;
+      }
+      if (!features.has(REGULAR_INPUTS) && command.needsRegularInputs?.includes(hello.capabilities.os) === true) {
+        this.#free([fence], 'needsRegularInputs');
+        jobs().attempt({
+          job,
+          index,
+          fence,
+          event: 'released',
+          reason: 'the agent of the device is too old to give these inputs as regular, writable files',
+        });
         continue;
       }
       // Placement does not know the inputs of an open job's shards.

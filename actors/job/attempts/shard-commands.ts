@@ -1,4 +1,4 @@
-import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, ProcessSpec } from '#contract/agent/agent-link.ts';
 import { type DataTerms, DEFAULT_CACHE_SECONDS } from '#contract/agent/erasure-link.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
 import { type BuiltEnvironment, canMount } from '#contract/environments/built-environment.ts';
@@ -23,6 +23,7 @@ import { type CommandTools, isMergeShard, rememberSigned, attemptSpecOf, withApp
 import { restrictUrls } from './restrict-urls.ts';
 import { smallOutputs } from '../small-outputs.ts';
 import { TableRows } from './table-rows.ts';
+import { affectedSystems, countFiles } from '../legacy/linked-inputs.ts';
 
 /** A change of the tenant's cache time reaches the attempts of an open job after this time. */
 const TERMS_MS = 60_000;
@@ -87,6 +88,15 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     return admitted.size + bound.size > 0 ? revocable : direct;
   }
 
+  const counts = rememberSigned<number>(() => clock.now());
+  async function systemsThatLink({ bundles, worker, file, fileSet }: ProcessSpec): Promise<string[]> {
+    // The own files of a worker's shard are not in its working directory, and the grid's speech worker follows links.
+    const linked = job().spec.workerGroup === undefined ? bundles.slice(0, worker?.sharedBundles).filter(({ readOnly }) => readOnly) : [];
+    // The agent reports a bundle that cannot be read.
+    const files = linked.map(({ body }) => counts(body.sha256, () => countFiles(objects, body)).catch(() => Infinity));
+    return affectedSystems(await Promise.all(files), worker === undefined ? ((file?.body ?? fileSet)?.size ?? 0) : 0);
+  }
+
   async function readTerms(): Promise<DataTerms> {
     const scope = scopeOfJob(job());
     const policy = (await services.retrying(() => store.tenantPolicies())).get(scope.tenant);
@@ -110,6 +120,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
       const common = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
       const command = job().spec.open === undefined ? common : await withAppended(common, appended, tools);
       command.terms = await terms('', readTerms);
+      if (command.process !== undefined) command.needsRegularInputs = await systemsThatLink(command.process);
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
       const source = { store, objects: tools.objects, log, job: job(), trusted: isTrusted };
       const listed = await withChunkLists(services, job(), command, tools);

@@ -86,7 +86,7 @@ export function causeOf(code: number | null, stderr: string, surroundings: Surro
   if (/\bsudo: |are you root\?|must be (run as )?root/i.test(last))
     return 'a job never runs as root: name the software that it needs with --conda, --pip or --image';
   if (/Read-only file system/i.test(last))
-    return 'a job can write only to its working directory and /tmp, and not to the files of --input, --mount or its environment';
+    return 'a job can write only to its working directory and /tmp, and not to the files of --mount or its environment';
   if (NO_PACKAGE.test(last)) return 'the job lacks a package: name it with --pip or --conda, or with --pip . if it is your own project';
   const folder = /No such file|Permission denied/i.test(last) ? PRIVATE_PATH.exec(last)?.[1] : undefined;
   return folder === undefined ? null : `the sandbox does not have your ${folder}: send files with --input, and use relative paths`;

@@ -25,10 +25,12 @@ import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
 import { findUncollected } from './uncollected-files.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
-import { mountedOnlyForSize } from './working-directory.ts';
 
 /** Errors that no program can cause at will. */
 const MACHINE_ERRORS: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);
+
+const STALE_FOLDER =
+  'warning: the command renamed an input folder that a process had open or as its current folder, and that process then saw it as empty: enter the folder again after renaming it';
 
 /** What is known about a program after it has ended. */
 interface Ran {
@@ -156,7 +158,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
     await output.follow();
     await output.flush();
     cause ??= end.exceeded;
-    if (hasStarted) cause ??= await scratch.check(isSuccess(end, request) ? 'succeeded' : 'failed', output.resultBytes());
+    if (hasStarted) cause ??= await scratch.check('ended', output.resultBytes());
     if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';
     if (end.kind === 'exit' && end.leftovers > 0 && cause === null) {
       const what = end.leftovers === 1 ? '1 background process' : `${end.leftovers} background processes`;
@@ -164,6 +166,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
       output.note(text);
       warn(request, 'logged', text);
     }
+    if (end.kind === 'exit' && end.hasStaleFolder === true) noteOf(request)(STALE_FOLDER);
     return {
       end,
       cause,
@@ -197,24 +200,23 @@ function noteOf(request: PreparedAttempt): (text: string) => void {
   };
 }
 
-async function collectFailed({ tree, shared }: Lease, request: PreparedAttempt): Promise<void> {
+async function collectFailed({ tree }: Lease, request: PreparedAttempt): Promise<void> {
   const { process } = request;
   try {
-    await process?.collectFailed?.(await tree.results(mountedOnlyForSize(shared, process.layers)), noteOf(request));
+    await process?.collectFailed?.(tree.files(), noteOf(request));
   } catch {
     // The attempt has failed for another reason, which is the one to report.
   }
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree, shared }: Lease, request: PreparedAttempt): Promise<string | null> {
+async function collect({ tree }: Lease, request: PreparedAttempt): Promise<string | null> {
   const { process, outputPath, limits, explain } = request;
   if (process?.collect === undefined) return null;
   await rm(outputPath);
   try {
-    const workdir = await tree.results(mountedOnlyForSize(shared, process.layers));
     const tooLarge = (): void => explain?.(exceeded('outputMiB', limits.outputMiB));
-    return await process.collect(workdir, noteOf(request), tooLarge, (text) => warn(request, 'converted', text));
+    return await process.collect(tree.files(), noteOf(request), tooLarge, (text) => warn(request, 'converted', text));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

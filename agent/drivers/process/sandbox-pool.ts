@@ -6,10 +6,11 @@ import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
-import type { DriverContext, PreparedAttempt } from '../driver.ts';
+import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
-import { canAdd, planLayers, setFileTimes, type WorkPlan } from './working-directory.ts';
+import { prepareOverlay } from './overlay-layers.ts';
+import { canAdd, isCheapToCopy, MAX_COPIED, planLayers, type WorkPlan } from './working-directory.ts';
 
 /** Keeps the sandbox of a finished attempt for the next attempt of the same job, which then costs a fork instead of a new sandbox. */
 
@@ -53,10 +54,11 @@ interface Opened {
   readonly oomKills: OomKills | null;
 }
 
-export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }: DriverContext): SandboxPool {
+export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder, onCopying }: DriverContext): SandboxPool {
   const idle = new Map<Opened, Cancellable>();
   const closing = new Set<Promise<void>>();
   let isClosed = false;
+  let lastProblem: string | null | undefined;
 
   function take(opened: Opened): void {
     idle.get(opened)?.cancel();
@@ -92,12 +94,25 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
     };
   }
 
-  async function open({ request, limits, gpus, checkpointFolder }: SandboxNeeds, shared: WorkPlan, key: string | null): Promise<Opened> {
+  async function hasOverlays(): Promise<boolean> {
+    const problem = await sandbox.overlays?.problemIn(trialFolder);
+    if (typeof problem === 'string' && problem !== lastProblem) onCopying?.(problem);
+    lastProblem = problem;
+    return problem === null;
+  }
+
+  async function open(
+    { request, limits, gpus, checkpointFolder }: SandboxNeeds,
+    layers: readonly Layer[],
+    shared: WorkPlan,
+    key: string | null,
+  ): Promise<Opened> {
     const program = request.process?.argv === undefined ? request.modulePath : undefined;
     // The program was downloaded without the execute permission. Its folder is private.
     if (program !== undefined) await chmod(program, 0o555);
     const bounds = { memoryBytes: limits.memoryMiB * MIB, cores: request.process?.cores, tasks: limits.processes };
-    const entries = [...shared.entries.values()];
+    const overlay = !isCheapToCopy(shared) && (await hasOverlays()) ? await prepareOverlay(layers, sandbox.overlays?.owner) : undefined;
+    const entries = overlay === undefined ? [...shared.entries.values()] : [];
     const { network, sharedFolders } = request.process ?? {};
     const access = { hasNetwork: network !== undefined, hosts: network?.hosts, sharedFolders };
     const tree = await sandbox.openTree({
@@ -106,6 +121,7 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
       ...bounds,
       ...access,
       entries,
+      overlay,
       program,
       hasChannel: request.process?.worker !== undefined,
       binds: request.process?.binds,
@@ -121,13 +137,16 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder }:
       const layers = needs.request.process?.layers ?? [];
       const own = planLayers(layers.filter(({ isOwn }) => isOwn));
       const ownComeLast = layers.every(({ isOwn }, n) => isOwn || layers[n - 1]?.isOwn !== true);
-      // Also for a warm sandbox, because another job may have used its mounted files meanwhile.
-      await setFileTimes(layers);
+      const common = layers.filter(({ isOwn }) => !isOwn);
       const key = await keyOf(needs);
-      const warm = [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
-      const shared = warm?.shared ?? planLayers(layers.filter(({ isOwn }) => !isOwn));
-      if (!canAdd(own, shared, ownComeLast)) return leaseOf(await open(needs, planLayers(layers), null), planLayers([]), false);
-      if (warm === undefined || !mayBeWarm) return leaseOf(await open(needs, shared, key), own, false);
+      const findWarm = (): Opened | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
+      const shared = findWarm()?.shared ?? planLayers(common);
+      if (!canAdd(own, shared, ownComeLast) || (!isCheapToCopy(own) && (own.entries.size > MAX_COPIED.entries || (await hasOverlays()))))
+        return leaseOf(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
+      // Another job may have used the files of a warm overlay meanwhile.
+      if (!isCheapToCopy(shared) && lastProblem === null) await prepareOverlay(common, sandbox.overlays?.owner);
+      const warm = mayBeWarm ? findWarm() : undefined;
+      if (warm === undefined) return leaseOf(await open(needs, common, shared, key), own, false);
       take(warm);
       return leaseOf(warm, own, true);
     },
@@ -145,7 +164,7 @@ async function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds):
   if (job === undefined || checkpointFolder !== undefined) return null;
   const shared = (process?.layers ?? []).filter(({ isOwn }) => !isOwn);
   // A cache may have removed a layer and extracted it again, while the sandbox still has the old folder mounted.
-  const layers = await Promise.all(shared.map(async ({ folder, readOnly }) => [folder, readOnly, (await stat(folder)).ino]));
+  const layers = await Promise.all(shared.map(async ({ folder }) => [folder, (await stat(folder)).ino]));
   const bounds = [limits.memoryMiB, limits.processes, process?.cores];
   return JSON.stringify([job, modulePath, bounds, gpus?.devices, process?.environment?.folder, layers, process?.network?.hosts]);
 }

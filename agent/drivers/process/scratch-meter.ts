@@ -15,8 +15,8 @@ import { walkFolder } from './walk-folder.ts';
 const MIN_WALK_INTERVAL_MS = 1000;
 /** The time between two walks, as a multiple of the last one's duration. */
 const REST = { routine: 100, suspicious: 4 };
-/** With more input entries than this, the final walk after a success is skipped unless an excess is suspected. */
-const MAX_CHEAP_ENTRIES = 256;
+/** A program that has created more files than this counts as writing. */
+const FEW_FILES = 256;
 /** A program that writes to a disk with less free space is ended, so that the machine stays usable. */
 const MIN_FREE = { bytes: 256 * MIB, files: 1024 };
 
@@ -29,7 +29,7 @@ export interface ScratchMeter {
   /** The largest file that the program may have. */
   readonly maxBytes: number;
   /** @param outputBytes the size of the result so far, which is on the same disk but does not count as scratch space */
-  check(when: 'running' | 'succeeded' | 'failed', outputBytes: number): Promise<Cause | null>;
+  check(when: 'running' | 'ended', outputBytes: number): Promise<Cause | null>;
 }
 
 export function createScratchMeter(
@@ -43,15 +43,32 @@ export function createScratchMeter(
   const max = { bytes: inputs.bytes + limits.scratchMiB * MIB, files: inputs.files + limits.files };
   const [disk = '/'] = tree.scratchFolders;
   const freeAtStart = freeOf(disk);
-  let last = { at: clock.now(), tookMs: 0, free: freeAtStart, used: inputs };
+  const { changes } = tree.files();
+  /** What the inputs take on the disk before the program has changed them. */
+  const copied = changes === undefined ? inputs : { bytes: own.bytes, files: own.entries.size };
+  /** `used` is what the program sees, with all its inputs, and `stored` what its folders take on the disk. */
+  let last = { at: clock.now(), tookMs: 0, free: freeAtStart, used: inputs, stored: copied };
 
   async function walk(free: Amount, outputBytes: number): Promise<void> {
     const since = clock.now();
+    const stored = await measure(tree.scratchFolders, free, outputBytes);
+    let used = { bytes: stored.bytes + inputs.bytes - copied.bytes, files: stored.files + inputs.files - copied.files };
+    // That sum counts the inputs that the program has changed or deleted in an overlay too.
+    if (changes !== undefined && (used.bytes > max.bytes || used.files > max.files))
+      used = await measure(
+        tree.scratchFolders.map((folder) => (folder === changes ? tree.files().workdir : folder)),
+        free,
+        outputBytes,
+      );
+    last = { at: clock.now(), tookMs: clock.now() - since, free, used, stored };
+  }
+
+  async function measure(folders: readonly string[], free: Amount, outputBytes: number): Promise<Amount> {
     const used = { bytes: 0, files: 0 };
     // Inodes that are already counted, or do not count: a module's stdout is linked into its sandbox.
     const linked = new Set(stdoutPath === undefined ? [] : [statSync(stdoutPath).ino]);
     let isComplete = true;
-    for (const folder of tree.scratchFolders) {
+    for (const folder of folders) {
       const wasRead = await walkFolder(folder, (_name, { blocks, nlink, ino }) => {
         used.files += 1;
         if (!linked.has(ino)) used.bytes += blocks * 512;
@@ -63,7 +80,7 @@ export function createScratchMeter(
     for (const { deletedBytes } of await tree.openFiles()) used.bytes += deletedBytes;
     // What the program hides in unreadable folders shows only in the free space.
     if (!isComplete) used.bytes = Math.max(used.bytes, freeAtStart.bytes - free.bytes - outputBytes);
-    last = { at: clock.now(), tookMs: clock.now() - since, free, used };
+    return used;
   }
 
   return {
@@ -74,12 +91,12 @@ export function createScratchMeter(
       const isSuspicious = (['bytes', 'files'] as const).some((unit) => last.used[unit] + last.free[unit] - free[unit] > max[unit]);
       const restMs = isLow || isSuspicious ? last.tookMs * REST.suspicious : Math.max(MIN_WALK_INTERVAL_MS, last.tookMs * REST.routine);
       const isDue = clock.now() - last.at >= restMs;
-      const isLastWalkWanted = when === 'failed' || (when === 'succeeded' && (isSuspicious || inputs.files <= MAX_CHEAP_ENTRIES));
-      if (isDue || isLastWalkWanted) await walk(free, outputBytes);
+      if (isDue || when === 'ended') await walk(free, outputBytes);
       if (last.used.bytes > max.bytes) return 'scratch';
       if (last.used.files > max.files) return 'files';
-      const isWriting = last.used.bytes + outputBytes > inputs.bytes + MIB || last.used.files > inputs.files + MAX_CHEAP_ENTRIES;
-      if (isWriting && when === 'running' && isOverDiskLimit?.(last.used.bytes + outputBytes - inputs.bytes) === true) return 'diskLimit';
+      const written = last.stored.bytes + outputBytes - copied.bytes;
+      const isWriting = written > MIB || last.stored.files > copied.files + FEW_FILES;
+      if (isWriting && when === 'running' && isOverDiskLimit?.(written) === true) return 'diskLimit';
       // On a full disk even a program that exits with 0 may have lost data.
       return (isLow && isWriting && when === 'running') || free.bytes < MIB || free.files === 0 ? 'disk' : null;
     },

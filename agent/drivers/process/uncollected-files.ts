@@ -6,6 +6,7 @@ import { hasTime, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { escapeGlob, globMatcher, literalOf } from '#runtime/files/glob.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { PreparedProcess } from '../driver.ts';
 import type { Lease } from './sandbox-pool.ts';
@@ -17,7 +18,6 @@ const CACHE =
   /^(__pycache__|node_modules|CMakeFiles|.*\.(pyc|egg-info)|\.(\w*_?cache|venv|tox|nox|hypothesis|ipynb_checkpoints|snakemake|gradle|npm|Rhistory|ninja_(log|deps)|corpgrid-.*))$/;
 const MAX_FOUND = 1000;
 const MAX_NAMED = 5;
-const MAX_DEPTH = 64;
 /** The agent's other work runs after this many entries. */
 const BATCH = 512;
 
@@ -34,10 +34,12 @@ function attempt<T>(read: () => T): T | undefined {
 export async function findUncollected(lease: Lease, process: PreparedProcess, hasPrinted: boolean): Promise<ShardWarning[]> {
   const { tree, shared, own } = lease;
   const { outputs = [], argv = [], env } = process;
-  const workdir = await tree.results([]);
+  const { workdir, tmp, changes } = tree.files();
   const isDeclared = globMatcher(outputs);
   const written: string[] = [];
   const present = new Set<string>();
+  /** Folders of an overlay that are as they were given. */
+  const untouched = new Set<string>();
   let visited = 0;
 
   function isWritten(name: string, entry: Dirent): boolean {
@@ -45,34 +47,40 @@ export async function findUncollected(lease: Lease, process: PreparedProcess, ha
     if (planned === undefined || planned.kind === 'folder') return entry.isFile() || entry.isSymbolicLink();
     present.add(name);
     if (planned.kind === 'link') return entry.isFile();
-    if (planned.kind !== 'copy') return false;
     return !hasTime(attempt(() => lstatSync(path.join(workdir, name)))?.mtimeMs ?? NaN, planned.time);
   }
 
-  async function visit(prefix: string, depth: number): Promise<void> {
+  async function visit(prefix: string): Promise<void> {
+    const changed = changes === undefined ? undefined : new Set(attempt(() => readdirSync(path.join(changes, prefix))));
+    if (changed?.size === 0 && prefix === '') return void untouched.add('');
     for (const entry of attempt(() => readdirSync(path.join(workdir, prefix), { withFileTypes: true })) ?? []) {
       const name = prefix + entry.name;
       if (written.length >= MAX_FOUND) return;
       if ((visited += 1) % BATCH === 0) await yieldToLoop();
       if (CACHE.test(entry.name) || isDeclared(name)) continue;
-      if (entry.isDirectory()) await (depth < MAX_DEPTH ? visit(`${name}/`, depth + 1) : undefined);
+      if (changed?.has(entry.name) === false) (entry.isDirectory() ? untouched : present).add(name);
+      else if (entry.isDirectory()) await visit(`${name}/`);
       else if (isWritten(name, entry)) written.push(name);
     }
   }
 
-  if (!outputs.some((pattern) => literalOf(pattern) === '')) await visit('', 1);
+  if (!outputs.some((pattern) => literalOf(pattern) === '')) await visit('');
   if (written.length > 0) return [uncollectedWarning(written.sort(), env['CORPGRID_SHARDS'] === '1')];
   // With declared outputs, deleted inputs and temporary files are only steps on the way.
   if (outputs.length > 0) return [];
 
   const temporary = hasPrinted ? [] : [...new Set(argv.join(' ').match(/(?<=(?:^|[\s=>'"])\/tmp\/)[\w-][\w.-]*/g))];
-  const left = temporary.filter((name) => attempt(() => lstatSync(path.join(workdir, '..', 'tmp', name)))).map((name) => `/tmp/${name}`);
+  const left = temporary.filter((name) => attempt(() => lstatSync(path.join(tmp, name)))).map((name) => `/tmp/${name}`);
   if (left.length > 0) {
     const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory, and name the file with --output`;
     return [{ code: 'uncollected', text }];
   }
+  if (untouched.has('')) return [];
   const isGone = ({ kind, path: name }: WorkEntry): boolean =>
-    kind !== 'folder' && !present.has(name) && !name.split('/').some((part) => CACHE.test(part));
+    kind !== 'folder' &&
+    !present.has(name) &&
+    !parentsOf(name).some((parent) => untouched.has(parent)) &&
+    !name.split('/').some((part) => CACHE.test(part));
   const deleted = [...new Set([...shared.entries.values(), ...own.entries.values()].filter(isGone).map((entry) => entry.path))];
   return deleted.length === 0 ? [] : [{ code: 'deleted', text: `the command deleted its copy of ${listOf(deleted)}; your own files stay` }];
 }

@@ -1,5 +1,6 @@
 import type { ChildProcess } from 'node:child_process';
 import path from 'node:path';
+import { copyFile } from 'node:fs/promises';
 
 import { MIB } from '#contract/primitives.ts';
 
@@ -67,7 +68,8 @@ export function createAppContainer(tools: LaunchTools): Sandbox {
     exceededMemory: (child) => outOfMemory.has(child),
     openTree(options) {
       const environment = options.environment && { ...options.environment, folder: tools.containers.shortPath(options.environment.folder) };
-      const system = { linksLayers: false, environment: environmentOf, start: startCommand.bind(null, tools, options) };
+      // A hard link would not inherit the container's access to the folder.
+      const system = { provideFile: copyFile, environment: environmentOf, start: startCommand.bind(null, tools, options) };
       return openSingleUseTree(system, { ...options, environment });
     },
   };

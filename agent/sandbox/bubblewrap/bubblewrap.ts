@@ -2,15 +2,17 @@ import type { ChildProcess } from 'node:child_process';
 
 import { MIB } from '#contract/primitives.ts';
 import { librariesOfNode } from '#runtime/os/node-libraries.ts';
+import { messageOf } from '#runtime/errors.ts';
 
 import type { Cgroups } from '../cgroup.ts';
 import { type ConfinedProgram, DEFAULT_MEMORY_MIB, type Sandbox } from '../sandbox.ts';
 import type { HostPerl, Perl } from './host-perl.ts';
-import { JOB_USER } from './job-user.ts';
+import { JOB_USER, switchesUser } from './job-user.ts';
 import { createLauncher } from './launch.ts';
 import { type FilteredArch, singleProcessFilter } from './seccomp.ts';
 import { gpuMounts, isOfSystem, readOnlyKernelSettings, systemLibraries } from './system-view.ts';
 import { openTree } from './tree.ts';
+import { testOverlay } from '../self-test.ts';
 
 const MAX_THREADS = 4096;
 
@@ -76,10 +78,24 @@ export function createBubblewrap(bubblewrap: string, arch: FilteredArch, given: 
   const filters = { plain: singleProcessFilter(arch), cuda: singleProcessFilter(arch, { loadsCuda: true }) };
   const libraries = librariesOfNode();
   const outOfMemory = new WeakSet<ChildProcess>();
-  return {
+  const tested = new Map<string, Promise<string | null>>();
+  const sandbox: Sandbox = {
     grade: cgroups === undefined ? 'limited' : 'strong',
     takesPrograms: perl !== undefined,
     layouts: hostPerl === undefined ? ['prefix'] : ['prefix', 'root'],
+    overlays:
+      perl === undefined
+        ? undefined
+        : {
+            owner: switchesUser() ? JOB_USER : undefined,
+            async problemIn(folder) {
+              const test = tested.get(folder) ?? testOverlay(sandbox, perl, folder).catch(messageOf);
+              tested.set(folder, test);
+              // The cause may pass, as a full disk does, and a test costs less than the copies.
+              if ((await test) !== null) tested.delete(folder);
+              return test;
+            },
+          },
     spawn(program) {
       const args = argumentsOf(program, libraries);
       const { memoryMiB = DEFAULT_MEMORY_MIB, hasNormalPriority = false } = program;
@@ -98,4 +114,5 @@ export function createBubblewrap(bubblewrap: string, arch: FilteredArch, given: 
       return openTree({ launch, arch, perl, hostPerl, cgroups, sizesTmpfs }, options);
     },
   };
+  return sandbox;
 }

@@ -6,6 +6,7 @@ const AT = { number: 0, architecture: 4, arguments: 16 } as const;
 const OP = { load: 0x20, equal: 0x15, atLeast: 0x35, anyBit: 0x45, answer: 0x06 } as const;
 
 const ALLOW = 0x7fff0000;
+const NOTIFY = 0x7fc00000;
 const KILL = 0x80000000;
 const refuse = (errno: number): number => 0x00050000 | errno;
 const EPERM = refuse(1);
@@ -255,6 +256,18 @@ export function processTreeFilter(arch: FilteredArch, { hasCgroup, hasGpus, list
 /** Added for a tree's own command if it has no cgroup. Entered commands such as Vim need timers, and the supervisor watches theirs in /proc. */
 export function mainCommandFilter(arch: FilteredArch): Buffer {
   return assemble(arch, always(ENOSYS, TIMERS));
+}
+
+const RENAMES_AND_LINKS: Calls = { rename: [82, null], renameat: [264, 38], renameat2: [316, 276], link: [86, null], linkat: [265, 37] };
+/** The unused sixth argument of the supervisor's own calls. A command that passes it only forgoes the supervisor's help. */
+const OWN_CALL = 0x63677264;
+
+/** Added for a tree with an overlay: each rename and hard link waits for overlay-calls.pl. */
+export function overlayFilter(arch: FilteredArch): Buffer {
+  return assemble(
+    arch,
+    Object.values(RENAMES_AND_LINKS).map((call) => byArgument(call, 5, [OWN_CALL], ALLOW, NOTIFY)),
+  );
 }
 
 function assemble(arch: FilteredArch, rules: readonly Rule[]): Buffer {

@@ -28,15 +28,15 @@ export function listOf(fields: readonly Field[]): Field[] {
 /** `sourceOf` returns where the supervisor finds a file. */
 export function entryFields(entries: readonly WorkEntry[], sourceOf: (file: WorkFile) => string): Field[] {
   return entries.flatMap((entry) => {
-    if (entry.kind === 'link') return ['link', entry.path, entry.target, ''];
-    if (entry.kind === 'folder' || entry.kind === 'mount') return [entry.kind, entry.path, '', entry.time ?? ''];
-    if (entry.kind === 'reference') return ['link', entry.path, sourceOf(entry), ''];
+    if (entry.kind === 'link') return ['link', entry.path, entry.target, entry.time ?? ''];
+    if (entry.kind === 'folder') return [entry.kind, entry.path, '', entry.time ?? ''];
     return [entry.executable ? 'executable' : 'copy', entry.path, sourceOf(entry), entry.time ?? ''];
   });
 }
 
 export type Report =
   | { readonly type: 'entered'; readonly id: number; readonly letter: string; readonly bytes: Buffer }
+  | { readonly type: 'ready' }
   | { readonly type: 'started' }
   | { readonly type: 'drained' }
   | { readonly type: 'output'; readonly stream: LogStream; readonly bytes: Buffer }
@@ -61,11 +61,15 @@ export async function* readReports(source: AsyncIterable<Buffer>): AsyncGenerato
 }
 
 function decode(letter: string, bytes: Buffer): Report {
+  if (letter === 'r') return { type: 'ready' };
   if (letter === 's') return { type: 'started' };
   if (letter === 'd') return { type: 'drained' };
   if ('OETX'.includes(letter)) return { type: 'entered', id: bytes.readUInt32BE(), letter, bytes: bytes.subarray(4) };
   if (letter !== 'x') return { type: 'output', stream: letter === 'o' ? 'stdout' : 'stderr', bytes };
-  const [status = 0, errno = 0, residentKiB = 0, tasks = 0, leftovers = 0, reusable] = bytes.toString('latin1').split(' ').map(Number);
+  const [status = 0, errno = 0, residentKiB = 0, tasks = 0, leftovers = 0, reusable, stale] = bytes
+    .toString('latin1')
+    .split(' ')
+    .map(Number);
   const signal = status & 0x7f;
   const exit: CommandExit = {
     kind: 'exit',
@@ -74,6 +78,7 @@ function decode(letter: string, bytes: Buffer): Report {
     startError: errno === 0 ? null : getSystemErrorName(-errno),
     maxResidentBytes: residentKiB * 1024,
     leftovers,
+    ...(stale === 1 && { hasStaleFolder: true }),
   };
   return { type: 'exit', exit, tasks, isReusable: reusable === 1 };
 }

@@ -15,10 +15,12 @@ $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
 my %SYSCALLS = (
   x64 => { close => 3, sigprocmask => 14, sendmsg => 46, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
     clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
-    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112 },
+    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112,
+    seccomp => 317, rename => 82, renameat2 => 316, link => 86, linkat => 265 },
   arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
     clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
-    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157 },
+    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157,
+    seccomp => 277, rename => -1, renameat2 => 276, link => -1, linkat => 37 },
 );
 my $NUMBER = $SYSCALLS{ $ARGV[0] };
 my %RLIMIT = (fsize => 1, stack => 3, core => 4, nproc => 6, nofile => 7, nice => 13, rtprio => 14);
@@ -30,6 +32,9 @@ my ($AF_UNIX, $AF_INET, $NONBLOCKING_STREAM, $SOL_SOCKET, $SCM_RIGHTS) = (1, 2, 
 my ($PROT_READ_WRITE, $MAP_SHARED, $IOPRIO_WHO_PROCESS) = (3, 1, 1);
 my ($O_RDWR_NOCTTY, $O_NONBLOCK, $F_SETFL, $ENOENT, $EAGAIN) = (0x102, 0x800, 4, 2, 11);
 my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ, $TIOCGPTN, $TIOCSPTLCK, $IUTF8) = (0x5401, 0x5402, 0x540e, 0x5414, 0x80045430, 0x40045431, 0x4000);
+my ($SET_MODE_FILTER, $NEW_LISTENER, $WAIT_KILLABLE, $NOTIF_RECV, $NOTIF_SEND, $NOTIF_CONTINUE) = (1, 8, 32, 0xc0502100, 0xc0182101, 1);
+my ($O_PATH, $STATX_BASIC, $RENAME_EXCHANGE, $FICLONE, $EIO, $EACCES, $EXDEV, $ENOTEMPTY) = (0x200000, 0x7ff, 2, 0x40049409, 5, 13, 18, 39);
+my ($OWN_CALL, $STALE_FOLDER) = (0x63677264, 200);
 my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
 my $GRACE_SECONDS = 1;
 my $TICK_SECONDS = 0.1;
@@ -87,6 +92,8 @@ my (%shared, %own, %created);
 # By path: modification times in microseconds. Other entries get $file_time, which is in seconds.
 my (%shared_times, %own_times);
 my (@shared_paths, $file_time);
+# The state of overlay-calls.pl. $overlay_calls is open if /work is an overlay, which the agent renews for each command.
+my ($overlay_calls, @waiting_calls, $rebuilder, $has_stale_folder);
 
 sub take_entries {
   my ($fields, $entries, $times) = @_;
@@ -151,27 +158,31 @@ sub prune {
   for my $path (map { "$folder/$_" } names($folder)) {
     my $wanted = $own{$path} // $shared{$path} // '';
     if ($wanted eq 'folder ' && !-l $path && -d _) { prune($path, 0755, $kept) }
-    elsif ($wanted ne 'mount ' && ($created{$path} // '') ne "$wanted " . attributes($path)) { remove($path); next }
+    elsif (($created{$path} // '') ne "$wanted " . attributes($path)) { remove($path); next }
     $kept->{$path} = 1;
   }
 }
 
-# Perl's utime has only whole seconds. This rounds as Node's utimes does for mounted files, so that equal times stay equal.
+# Perl's utime has only whole seconds. This rounds as Node's utimes does for the files of an overlay, so that equal times stay equal.
 sub set_time {
   my $path = shift;
   my $time = ($own_times{$path} // $shared_times{$path} // $file_time * 1e6) / 1e6;
-  syscall $NUMBER->{utimensat}, $AT_FDCWD, $path, pack('q4', (int $time, ($time - int $time) * 1e9) x 2), 0;
+  syscall $NUMBER->{utimensat}, $AT_FDCWD, $path, pack('q4', (int $time, ($time - int $time) * 1e9) x 2), $AT_SYMLINK_NOFOLLOW;
 }
 
 sub create {
   my ($path, $wanted) = @_;
   my ($kind, $source) = split / /, $wanted, 2;
-  if ($kind eq 'folder') { mkdir $path or die "cannot create $path: $!\n"; return }
-  if ($kind eq 'link') { symlink $source, $path or die "cannot create $path: $!\n"; return }
+  # An overlay may have a shared entry of the same kind there.
+  unlink $path if $overlay_calls && $kind ne 'folder';
+  if ($kind eq 'folder') { mkdir $path or -d $path or die "cannot create $path: $!\n"; return }
+  if ($kind eq 'link') { symlink $source, $path or die "cannot create $path: $!\n"; return set_time($path) }
   open my $from, '<', $source or die "cannot read the source of $path: $!\n";
   open my $to, '>', $path or die "cannot create $path: $!\n";
   my $bytes;
-  write_all($to, $path, $bytes) while sysread($from, $bytes, 65536) // die "cannot read the source of $path: $!\n";
+  unless (ioctl $to, $FICLONE, fileno $from) {
+    write_all($to, $path, $bytes) while sysread($from, $bytes, 65536) // die "cannot read the source of $path: $!\n";
+  }
   chmod $kind eq 'executable' ? 0755 : 0644, $to;
   set_time($path);
 }
@@ -182,7 +193,7 @@ sub reset_folders {
   state $keeps_copies;
   $keeps_copies //= notices_mapped_writes() if %created;
   %created = () unless $keeps_copies;
-  prune('/work', 0755, \%kept);
+  prune('/work', 0755, \%kept) unless $overlay_calls;
   prune($_, 01777, \%kept) for '/tmp', '/dev/shm';
   for my $path (@shared_paths, @_) {
     my $wanted = $own{$path} // $shared{$path};
@@ -270,6 +281,8 @@ sub run {
   my @environment = take_list(\@fields);
   %own = %own_times = ();
   reset_folders(take_entries(\@fields, \%own, \%own_times)) if @argv;
+  chdir '/work' or !@argv or die "cannot enter /work: $!\n";
+  ($rebuilder, $has_stale_folder, @waiting_calls) = (undef, 0);
 
   open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
   my ($stdout, %pipes);
@@ -292,6 +305,7 @@ sub run {
       my $resident = unpack 'x32 q', $usage;
       $max_resident = $resident if $resident > $max_resident;
       $_->{status} //= unpack 'i', $raw for grep { $_->{pid} == $pid } values %entered;
+      end_rebuild(unpack 'i', $raw) if $pid == $rebuilder;
       next if $pid != $main || defined $status;
       $status = unpack 'i', $raw;
       # A shell that cannot fork exits at once, and the agent's next sample would come too late.
@@ -308,13 +322,14 @@ sub run {
   my ($grace, $last) = ($GRACE_SECONDS, undef);
   until ($is_empty || $grace <= 0) {
     # After a small write the pipes rest for a millisecond, so that the agent is not woken for every byte.
-    my @sources = (\*STDIN, $child_events, $is_trickling ? () : values %pipes);
+    my @sources = (\*STDIN, $child_events, $overlay_calls // (), $is_trickling ? () : values %pipes);
     my @entered_outputs = map { values %{ $_->{outputs} } } grep { $_->{may_report} > 0 } values %entered;
     my $timeout = $is_trickling ? 0.001 : $is_stopped || defined $status ? $TICK_SECONDS : undef;
     $is_trickling = my $must_drain = 0;
     for my $source (readable($timeout, @sources, @entered_outputs)) {
       next if grep { $_ == $source } @entered_outputs;
       if ($source == $child_events) { sysread $child_events, my $event, 128; $reap->($WNOHANG); next }
+      if ($source == $overlay_calls) { receive_call(); next }
       if ($source != \*STDIN) { $relay->($source); next }
       my ($command, @fields) = receive();
       if ($command eq 'signal') { kill $fields[0], @fields[1 .. $#fields] }
@@ -326,6 +341,7 @@ sub run {
       else { tell_entered($command, @fields) }
     }
     serve_entered();
+    serve_calls() unless $is_empty;
     if ($must_drain) {
       # A pipe holds at most 1 MiB. The command may go on writing.
       for (1 .. 16) { my @full = readable(0, values %pipes) or last; $relay->($_) for @full }
@@ -348,7 +364,8 @@ sub run {
   sysread $start_errors, my $errno, 16;
   # A command must not be able to kill the supervisor with a folder that cannot be removed.
   my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable($scheduling) } // 0;
-  report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
+  chdir '/' if $overlay_calls;
+  report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable, $has_stale_folder);
 }
 
 # Listens on the sandbox's loopback and passes the socket to the agent, in the format of Node's IPC channel (network-port.ts).
@@ -367,7 +384,7 @@ sub pass_port {
 sub set_up {
   my (undef, @fields) = receive();
   (my $user, $file_time, my $channel, my $port) = map { 0 + $_ } splice @fields, 0, 4;
-  $main_filter = pack 'H*', shift @fields;
+  ($main_filter, my $overlay_filter) = map { pack 'H*', $_ } splice @fields, 0, 2;
   my @kept = take_list(\@fields);
   my @groups = take_list(\@fields);
   my %limits = take_list(\@fields);
@@ -392,12 +409,13 @@ sub set_up {
   call('prctl', $PR_SET_PDEATHSIG, $SIGKILL, 0, 0, 0);
   set_limit($_, $limits{$_}) for keys %limits;
   umask 022;
-  chdir '/work' or die "cannot enter /work: $!\n";
+  watch_calls($overlay_filter) if $overlay_filter;
   call('sigprocmask', $SIG_BLOCK, $ONLY_SIGCHLD, 0, 8);
   open $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC) or die "signalfd: $!\n";
 }
 
 set_up();
+report('r', '');
 while (1) {
   my ($command, @fields) = receive();
   # Any other message was meant for a command that has ended.

@@ -47,6 +47,7 @@ export class Supervisor {
   readonly #judge: Judge;
   /** Those that have not ended, by their ids. An ended one may have megabytes of output that nobody will read. */
   readonly #entered = new Map<number, EnteredProcess>();
+  readonly #ready = Promise.withResolvers<void>();
   #enteredSoFar = 0;
   #state: State = 'idle';
   #current: { readonly command: TreeCommand; readonly resolve: (end: CommandEnd) => void } | null = null;
@@ -63,6 +64,11 @@ export class Supervisor {
 
   get state(): State {
     return this.#state;
+  }
+
+  /** Resolves when bubblewrap has made all mounts, or the sandbox has ended. */
+  get ready(): Promise<void> {
+    return this.#ready.promise;
   }
 
   get isEntered(): boolean {
@@ -132,6 +138,7 @@ export class Supervisor {
     try {
       for await (const report of readReports(pipeOf(child, 1))) {
         if (report.type === 'exit') this.#finish(report);
+        else if (report.type === 'ready') this.#ready.resolve();
         else if (report.type === 'drained') this.#drained?.();
         else if (report.type === 'entered') {
           this.#entered.get(report.id)?.receive(report.letter, report.bytes);
@@ -146,6 +153,7 @@ export class Supervisor {
       killSandbox(child);
     }
     this.#state = 'ended';
+    this.#ready.resolve();
     this.#drained?.();
     for (const entered of this.#entered.values()) entered.receive('X');
     port?.close();

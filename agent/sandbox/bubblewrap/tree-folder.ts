@@ -1,5 +1,5 @@
 import { lstatSync, readFileSync } from 'node:fs';
-import { chmod, lchown, link, mkdir, mkdtemp, readdir, realpath, rm, stat, unlink, writeFile } from 'node:fs/promises';
+import { chmod, lchown, link, mkdir, mkdtemp, readdir, realpath, stat, unlink, writeFile } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import path from 'node:path';
 
@@ -10,6 +10,7 @@ import {
   type GENERATED_ETC,
   PROGRAM_PATH,
   type TreeCommand,
+  type TreeFiles,
   type TreeOptions,
   type WorkerChannel,
   type WorkFile,
@@ -22,7 +23,7 @@ import { writeMachineView } from './machine-view.ts';
 /**
  * The folder of one sandbox on the agent's disk:
  *
- *   work, tmp   /work and /tmp
+ *   work, tmp   /work and /tmp. An overlay is mounted over /work, and keeps its own folders below it
  *   in          /corpgrid/in, read-only: the supervisor, and hard links to the files of the running command
  *   out         /corpgrid/out: a hard link to the file that is the command's stdout
  *   etc         the generated files of /etc
@@ -32,7 +33,9 @@ import { writeMachineView } from './machine-view.ts';
  */
 
 /** Read once, so that a running agent keeps the version whose protocol it speaks when its files are updated. */
-const SUPERVISOR = ['supervisor.pl', 'entered-commands.pl'].map((name) => readFileSync(new URL(name, import.meta.url), 'utf8')).join('');
+const SUPERVISOR = ['supervisor.pl', 'entered-commands.pl', 'overlay-calls.pl']
+  .map((name) => readFileSync(new URL(name, import.meta.url), 'utf8'))
+  .join('');
 export const SUPERVISOR_PATH = '/corpgrid/in/supervisor.pl';
 
 const etcOf = (addresses: HostAddresses | undefined): Readonly<Record<(typeof GENERATED_ETC)[number], string>> => ({
@@ -60,7 +63,7 @@ export interface TreeFolder {
   sourceOf(file: WorkFile): string;
   handOver(command: TreeCommand): Promise<HandedOver>;
   readonly provide: WorkerChannel['provide'];
-  results(without: readonly string[]): Promise<string>;
+  readonly files: TreeFiles;
   remove(): Promise<void>;
 }
 
@@ -76,7 +79,7 @@ export async function createTreeFolder(options: TreeOptions, switchesUser: boole
 
 async function populate(
   root: string,
-  { entries, program, binds = [], checkpointFolder, cores, memoryBytes, gpus, environment }: TreeOptions,
+  { entries, overlay, program, binds = [], checkpointFolder, cores, memoryBytes, gpus, environment }: TreeOptions,
   switchesUser: boolean,
   addresses: HostAddresses | undefined,
 ): Promise<TreeFolder> {
@@ -95,22 +98,17 @@ async function populate(
   await Promise.all(generated.map(([name, text]) => writeFile(at(name), text).then(() => chmod(at(name), 0o444))));
   await chmod(at('in'), 0o755);
 
-  const files = entries.filter((entry) => 'layer' in entry);
-  const mounted = files.filter(({ kind }) => kind === 'mount');
-  for (const file of mounted) {
-    await mkdir(path.dirname(at('work', file.path)), { recursive: true });
-    await writeFile(at('work', file.path), '');
-  }
-  const scratchFolders = [at('work'), at('tmp'), at('out'), ...(checkpointFolder === undefined ? [] : [checkpointFolder])];
+  const layers = overlay ?? [...new Set(entries.flatMap((entry) => (entry.kind === 'file' ? entry.layer : [])))];
+  const files = { workdir: at('work'), tmp: at('tmp'), changes: overlay && at('work', 'upper') };
+  const besideWork = [at('tmp'), at('out'), ...(checkpointFolder === undefined ? [] : [checkpointFolder])];
   const writable = binds.filter(({ isWritable }) => isWritable).map(({ source }) => source);
   if (switchesUser) {
-    for (const folder of scratchFolders) await giveToJob(folder);
+    for (const folder of [at('work'), ...besideWork]) await giveToJob(folder);
     // Their contents come from earlier commands of the same user.
     for (const folder of writable) await lchown(folder, JOB_USER, JOB_USER);
-    for (const layer of new Set(files.map((file) => file.layer))) await letJobRead(layer);
+    for (const layer of layers) await letJobRead(layer);
   }
 
-  const layers = [...new Set(files.filter(({ kind }) => kind !== 'mount').map(({ layer }) => layer))];
   const layerPath = (layer: string): string => `/corpgrid/layers/${layers.indexOf(layer)}`;
   const mounts = [
     // Bubblewrap would create these folders with the mode 700.
@@ -120,7 +118,6 @@ async function populate(
     ...Object.keys(etc).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`]),
     writeMachineView(at('machine'), { cores, memoryBytes }, gpus !== undefined),
     ...layers.map((layer) => ['--ro-bind', layer, layerPath(layer)]),
-    ...mounted.map((file) => ['--ro-bind', path.join(file.layer, file.path), `/work/${file.path}`]),
     ...binds.map(({ source, target, isWritable }) => [
       ...foldersAbove(target),
       isWritable === true ? '--bind' : '--ro-bind',
@@ -138,7 +135,8 @@ async function populate(
 
   return {
     provide: (given) => provide(given).then(() => '/corpgrid/in'),
-    scratchFolders: [...scratchFolders, ...writable],
+    scratchFolders: [...besideWork, files.changes ?? files.workdir, ...writable],
+    files,
     mounts,
     sourceOf: (file) => `${layerPath(file.layer)}/${file.path}`,
     async handOver({ stdinPath, stdoutPath, entries: own }) {
@@ -158,13 +156,6 @@ async function populate(
           for (const name of linked) await unlink(at('in', name));
         },
       };
-    },
-    async results(without) {
-      for (const point of without.map((name) => at('work', name))) {
-        // The command may have renamed a folder above it, and put a link in its place.
-        if ((await realpath(point).catch(() => null)) === point) await rm(point);
-      }
-      return at('work');
     },
     remove: () => removeTree(root),
   };

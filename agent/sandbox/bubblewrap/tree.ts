@@ -19,7 +19,7 @@ import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from '
 import { receivePort } from './network-port.ts';
 import { killSandbox, type StartedSupervisor, Supervisor } from './supervisor.ts';
 import { encodeMessage, entryFields, listOf } from './supervisor-link.ts';
-import { type FilteredArch, mainCommandFilter, processTreeFilter } from './seccomp.ts';
+import { type FilteredArch, mainCommandFilter, processTreeFilter, overlayFilter } from './seccomp.ts';
 import { authorityMounts, gpuMounts, sharedFolderMounts, systemPrograms, type SystemView } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
 import {
@@ -33,6 +33,7 @@ import {
   sharedFileBytes,
   stoppedState,
 } from './tree-processes.ts';
+import { WorkOverlay } from './work-overlay.ts';
 
 const [OPTIONS_PIPE, INFO_PIPE, USERS_PIPE] = [FIRST_EXTRA_PIPE, FIRST_EXTRA_PIPE + 1, FIRST_EXTRA_PIPE + 2];
 
@@ -99,14 +100,17 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const shared = entryFields(entries, (file) => folder.sourceOf(file));
     const port = hasNetwork ? receivePort(child) : undefined;
     const mainFilter = cgroup === undefined ? mainCommandFilter(tools.arch).toString('hex') : '';
-    const settings = [JOB_USER, FILE_TIME, CHANNEL, hasNetwork ? NETWORK_PORT : 0, mainFilter];
+    const callFilter = options.overlay === undefined ? '' : overlayFilter(tools.arch).toString('hex');
+    const settings = [JOB_USER, FILE_TIME, CHANNEL, hasNetwork ? NETWORK_PORT : 0, mainFilter, callFilter];
     const workerPipes = options.hasChannel === true ? [WORKER_PIPES.requests, WORKER_PIPES.replies] : [];
     const lists = [workerPipes, groups, Object.entries(limits).flat()].flatMap(listOf);
     pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...lists, ...shared]));
+    const perl = typeof tools.perl === 'string' ? [tools.perl] : tools.perl.outside;
     const direct = port && addresses && new DirectConnections(addresses);
     if (direct !== undefined && (await Promise.race([port?.opened.then(() => true), ended])) === true)
-      await direct.open(typeof tools.perl === 'string' ? [tools.perl] : tools.perl.outside, tools.arch, supervisor);
-    return control({ child, pid: supervisor, ended, cgroup, port }, direct, folder, options);
+      await direct.open(perl, tools.arch, supervisor);
+    const overlay = options.overlay && new WorkOverlay(perl, tools.arch, supervisor, options.overlay.length);
+    return control({ child, pid: supervisor, ended, cgroup, port }, { direct, overlay }, folder, options);
   } catch (error) {
     if (child !== undefined) killSandbox(child);
     await Promise.all([cgroup?.remove(), folder.remove()]);
@@ -174,7 +178,13 @@ async function endOf(child: ChildProcess): Promise<string> {
   return stderr.trim() || `it was killed from outside (${child.signalCode ?? `exit code ${child.exitCode}`})`;
 }
 
-function control(started: StartedSupervisor, direct: DirectConnections | undefined, folder: TreeFolder, options: TreeOptions): ProcessTree {
+/** What serves a sandbox from outside. */
+interface Outside {
+  readonly direct: DirectConnections | undefined;
+  readonly overlay: WorkOverlay | undefined;
+}
+
+function control(started: StartedSupervisor, { direct, overlay }: Outside, folder: TreeFolder, options: TreeOptions): ProcessTree {
   const { child, cgroup } = started;
   const { scheduler, memoryBytes, tasks, environment, hasChannel = false } = options;
   const root = `/proc/${started.pid}/root`;
@@ -218,7 +228,12 @@ function control(started: StartedSupervisor, direct: DirectConnections | undefin
       // A failure to hand over the files leaves some of them behind.
       isClean = false;
       const files = await folder.handOver(command);
+      const problem =
+        overlay !== undefined && command.argv.length > 0
+          ? await supervisor.ready.then(() => (supervisor.state === 'ended' ? null : overlay.renew()))
+          : null;
       if (supervisor.state === 'ended') return supervisor.lost;
+      if (problem !== null) return { kind: 'lost', reason: problem, exceeded: null };
       isClean = wasClean;
       direct?.serve(command.proxy);
       const end = await supervisor.run(command, files);
@@ -226,10 +241,7 @@ function control(started: StartedSupervisor, direct: DirectConnections | undefin
       await files.release().catch(() => (isClean = false));
       return end;
     },
-    async results(without) {
-      isClean &&= without.length === 0;
-      return folder.results(without);
-    },
+    files: () => (overlay === undefined ? folder.files : { ...folder.files, workdir: overlay.folder }),
     async sample(withCpu = false) {
       const processes = isRunning() ? await listProcesses(root) : [];
       for (const session of sessionFolders(processes)) lowerSession(session);
@@ -260,7 +272,10 @@ function control(started: StartedSupervisor, direct: DirectConnections | undefin
     close() {
       isClean = false;
       killSandbox(child);
-      closing ??= supervisor.lost.then(() => Promise.allSettled([cgroup?.remove(), folder.remove()])).then(() => undefined);
+      closing ??= supervisor.lost
+        .then(() => overlay?.close())
+        .then(() => Promise.allSettled([cgroup?.remove(), folder.remove()]))
+        .then(() => undefined);
       return closing;
     },
   };

@@ -12,6 +12,7 @@ import { startCommand } from './command.ts';
 import { runAtAgentDeath } from './guard.ts';
 import type { LibSystem } from './libsystem.ts';
 import { sandboxArguments } from './profile.ts';
+import { linkOrCopy } from '../provided-files.ts';
 
 export const SANDBOX_EXEC = '/usr/bin/sandbox-exec';
 const WATCH_MS = 100;
@@ -71,7 +72,7 @@ export function createSeatbelt({ sandboxExec, library, system }: SeatbeltTools):
       if (system === undefined) throw new Error('commands need koffi on macOS');
       const start = startCommand.bind(null, { sandboxExec, library, system }, options);
       const reads = [...(options.reads ?? []), ...(options.environment === undefined ? [] : [options.environment.folder])];
-      return openSingleUseTree({ linksLayers: true, environment: environmentOf, start }, { ...options, reads });
+      return openSingleUseTree({ provideFile: linkOrCopy, environment: environmentOf, start }, { ...options, reads });
     },
   };
 }

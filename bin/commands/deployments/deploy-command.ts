@@ -82,7 +82,7 @@ export function deployCommand(program: Command): void {
     .option('--image <reference>', 'a container image that has Node')
     .option('--lock <file>', 'exactly the packages that `corpgrid environments lock` printed')
     .option('--no-environment', 'use each machine’s own Node, without packages')
-    .option('--input <path...>', 'a read-only file or folder besides those that the module imports; repeatable')
+    .option('--input <path...>', 'a file or folder besides those that the module imports; repeatable')
     .option('--env <name=value>', 'an environment variable; repeatable', repeated)
     .optionsGroup('Workers:')
     .option('--time <duration>', 'time limit of a turn, such as 90s or 10m (default: 60s)')

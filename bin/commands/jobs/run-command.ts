@@ -42,7 +42,7 @@ export function runCommand(program: Command): void {
       'folder or .tar.gz that every shard starts with (default: this folder, without hidden and git-ignored files)',
     )
     .option('--no-workdir', 'start with an empty working directory')
-    .option('--input <path...>', 'a read-only file, folder or s3://BUCKET/KEY for every shard; repeatable')
+    .option('--input <path...>', 'a file, folder or s3://BUCKET/KEY for every shard; repeatable')
     .option('--stdin', 'read standard input to its end, and give it to every shard')
     .option('--from <job>', 'start with the output files of this job, which --each then matches; waits for it; repeatable', repeated)
     .option('--output <glob>', 'files to collect from each shard; repeatable', repeated)

@@ -145,15 +145,15 @@ async function layersOf(job: PackedJob, row: TableRow | null, folder: string): P
   };
   const timeOf = fileTimes && (await readJobTimes(await extract('times', bytesOf(job, fileTimes)))).submitted;
   const layers: Layer[] = [];
-  for (const [n, { object, readOnly = false }] of bundles.entries())
-    layers.push({ ...(await extract(`bundle-${n}`, bytesOf(job, object))), readOnly, isOwn: false, timeOf });
+  for (const [n, { object }] of bundles.entries())
+    layers.push({ ...(await extract(`bundle-${n}`, bytesOf(job, object))), isOwn: false, timeOf });
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return layers;
-  if (row.extract === true) return [...layers, { ...(await extract('files', rowData(job, row))), readOnly: false, isOwn: true, timeOf }];
+  if (row.extract === true) return [...layers, { ...(await extract('files', rowData(job, row))), isOwn: true, timeOf }];
   const own = path.join(folder, 'files');
   const file = path.join(own, row.path);
   await mkdir(path.dirname(file), { recursive: true });
   await writeFile(file, rowData(job, row), { mode: row.executable === true ? 0o755 : 0o644 });
-  return [...layers, { folder: own, entries: [await describeFile(file, row.path)], readOnly: false, isOwn: true, timeOf }];
+  return [...layers, { folder: own, entries: [await describeFile(file, row.path)], isOwn: true, timeOf }];
 }
 
 interface LocalPlace extends EnvironmentPlace {

@@ -147,7 +147,10 @@ export const AttemptSpec = z.strictObject({
     })
     .optional(),
 });
-export type AttemptSpec = z.infer<typeof AttemptSpec>;
+export type AttemptSpec = z.infer<typeof AttemptSpec> & {
+  /** The systems on which the agent needs the feature `regular-inputs` for this attempt. It is not sent. */
+  needsRegularInputs?: readonly string[];
+};
 
 /** The objects of a command that may have chunk lists: those that shards share, and the shard's own input. */
 export function objectsOfAttempt({ input, framed, process }: AttemptSpec): { readonly shared: Body[]; readonly own: Body[] } {

@@ -32,10 +32,7 @@ describe('a command under Seatbelt', () => {
 
   it('gets its input, its files, and arguments and variables with any character', async () => {
     const text = `a'b "c" $(exit 1) \\ \n€`;
-    const layers = [
-      writeLayer(folder, { 'bin/own.sh': '#!/bin/sh\ncat - data', empty: null }),
-      writeLayer(folder, { data: '!' }, { readOnly: true }),
-    ];
+    const layers = [writeLayer(folder, { 'bin/own.sh': '#!/bin/sh\ncat - data', empty: null }), writeLayer(folder, { data: '!' })];
     const argv = ['/bin/sh', '-c', 'bin/own.sh; printf "%s|%s" "$1" "$TEXT"; test "$PWD/../tmp" -ef "$TMPDIR"', 'sh', text];
     expect(await outputOf({ run: argv, input: 'in', process: { layers, env: { TEXT: text } } })).toBe(`in!${text}|${text}`);
   });
@@ -60,7 +57,8 @@ describe('a command under Seatbelt', () => {
   it('delivers a large output completely, and its files to the collector', async () => {
     expect(await outputOf({ run: 'head -c 1000000 /dev/zero' })).toHaveLength(1_000_000);
     let result = '';
-    const collect = async (workdir: string): Promise<string> => (result = readFileSync(path.join(workdir, 'result'), 'utf8'));
+    const collect = async ({ workdir }: { workdir: string }): Promise<string> =>
+      (result = readFileSync(path.join(workdir, 'result'), 'utf8'));
     await run({ run: 'printf 42 >result', process: { collect } });
     expect(result).toBe('42');
   });

@@ -23,7 +23,7 @@ async function sceneOf(stage: Stage) {
   const { jobService } = grid;
   const commands: AttemptSpec[] = [];
   const broken = new Set<string>();
-  const addDevice = (name: string) =>
+  const addDevice = (name: string, capabilities: object = {}) =>
     grid.addDevice(
       name,
       (command, device) => {
@@ -34,7 +34,7 @@ async function sceneOf(stage: Stage) {
         device.send({ type: 'attemptFailed', fence, job, shard, reason: 'broken', fault: 'program' });
         return null;
       },
-      CURRENT,
+      { ...CURRENT, ...capabilities },
     );
   let jobs = 0;
   const newId = () => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e${10 + jobs++}`;
@@ -42,7 +42,8 @@ async function sceneOf(stage: Stage) {
   async function outcome(id: string) {
     await stage.host.advance(5_000);
     const ran = commands.splice(0).map(({ process }) => process?.argv?.[1] ?? '');
-    const receipts = (await Array.fromAsync(await jobService.receipts(id, null, null))).flat();
+    const isRunning = (await jobService.summary(id, null)).state === 'running';
+    const receipts = isRunning ? [] : (await Array.fromAsync(await jobService.receipts(id, null, null))).flat();
     for (const receipt of receipts) expect(verifyReceipt(receipt, { sha256, verify }).checks.filter(({ ok }) => !ok)).toEqual([]);
     const reports = await jobService.shardReports(id, { from: 0, to: 100 }, null);
     const outputs = reports.map(({ outputBase64 = '' }) => atob(outputBase64));
@@ -171,4 +172,25 @@ scenario('a job that reused nothing says why', async (grid, stage) => {
   expect(await why('3', edited)).toMatch(/same command and files, but it has no usable result for the inputs/);
   expect(await why('1', { ...edited, constraints: { excludeDevices: ['dev-0000000099'] } })).toMatch(/other cores, GPUs or machines$/);
   expect(await why('1', { ...edited, env: { A: '1' } })).toMatch(/, the variables changed$/);
+});
+
+type Scene = Awaited<ReturnType<typeof sceneOf>>;
+
+function inputsOf(grid: Scene, count: number) {
+  const bytes = fileSetOf(Object.fromEntries(Array.from({ length: count }, (_, n) => [`in/${n}`, '{"type":"file"'])));
+  return { bundles: [{ object: grid.objects.keep(bytes), readOnly: true }] };
+}
+
+scenario('inputs that an older agent would turn into links wait for a newer agent, and the job says so', async (grid, stage) => {
+  expect((await grid.run('1', inputsOf(grid, 256))).ran).toEqual(['1']);
+  await grid.addDevice('mac', { os: 'darwin' });
+  const waiting = [await grid.run('1-9', inputsOf(grid, 257))];
+  waiting.push(await grid.run('1', { ...inputsOf(grid, 1), constraints: { os: ['darwin'] } }));
+  for (const { id, ran } of waiting) {
+    expect(ran).toEqual([]);
+    expect((await grid.jobService.why(id, null, null)).text).toContain('too old for this job');
+  }
+  for (const os of ['linux', 'darwin']) await grid.addDevice(`new-${os}`, { os, level: 1 });
+  await stage.host.advance(5_000);
+  for (const { id } of waiting) expect(await grid.jobService.summary(id, null)).toMatchObject({ state: 'done' });
 });

@@ -12,14 +12,14 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 async function collect(
   patterns: string[],
   left: Files,
-  { given = {}, readOnly = false, notes = [] as string[], prepare = async (_workdir: string): Promise<unknown> => null } = {},
+  { given = {}, notes = [] as string[], prepare = async (_workdir: string): Promise<unknown> => null } = {},
 ) {
   const [workdir, folder] = [await temporaryFolder('work'), await temporaryFolder('layer')];
   await writeFiles(workdir, left);
   await writeFiles(folder, given);
   await prepare(workdir);
   const outputPath = path.join(await temporaryFolder('output'), 'output');
-  const layers = [{ folder, entries: entriesOf(given), readOnly, isOwn: false }];
+  const layers = [{ folder, entries: entriesOf(given), isOwn: false }];
   const note = (text: string): void => void notes.push(text);
   return (await collectOutputs({ workdir, layers, patterns, maxBytes: 1024 * 1024, outputPath, note })) ?? readFile(outputPath);
 }
@@ -40,8 +40,6 @@ it('takes an input when the program wrote it, even with the same bytes, or when 
 it('does not deliver the original of a declared output that the program deleted', async () => {
   const given = { 'result.txt': 'stale' };
   expect(await collect(['result.txt'], {}, { given })).toContain('did not write the declared output "result.txt"');
-  // A mounted file cannot be deleted, and the working directory has only its mount point.
-  expect(await collect(['result.txt'], { 'result.txt': '' }, { given, readOnly: true })).toEqual(fileSetOf(given));
 });
 
 it.each<[string, (workdir: string) => Promise<unknown>]>([
@@ -74,16 +72,10 @@ it('follows a link that a pattern names as a folder, and no other on the way', a
   expect(await collect(['**/*.csv'], left, { prepare })).toEqual(fileSetOf(left));
 });
 
-it('does not lose the edit of a read-only input that was a link, beyond the limit of mounts', async () => {
-  const mounted = Object.fromEntries(Array.from({ length: 256 }, (_, n) => [`${n}.txt`, 'larger']));
-  const options = { given: { ...mounted, 'small.txt': 'old' }, readOnly: true };
-  for (const pattern of ['*.txt', 'small.txt'])
-    expect(await collect([pattern], { '0.txt': '', 'small.txt': 'new' }, options)).toEqual(fileSetOf({ 'small.txt': 'new' }));
-});
-
-it('copies a linked read-only input, not its empty mount point', async () => {
-  const options = { given: { 'in.txt': 'data' }, readOnly: true, prepare: linking({ 'out.txt': 'in.txt' }) };
-  expect(await collect(['*.txt'], { 'in.txt': '' }, options)).toEqual(fileSetOf({ 'out.txt': 'data' }));
+it('fails for a match that is too deep to be an output, instead of leaving it out', async () => {
+  const atDepth = (levels: number) => ({ [`${'d/'.repeat(levels - 1)}a.txt`]: 'x' });
+  expect(await collect(['**/*.txt'], atDepth(64))).toEqual(fileSetOf(atDepth(64)));
+  expect(await collect(['**/*.txt'], atDepth(70))).toContain('more than 64 levels');
 });
 
 it.each<[string, (workdir: string) => Promise<unknown>]>([

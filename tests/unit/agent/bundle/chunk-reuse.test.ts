@@ -1,4 +1,4 @@
-import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect, it } from 'vitest';
@@ -57,6 +57,20 @@ it('continues an interrupted bundle after a restart, and repairs a damaged one c
   await writeFile(data, Buffer.from(FIRST).fill(0, 5 * MIB, 5 * MIB + 10));
   expect((await read(set, set.transfer())).equals(FIRST)).toBe(true);
   expect(set.server.sent - resumed).toBeLessThan(3 * MIB);
+});
+
+it('gives a shard its own large file without a second hard link, and keeps its chunks', async () => {
+  const { root, open } = await scene();
+  const served = [await serveListed(FIRST), await serveListed(SECOND)];
+  for (const [n, { body, transfer }] of served.entries()) {
+    const [cache, folder] = [open(), path.join(root, `attempt-${n}`)];
+    await mkdir(folder);
+    await cache.withFile({ folder, name: 'clip', mode: 0o644 }, body, transfer(), async (place) => {
+      for (const entry of n === 0 ? await cache.entries() : []) await entry.evict();
+      expect(await stat(path.join(place, 'clip'))).toMatchObject({ nlink: 1, size: body.size });
+    });
+  }
+  expect(served[1]?.server.sent).toBeLessThan(3 * MIB);
 });
 
 it('keeps the chunks of a shard’s own input after its attempt, under the name that an erasure looks for', async () => {

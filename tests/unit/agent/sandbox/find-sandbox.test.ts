@@ -47,7 +47,7 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
     const { sandbox, problem } = JSON.parse(stdout);
     // Images depend on the version of bubblewrap.
     expect([sandbox, problem]).toEqual([
-      { grade: 'limited', takesPrograms: true, layouts: (await findSandbox()).sandbox.layouts },
+      { grade: 'limited', takesPrograms: true, overlays: expect.any(Object), layouts: (await findSandbox()).sandbox.layouts },
       undefined,
     ]);
   });

@@ -65,7 +65,7 @@ describe('a persistent worker', () => {
       ...layer,
       entries: layer.entries.map((entry) => ({ ...entry, sha256: sha256Hex(Buffer.from(entry.path)) })),
     });
-    const own = withHashes(writeLayer(folder, { 'args/big': 'weights' }, { isOwn: true, readOnly: true }));
+    const own = withHashes(writeLayer(folder, { 'args/big': 'weights' }, { isOwn: true }));
     const shared = writeLayer(folder, { 'shared.txt': 'shared' });
     const process: Partial<PreparedProcess> = { layers: [shared, own] };
     const file = `/corpgrid/in/${sha256Hex(Buffer.from('args/big'))}`;

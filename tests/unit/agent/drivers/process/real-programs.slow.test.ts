@@ -62,7 +62,7 @@ if __name__ == "__main__":
 
   it('a program that writes a file as large as its memory limit of 2 GiB', async () => {
     const outputPath = path.join(folder, 'size');
-    const collect = async (workdir: string): Promise<null> => {
+    const collect = async ({ workdir }: { workdir: string }): Promise<null> => {
       writeFileSync(outputPath, '');
       expect(statSync(path.join(workdir, 'large')).size).toBe(2 ** 31);
       return null;

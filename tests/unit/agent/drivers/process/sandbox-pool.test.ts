@@ -53,13 +53,12 @@ describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
     ['such folders beside its stdout', `cd /corpgrid/out; perl -e 'for (1 .. 30) { mkdir "d" x 200; chdir "d" x 200 }'`],
     ['the supervisor at a lower priority', `perl -e 'setpriority 0, 1, 19'`],
     ['the supervisor on one core', 'taskset -p 1 1'],
-    ['a read-only file in another folder', 'mv data moved'],
     [
       'a port that is still blocked',
       `perl -MIO::Socket -e '$s = IO::Socket::INET->new(Listen => 1, LocalAddr => "localhost:5000"); $c = IO::Socket::INET->new("localhost:5000"); close $s->accept'`,
     ],
   ])('is replaced when an attempt leaves %s', async (job, mess) => {
-    const process = { layers: [writeLayer(folder, { 'data/file': 'x' }, { readOnly: true })] };
+    const process = { layers: [writeLayer(folder, { 'data/file': 'x' })] };
     await outputOf({ job, run: mess, process });
     expect(await outputOf({ job, run: `${WARMTH}; ls; cat data/file`, process })).toBe('cold\ndata\nx');
   });

@@ -6,7 +6,7 @@ import { writeLayer } from '#tests/support/run-command.ts';
 
 describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
   const { folder, outputOf } = commandDriver();
-  const layers = [writeLayer(folder, { 'in.txt': 'a', 'src/lib.py': '' }), writeLayer(folder, { big: 'b' }, { readOnly: true })];
+  const layers = [writeLayer(folder, { 'in.txt': 'a', 'src/lib.py': '' }), writeLayer(folder, { big: 'b' })];
 
   async function warningsOf(run: string, process: Partial<PreparedProcess> = {}): Promise<string[]> {
     const texts: string[] = [];

@@ -84,7 +84,7 @@
 </Fold>
 <Fold title="Buckets" hint="inputs and results in S3" open={hasAny('input', 'out')}>
   <div class="row">
-    <TextField label="Inputs for every shard" name="--input" rows={1} placeholder="e.g. s3://research/reference/" hint="One object or prefix per line, read-only at its key’s path." bind:value={form.input} />
+    <TextField label="Inputs for every shard" name="--input" rows={1} placeholder="e.g. s3://research/reference/" hint="One object or prefix per line, placed at its key’s path." bind:value={form.input} />
     <TextField label="Write the results to" name="--out" placeholder="e.g. s3://research/run-1/" hint="The keys are your tenant’s secret s3:BUCKET." bind:value={form.out} />
   </div>
 </Fold>

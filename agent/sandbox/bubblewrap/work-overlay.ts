@@ -1,0 +1,69 @@
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
+import { closeSync, openSync, readFileSync } from 'node:fs';
+
+import { messageOf } from '#runtime/errors.ts';
+import { lowerPriority } from '#runtime/os/priority.ts';
+
+const SCRIPT = readFileSync(new URL('work-overlay.pl', import.meta.url), 'utf8');
+
+/** The overlay on the /work of one sandbox (decision 0089). work-overlay.pl mounts it. */
+export class WorkOverlay {
+  readonly #mounter: ChildProcessWithoutNullStreams;
+  /** Resolves to the reason. */
+  readonly #ended: Promise<string>;
+  #answer: ((problem: string | null) => void) | undefined;
+  #problem: string | undefined;
+  /** It keeps the files readable after the sandbox has ended. */
+  #descriptor: number | undefined;
+
+  /** @param layers the number of folders in the /corpgrid/layers of the process `pid` */
+  constructor([perl = '', ...args]: readonly string[], arch: string, pid: number, layers: number) {
+    const env = { SCRIPT, PLAN: [arch, pid, layers].join(' ') };
+    const mounter = spawn(perl, [...args, '-e', 'eval $ENV{SCRIPT} or die $@'], { env, cwd: '/', detached: true });
+    this.#mounter = mounter;
+    let stderr = '';
+    this.#ended = new Promise((resolve) => {
+      mounter.on('error', (error) => resolve(error.message));
+      mounter.once('close', () => resolve(stderr.trim() || 'the process that mounts the overlay was killed'));
+    });
+    void this.#ended.then((reason) => {
+      this.#problem = reason;
+      this.#answer?.(reason);
+    });
+    lowerPriority(mounter.pid);
+    mounter.stdin.on('error', () => undefined);
+    mounter.stdout.on('data', () => this.#answer?.(null));
+    mounter.stderr.on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-300)));
+  }
+
+  /** Where the agent sees the merged files. */
+  get folder(): string {
+    return `/proc/self/fd/${this.#descriptor}`;
+  }
+
+  /** Mounts it without the changes of the last command, of which no process may be left. Resolves to null, or to why that failed. */
+  async renew(): Promise<string | null> {
+    this.#release();
+    this.#mounter.stdin.write('m');
+    const problem = this.#problem ?? (await new Promise<string | null>((resolve) => (this.#answer = resolve)));
+    try {
+      if (problem === null) this.#descriptor = openSync(`/proc/${this.#mounter.pid}/root/work`, 'r');
+      return problem;
+    } catch (error) {
+      return messageOf(error);
+    }
+  }
+
+  async close(): Promise<void> {
+    // The kernel unmounts it in the process that lets go last, which should not be the agent.
+    this.#release();
+    this.#mounter.stdin.end();
+    await this.#ended;
+    this.#release();
+  }
+
+  #release(): void {
+    if (this.#descriptor !== undefined) closeSync(this.#descriptor);
+    this.#descriptor = undefined;
+  }
+}
