@@ -99,6 +99,10 @@ export function createJobStart({
       if (job.row.spec.buckets !== undefined) await releaseBytes(services, job.row.tenant, job.row.id, context.clock.wall());
     }
     if (!(await replaceSpec(await withInputs(services, job.row.spec, context.clock.wall())))) return reload();
+    // An older coordinator has queued it, but it has no results yet.
+    const { kind, regularInputs, retryOf, reusedShards = 0 } = job.row.spec;
+    const isUntouched = kind === 'process' && regularInputs === undefined && retryOf === undefined && reusedShards + job.votes === 0;
+    if (isUntouched && !(await replaceSpec({ ...job.row.spec, regularInputs: true }))) return reload();
     if (job.row.spec.cache === true && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
     await beforeStart();
     await job.move(['queued'], 'running');

@@ -145,6 +145,8 @@ export interface TreeCommand {
   readonly maxFileBytes: number;
   /** The working directory is ready and the program is about to start. */
   readonly started: () => void;
+  /** The command has renamed a folder of an overlay that a process has open, and that process now sees an empty folder. */
+  readonly onStaleFolder?: (() => void) | undefined;
   /** Takes the command's connections. They are destroyed when it ends. Left out: they are refused. */
   readonly proxy?: SandboxProxy | undefined;
   /** No more output is delivered until a returned promise has resolved. It must not reject. */
@@ -163,8 +165,6 @@ export interface CommandExit {
   readonly maxResidentBytes: number;
   /** Processes that outlived the main process and were killed. */
   readonly leftovers: number;
-  /** The command renamed a folder of an overlay that a process had open, and that process then saw an empty folder. */
-  readonly hasStaleFolder?: boolean;
 }
 
 /** The sandbox itself failed or was killed. A command cannot cause this, except by exceeding the memory limit of a cgroup. */

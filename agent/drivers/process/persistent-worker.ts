@@ -19,6 +19,7 @@ import { createScratchMeter } from './scratch-meter.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
 import { FrameDecoder, type FramePart, WorkerProtocolError } from './worker-frames.ts';
 import { type Reply, type WorkerCause, WorkerShard } from './worker-shard.ts';
+import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 
 /**
  * A command that serves the shards of its job one at a time (docs/reference/workers.md).
@@ -208,10 +209,12 @@ class PersistentWorker implements KeptWorker {
         stdinPath: devNull,
         maxFileBytes: scratch.maxBytes + 1,
         started: () => {
+          this.#lease.copied?.();
           this.#watch = watchLimits(this.#host, { tree, limits, scratch, output, oomKills, end: (cause) => this.#end(cause) });
           this.#shard?.attach(tree);
           reading = this.#read();
         },
+        onStaleFolder: () => this.#shard?.output.note(OVERLAY_WARNINGS.staleFolder),
         proxy: this.#proxy(request),
         output: (stream, bytes) => this.#shard?.output.write(stream, bytes),
       });

@@ -25,12 +25,10 @@ import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
 import { findUncollected } from './uncollected-files.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
+import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 
 /** Errors that no program can cause at will. */
 const MACHINE_ERRORS: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);
-
-const STALE_FOLDER =
-  'warning: the command renamed an input folder that a process had open or as its current folder, and that process then saw it as empty: enter the folder again after renaming it';
 
 /** What is known about a program after it has ended. */
 interface Ran {
@@ -128,6 +126,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
   let taker: CheckpointTaker | undefined;
 
   function started(): void {
+    lease.copied?.();
     watch = watchLimits(host, { tree, limits, scratch, output, oomKills: lease.oomKills, end: endFor });
     if (order !== undefined && store !== undefined) {
       taker = takeCheckpoints(host, { order, store, tree, suspension, note: (text) => output.note(text) });
@@ -149,6 +148,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
       started,
+      onStaleFolder: () => noteOf(request)(OVERLAY_WARNINGS.staleFolder),
       proxy: network && createProxy({ ...network, note: (text) => output.note(text) }),
       output: (stream, bytes) => output.write(stream, bytes),
     });
@@ -166,7 +166,8 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
       output.note(text);
       warn(request, 'logged', text);
     }
-    if (end.kind === 'exit' && end.hasStaleFolder === true) noteOf(request)(STALE_FOLDER);
+    if (tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
+      noteOf(request)(OVERLAY_WARNINGS.interrupted);
     return {
       end,
       cause,

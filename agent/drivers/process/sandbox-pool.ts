@@ -10,7 +10,8 @@ import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import { prepareOverlay } from './overlay-layers.ts';
-import { canAdd, isCheapToCopy, MAX_COPIED, planLayers, type WorkPlan } from './working-directory.ts';
+import { canAdd, planLayers, prefersCopies, type WorkPlan } from './working-directory.ts';
+import { CopyRoom } from './copy-room.ts';
 
 /** Keeps the sandbox of a finished attempt for the next attempt of the same job, which then costs a fork instead of a new sandbox. */
 
@@ -35,6 +36,8 @@ export interface Lease {
   readonly isWarm: boolean;
   /** Null under a cgroup, where the machine's OOM killer takes the whole sandbox. */
   readonly oomKills: OomKills | null;
+  /** To be called when the program has started, and its inputs are therefore on the disk. */
+  readonly copied: (() => void) | undefined;
   release(how: 'keep' | 'close'): Promise<void>;
 }
 
@@ -46,7 +49,7 @@ export interface SandboxPool {
   close(): Promise<void>;
 }
 
-interface Opened {
+interface Opened extends Pick<Lease, 'copied'> {
   readonly tree: ProcessTree;
   readonly shared: WorkPlan;
   /** Attempts with the same key may reuse the sandbox. Null: it is not reused. */
@@ -57,6 +60,7 @@ interface Opened {
 export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder, onCopying }: DriverContext): SandboxPool {
   const idle = new Map<Opened, Cancellable>();
   const closing = new Set<Promise<void>>();
+  const room = new CopyRoom(trialFolder);
   let isClosed = false;
   let lastProblem: string | null | undefined;
 
@@ -78,14 +82,16 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder, o
   }
 
   function leaseOf(opened: Opened, own: WorkPlan, isWarm: boolean): Lease {
-    const { tree, shared, key, oomKills } = opened;
+    const { tree, shared, key, oomKills, copied } = opened;
     return {
       tree,
       shared,
       own,
       isWarm,
       oomKills,
+      copied,
       async release(how) {
+        copied?.();
         if (how === 'close' || isClosed || key === null || !tree.isReusable) return close(opened);
         const timer = scheduler.after(IDLE_MS, () => void close(opened));
         idle.set(opened, timer);
@@ -111,7 +117,8 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder, o
     // The program was downloaded without the execute permission. Its folder is private.
     if (program !== undefined) await chmod(program, 0o555);
     const bounds = { memoryBytes: limits.memoryMiB * MIB, cores: request.process?.cores, tasks: limits.processes };
-    const overlay = !isCheapToCopy(shared) && (await hasOverlays()) ? await prepareOverlay(layers, sandbox.overlays?.owner) : undefined;
+    const overlay =
+      !prefersCopies(shared, request.process) && (await hasOverlays()) ? await prepareOverlay(layers, sandbox.overlays?.owner) : undefined;
     const entries = overlay === undefined ? [...shared.entries.values()] : [];
     const { network, sharedFolders } = request.process ?? {};
     const access = { hasNetwork: network !== undefined, hosts: network?.hosts, sharedFolders };
@@ -129,7 +136,10 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder, o
       gpus,
       environment: request.process?.environment,
     });
-    return { tree, shared, key, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
+    const copied = overlay
+      ? undefined
+      : await room.reserve(shared).catch((error: unknown) => tree.close().then(() => Promise.reject(error)));
+    return { tree, shared, key, copied, oomKills: sandbox.grade === 'strong' ? null : followOomKills() };
   }
 
   return {
@@ -141,10 +151,9 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder, o
       const key = await keyOf(needs);
       const findWarm = (): Opened | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
       const shared = findWarm()?.shared ?? planLayers(common);
-      if (!canAdd(own, shared, ownComeLast) || (!isCheapToCopy(own) && (own.entries.size > MAX_COPIED.entries || (await hasOverlays()))))
-        return leaseOf(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
+      if (!canAdd(own, shared, ownComeLast)) return leaseOf(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
       // Another job may have used the files of a warm overlay meanwhile.
-      if (!isCheapToCopy(shared) && lastProblem === null) await prepareOverlay(common, sandbox.overlays?.owner);
+      if (findWarm()?.tree.files().changes !== undefined) await prepareOverlay(common, sandbox.overlays?.owner);
       const warm = mayBeWarm ? findWarm() : undefined;
       if (warm === undefined) return leaseOf(await open(needs, common, shared, key), own, false);
       take(warm);

@@ -6,6 +6,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import type { Cause } from './failure-reasons.ts';
 import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
 import { walkFolder } from './walk-folder.ts';
+import { MAX_COPIED } from './working-directory.ts';
 
 /**
  * Measures what a program has written to disk. No quota is available to an ordinary user, so the meter walks the program's folders. A walk
@@ -96,7 +97,9 @@ export function createScratchMeter(
       if (last.used.files > max.files) return 'files';
       const written = last.stored.bytes + outputBytes - copied.bytes;
       const isWriting = written > MIB || last.stored.files > copied.files + FEW_FILES;
-      if (isWriting && when === 'running' && isOverDiskLimit?.(written) === true) return 'diskLimit';
+      // Large copies of the inputs count towards the machine's limit as written files do.
+      const taken = written + (copied.bytes > MAX_COPIED.workerBytes && process.platform !== 'darwin' ? copied.bytes : 0);
+      if ((isWriting || taken > MIB) && when === 'running' && isOverDiskLimit?.(taken) === true) return 'diskLimit';
       // On a full disk even a program that exits with 0 may have lost data.
       return (isLow && isWriting && when === 'running') || free.bytes < MIB || free.files === 0 ? 'disk' : null;
     },

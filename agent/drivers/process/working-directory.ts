@@ -1,12 +1,12 @@
 import type { WorkEntry } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
 
-import type { Layer } from '../driver.ts';
+import type { Layer, PreparedProcess } from '../driver.ts';
 
 /** Decides how the files of an attempt's layers get into its working directory. A command sees the same files in each case. */
 
-/** More inputs are mounted as an overlay if the machine can. If they are the attempt's own, that takes a new sandbox. */
-export const MAX_COPIED = { entries: 256, bytes: 16 * MIB };
+/** More inputs are mounted as an overlay if the machine can. A worker copies more, because it does so once for many shards. */
+export const MAX_COPIED = { entries: 256, bytes: 16 * MIB, workerBytes: 256 * MIB };
 const BLOCK_BYTES = 4096;
 
 export interface WorkPlan {
@@ -52,8 +52,10 @@ export function planLayers(layers: readonly Layer[]): WorkPlan {
 
 const parentOf = (name: string): string => name.slice(0, Math.max(0, name.lastIndexOf('/')));
 
-export function isCheapToCopy({ entries, bytes }: WorkPlan): boolean {
-  return entries.size <= MAX_COPIED.entries && bytes <= MAX_COPIED.bytes;
+/** Whether these inputs are copied even on a machine that has overlays. */
+export function prefersCopies({ entries, bytes }: WorkPlan, process: PreparedProcess | undefined): boolean {
+  if (process?.env['GRID_INPUTS'] === 'copies') return true;
+  return process?.worker === undefined ? entries.size <= MAX_COPIED.entries && bytes <= MAX_COPIED.bytes : bytes <= MAX_COPIED.workerBytes;
 }
 
 /**
@@ -62,6 +64,7 @@ export function isCheapToCopy({ entries, bytes }: WorkPlan): boolean {
  * @param ownComeLast whether the attempt's own layers take precedence over all shared ones
  */
 export function canAdd(own: WorkPlan, shared: WorkPlan, ownComeLast: boolean): boolean {
+  if (own.entries.size > MAX_COPIED.entries || own.bytes > MAX_COPIED.bytes) return false;
   return [...own.entries.values()].every(({ kind, path: name }) => {
     const other = shared.entries.get(name)?.kind;
     return other === undefined || (kind === other && (kind === 'folder' || ownComeLast));

@@ -9,6 +9,8 @@ sub watch_calls {
   my $listener = syscall $NUMBER->{seccomp}, $SET_MODE_FILTER, $NEW_LISTENER | $WAIT_KILLABLE, $program;
   $listener = call('seccomp', $SET_MODE_FILTER, $NEW_LISTENER, $program) if $listener < 0;
   open $overlay_calls, '<&=', $listener or die "seccomp: $!\n";
+  # From Linux 6.6 on, the supervisor then answers on the core of the caller, without waiting for the scheduler.
+  ioctl $overlay_calls, $NOTIF_SET_FLAGS, $SYNC_WAKE_UP;
 }
 
 sub receive_call {
@@ -37,7 +39,7 @@ sub path_of {
 
 sub in_layers {
   my $path = shift;
-  return grep { lstat("/corpgrid/layers/$_" . substr $path, length '/work') } names('/corpgrid/layers');
+  return grep { lstat } map { ("/corpgrid/layers/$_" . substr $path, length '/work') } names('/corpgrid/layers');
 }
 
 # Answers the waiting calls in order, up to one that needs a rebuild. That may copy much, so the supervisor must stay free to suspend it.
@@ -48,8 +50,8 @@ sub serve_calls {
     # `git clone` fails if the inode number changes during the call. After this error it copies the file.
     if ($is_link && contents("/proc/$pid/comm") eq "git\n" && in_layers($from)) { answer_call($EXDEV); next }
     my @folders = $is_link ? () : grep { !-l && -d _ && in_layers($_) } $from, $is_exchange ? $to : ();
-    my $is_first_link = $is_link && (lstat $from)[3] == 1 && -f _;
-    if (!@folders && !($is_first_link && -s _ > 1 << 20)) {
+    my $is_first_link = $is_link && (lstat $from)[3] == 1 && -f _ && in_layers($from);
+    if (!@folders && !($is_first_link && (-s $from) > 1 << 20)) {
       renumber($from, $to) if $is_first_link;
       answer_call(0);
       next;
@@ -57,7 +59,7 @@ sub serve_calls {
     $rebuilder = fork;
     if (!defined $rebuilder) { answer_call(0 + $!) }
     elsif ($rebuilder == 0 && $is_link) { renumber($from, $to); exit 0 }
-    elsif ($rebuilder == 0) { exit((grep { rebuild($_) } @folders) ? $STALE_FOLDER : 0) }
+    elsif ($rebuilder == 0) { exit((grep { rebuild($_, $pid) } @folders) ? $STALE_FOLDER : 0) }
   }
 }
 
@@ -66,11 +68,12 @@ sub answer_call {
   ioctl $overlay_calls, $NOTIF_SEND, my $answer = pack 'Q x8 l L', shift(@waiting_calls)->[0], -$errno, $errno ? 0 : $NOTIF_CONTINUE;
 }
 
-# The rebuilder's exit code is 0, $STALE_FOLDER or an errno.
+# The rebuilder's exit code is 0, $STALE_FOLDER or an errno. The second argument says whether the agent has stopped the command.
 sub end_rebuild {
   my $code = $_[0] & 0x7f ? $EIO : $_[0] >> 8;
   $rebuilder = undef;
-  $has_stale_folder = 1 if $code == $STALE_FOLDER;
+  kill 'CONT', -1 unless $_[1] || $waiting_calls[0][4];
+  report('f', '') if $code == $STALE_FOLDER;
   answer_call($code == $STALE_FOLDER ? 0 : $code);
 }
 
@@ -81,24 +84,42 @@ sub move {
 
 sub beside { $_[0] =~ s{[^/]+\z}{.corpgrid-rebuilt-$$}r }
 
-# Gives a file the inode number that its links will have.
+sub open_files { map { my $pid = $_; "/proc/$pid/cwd", map { "/proc/$pid/fd/$_" } names("/proc/$pid/fd") } grep { $_ != $$ } other_processes() }
+
+sub mode_and_times {
+  my ($path, $statx) = (shift, "\0" x 256);
+  syscall $NUMBER->{statx}, $AT_FDCWD, $path, 0, $STATX_BASIC, $statx;
+  return unpack 'x28 S x34 q L x36 q L', $statx;
+}
+
+sub restore {
+  my ($path, $mode, @times) = @_;
+  chmod $mode & 07777, $path;
+  syscall $NUMBER->{utimensat}, $AT_FDCWD, $path, pack('q4', @times), 0;
+}
+
+# Replaces a file of the layers with a copy, whose links have its inode number. An open file stays, because it may have locks or writers.
 sub renumber {
-  my ($file, $link) = (shift, beside(shift));
-  syscall($NUMBER->{linkat}, $AT_FDCWD, $file, $AT_FDCWD, $link, 0, $OWN_CALL) == 0 or return;
-  # The kernel refuses to rename one link of a file over another.
-  (lstat $link)[1] != (lstat $file)[1] && unlink($file) ? move($link, $file) : unlink $link;
+  my ($file, $copy) = (shift, beside(shift));
+  my ($inode, $before, $folder) = ((lstat $file)[1], attributes($file), $file =~ s{/[^/]+\z}{}r);
+  return if !grep { (lstat)[1] == $inode } in_layers($file);
+  my @of_folder = mode_and_times($folder);
+  eval { create($copy, "copy $file"); 1 } or return unlink $copy;
+  restore($copy, mode_and_times($file));
+  return unlink $copy if grep({ readlink eq $file } open_files()) || attributes($file) ne $before || !move($copy, $file);
+  restore($folder, @of_folder);
 }
 
 # Returns whether a process has the old folder open.
 sub rebuild {
-  my $folder = shift;
-  my $beside = beside($folder);
-  my $is_open = 0;
+  my ($folder, $caller) = @_;
+  my ($beside, $is_open) = (beside($folder), 0);
   if (!move($folder, $beside)) {
     return 0 if $! != $EXDEV;
-    my @handles = map { my $pid = $_; "/proc/$pid/cwd", map { "/proc/$pid/fd/$_" } names("/proc/$pid/fd") } other_processes();
-    $is_open = grep { index(readlink($_) . '/', "$folder/") == 0 && -d } @handles;
     copy_up($folder);
+    # No other process may see half of the folder. The supervisor continues them.
+    kill 'STOP', grep { $_ != $$ && $_ != $caller } other_processes() for 1 .. 2;
+    $is_open = grep { index(readlink($_) . '/', "$folder/") == 0 && -d } open_files();
     move_tree($folder, $beside);
   }
   move($beside, $folder) or exit 0 + $!;
@@ -114,17 +135,15 @@ sub copy_up {
 }
 
 sub move_tree {
-  my ($from, $to, $statx) = (@_, "\0" x 256);
+  my ($from, $to) = @_;
   return if move($from, $to) || $! == $ENOENT;
   my $errno = 0 + $!;
   !-l $from && -d _ or exit $errno;
-  syscall $NUMBER->{statx}, $AT_FDCWD, $from, 0, $STATX_BASIC, $statx;
-  my ($mode, @times) = unpack 'x28 S x34 q L x36 q L', $statx;
+  my @kept = mode_and_times($from);
   chmod 0700, $from and mkdir $to or exit 0 + $!;
   until (rmdir $from) {
     $! == $ENOTEMPTY or exit 0 + $!;
     move_tree("$from/$_", "$to/$_") for names($from);
   }
-  chmod $mode & 07777, $to;
-  syscall $NUMBER->{utimensat}, $AT_FDCWD, $to, pack('q4', @times), 0;
+  restore($to, @kept);
 }

@@ -37,6 +37,7 @@ export function entryFields(entries: readonly WorkEntry[], sourceOf: (file: Work
 export type Report =
   | { readonly type: 'entered'; readonly id: number; readonly letter: string; readonly bytes: Buffer }
   | { readonly type: 'ready' }
+  | { readonly type: 'staleFolder' }
   | { readonly type: 'started' }
   | { readonly type: 'drained' }
   | { readonly type: 'output'; readonly stream: LogStream; readonly bytes: Buffer }
@@ -62,14 +63,12 @@ export async function* readReports(source: AsyncIterable<Buffer>): AsyncGenerato
 
 function decode(letter: string, bytes: Buffer): Report {
   if (letter === 'r') return { type: 'ready' };
+  if (letter === 'f') return { type: 'staleFolder' };
   if (letter === 's') return { type: 'started' };
   if (letter === 'd') return { type: 'drained' };
   if ('OETX'.includes(letter)) return { type: 'entered', id: bytes.readUInt32BE(), letter, bytes: bytes.subarray(4) };
   if (letter !== 'x') return { type: 'output', stream: letter === 'o' ? 'stdout' : 'stderr', bytes };
-  const [status = 0, errno = 0, residentKiB = 0, tasks = 0, leftovers = 0, reusable, stale] = bytes
-    .toString('latin1')
-    .split(' ')
-    .map(Number);
+  const [status = 0, errno = 0, residentKiB = 0, tasks = 0, leftovers = 0, reusable] = bytes.toString('latin1').split(' ').map(Number);
   const signal = status & 0x7f;
   const exit: CommandExit = {
     kind: 'exit',
@@ -78,7 +77,6 @@ function decode(letter: string, bytes: Buffer): Report {
     startError: errno === 0 ? null : getSystemErrorName(-errno),
     maxResidentBytes: residentKiB * 1024,
     leftovers,
-    ...(stale === 1 && { hasStaleFolder: true }),
   };
   return { type: 'exit', exit, tasks, isReusable: reusable === 1 };
 }

@@ -34,7 +34,7 @@ my ($O_RDWR_NOCTTY, $O_NONBLOCK, $F_SETFL, $ENOENT, $EAGAIN) = (0x102, 0x800, 4,
 my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ, $TIOCGPTN, $TIOCSPTLCK, $IUTF8) = (0x5401, 0x5402, 0x540e, 0x5414, 0x80045430, 0x40045431, 0x4000);
 my ($SET_MODE_FILTER, $NEW_LISTENER, $WAIT_KILLABLE, $NOTIF_RECV, $NOTIF_SEND, $NOTIF_CONTINUE) = (1, 8, 32, 0xc0502100, 0xc0182101, 1);
 my ($O_PATH, $STATX_BASIC, $RENAME_EXCHANGE, $FICLONE, $EIO, $EACCES, $EXDEV, $ENOTEMPTY) = (0x200000, 0x7ff, 2, 0x40049409, 5, 13, 18, 39);
-my ($OWN_CALL, $STALE_FOLDER) = (0x63677264, 200);
+my ($NOTIF_SET_FLAGS, $SYNC_WAKE_UP, $OWN_CALL, $STALE_FOLDER) = (0x40082104, 1, 0x63677264, 200);
 my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
 my $GRACE_SECONDS = 1;
 my $TICK_SECONDS = 0.1;
@@ -93,7 +93,7 @@ my (%shared, %own, %created);
 my (%shared_times, %own_times);
 my (@shared_paths, $file_time);
 # The state of overlay-calls.pl. $overlay_calls is open if /work is an overlay, which the agent renews for each command.
-my ($overlay_calls, @waiting_calls, $rebuilder, $has_stale_folder);
+my ($overlay_calls, @waiting_calls, $rebuilder);
 
 sub take_entries {
   my ($fields, $entries, $times) = @_;
@@ -282,7 +282,7 @@ sub run {
   %own = %own_times = ();
   reset_folders(take_entries(\@fields, \%own, \%own_times)) if @argv;
   chdir '/work' or !@argv or die "cannot enter /work: $!\n";
-  ($rebuilder, $has_stale_folder, @waiting_calls) = (undef, 0);
+  ($rebuilder, @waiting_calls) = ();
 
   open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
   my ($stdout, %pipes);
@@ -305,7 +305,7 @@ sub run {
       my $resident = unpack 'x32 q', $usage;
       $max_resident = $resident if $resident > $max_resident;
       $_->{status} //= unpack 'i', $raw for grep { $_->{pid} == $pid } values %entered;
-      end_rebuild(unpack 'i', $raw) if $pid == $rebuilder;
+      end_rebuild(unpack('i', $raw), $is_stopped) if $pid == $rebuilder;
       next if $pid != $main || defined $status;
       $status = unpack 'i', $raw;
       # A shell that cannot fork exits at once, and the agent's next sample would come too late.
@@ -365,7 +365,7 @@ sub run {
   # A command must not be able to kill the supervisor with a folder that cannot be removed.
   my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable($scheduling) } // 0;
   chdir '/' if $overlay_calls;
-  report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable, $has_stale_folder);
+  report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
 }
 
 # Listens on the sandbox's loopback and passes the socket to the agent, in the format of Node's IPC channel (network-port.ts).

@@ -139,6 +139,7 @@ export class Supervisor {
       for await (const report of readReports(pipeOf(child, 1))) {
         if (report.type === 'exit') this.#finish(report);
         else if (report.type === 'ready') this.#ready.resolve();
+        else if (report.type === 'staleFolder') this.#current?.command.onStaleFolder?.();
         else if (report.type === 'drained') this.#drained?.();
         else if (report.type === 'entered') {
           this.#entered.get(report.id)?.receive(report.letter, report.bytes);

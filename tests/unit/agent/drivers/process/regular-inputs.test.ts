@@ -36,6 +36,7 @@ const SCRIPTS = {
     'sed -i s/one/1/ in/a; echo more >>in/sub/b; chmod 600 in/sub/b; gzip -n other/c; rm -r in/sub/deep; mkdir in/sub/deep; cat in/a in/sub/b',
   'hard links':
     'ln in/a second; echo more >>second; cp -al in/sub linked; cat in/a; test in/a -ef second; mv in/a moved; ln many/0 third; test many/0 -ef third',
+  'linking a locked file': 'exec 9<in/a; flock 9; ln in/a second; flock -n in/a echo free || echo locked',
   'renaming folders': [
     'echo new >in/sub/new; chmod 555 in/sub/deep',
     `(cd in; ${perl('rename "sub/", "../other/moved"')})`,
@@ -87,10 +88,21 @@ describe.runIf(sandbox.takesPrograms).each([
     expect(await outputOf({ run: 'git clone -q repository clone && cat clone/file', process: { layers } })).toBe('text');
   });
 
+  it('are seen whole or not at all by a process beside the one that renames their folder, or the shard is warned', async () => {
+    const { output, stderr } = await run({ run: 'mv many moved & while test -d many; do ls many | wc -l; done; wait', process });
+    const partial = output?.split('\n').filter((count) => ![0, Object.keys(more).length].includes(Number(count)));
+    expect(stderr.includes('GRID_INPUTS') ? [] : partial).toEqual([]);
+  });
+
+  it('are named as a possible cause of an interrupted call only if they are an overlay', async () => {
+    const { stdout, stderr } = await run({ run: 'cat /proc/mounts; echo "[Errno 4] Interrupted system call" >&2; false', process });
+    expect(stderr.includes('GRID_INPUTS')).toBe(stdout.includes('lowerdir=/corpgrid'));
+  });
+
   it('have their times, also after their folder is renamed', async () => {
     const times = (root: string): string => `stat -c %.1Y ${root}/a ${root}/sub ${root}/link ${root}/sub/b`;
     const expected = [4, 6, 7, 8].map((n) => `170000000${n}.5\n`).join('');
-    expect(await outputOf({ run: `${times('in')}; mv in out; ${times('out')}`, process })).toBe(expected + expected);
+    expect(await outputOf({ run: `${times('in')}; cp -al in linked; mv in out; ${times('out')}`, process })).toBe(expected + expected);
   });
 
   it('change neither for the cache, nor for a shard beside or after the one that overwrites them', async () => {
@@ -136,6 +148,8 @@ describe.runIf(sandbox.takesPrograms).each([
 
   it('give the local result or a warning when a process is in a folder that is renamed', async () => {
     const { output, stderr } = await run({ run: 'cd other; mv ../other ../moved; cat c; true', process });
-    expect(output === 'three\n').toBe(!stderr.includes('warning: the command renamed an input folder'));
+    expect(output === 'three\n').toBe(!stderr.includes('GRID_INPUTS=copies'));
+    const advised = { ...process, env: { GRID_INPUTS: 'copies' } };
+    expect(await outputOf({ job: 'advised', run: 'cd other; mv ../other ../moved; cat c', process: advised })).toBe('three\n');
   });
 });
