@@ -1,6 +1,7 @@
 import { messageOf } from '#runtime/errors.ts';
 
 import { findBubblewrap, type LinuxMachine } from './bubblewrap/find-bubblewrap.ts';
+import { withOwnGrade } from './own/own-sandbox.ts';
 import { type FoundSandbox } from './sandbox-problem.ts';
 import { bareProcess } from './sandbox.ts';
 
@@ -20,7 +21,7 @@ export async function findSandbox(machine: Machine = {}): Promise<FoundSandbox> 
   const { platform = process.platform, arch = process.arch } = machine;
   try {
     if (arch === 'x64' || arch === 'arm64') {
-      if (platform === 'linux') return await findBubblewrap(arch, machine);
+      if (platform === 'linux') return await withOwnGrade(await findBubblewrap(arch, machine), arch, machine);
       if (platform === 'darwin') return await (await import('./seatbelt/find-seatbelt.ts')).findSeatbelt();
       if (platform === 'win32') return await (await import('./appcontainer/find-appcontainer.ts')).findAppContainer();
     }

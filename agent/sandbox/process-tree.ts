@@ -102,12 +102,12 @@ export interface TreeOptions {
   readonly overlay?: readonly string[] | undefined;
   /** Only on Linux. */
   readonly program?: string | undefined;
-  /** Further files of the machine that commands may read, at their own paths. Not on Linux. */
+  /** Further files of the machine that commands may read, at their own paths. Not under bubblewrap. */
   readonly reads?: readonly string[] | undefined;
   /** A folder that commands may write to, and that is not reset between them. */
   readonly checkpointFolder?: string | undefined;
   readonly gpus?: GpuAccess | undefined;
-  /** Only on Linux. */
+  /** A sandbox without mounts grants access to the sources where they are. Not on Windows. */
   readonly binds?: readonly Bind[] | undefined;
   /** The sandbox runs only one command, which gets a `WorkerChannel`. */
   readonly hasChannel?: boolean | undefined;
@@ -234,7 +234,7 @@ export interface ProcessTree {
   run(command: TreeCommand): Promise<CommandEnd>;
   /** The files of the running or the last command. */
   files(): TreeFiles;
-  /** Starts a command beside the running one, with the same folder, variables and confinement, and ends the reuse. Only on Linux. */
+  /** Starts a command beside the running one, with the same folder, variables and confinement, and ends the reuse. Only under bubblewrap. */
   enter?(command: ExecCommand): ExecChannel;
   readonly isEntered?: boolean;
   /** Measures the running command, and lowers the priority of any session that it has started. */

@@ -39,6 +39,8 @@ export interface ConfinedProgram {
  */
 export interface Sandbox {
   readonly grade: SandboxGrade;
+  /** Present in the grade `own`, whose `grade` is `weak`: commands run without namespaces. `protectsFiles`: Landlock confines them. */
+  readonly own?: { readonly protectsFiles: boolean } | undefined;
   /** Whether `openTree` works, and has passed its self-test. */
   readonly takesPrograms: boolean;
   /** The layouts of environments that `openTree` can mount. Default: none. */

@@ -18,6 +18,7 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { kernelLimitsTasks } from './bubblewrap/tree.ts';
 import type { Perl } from './bubblewrap/host-perl.ts';
+import { SINCE } from './own/landlock.ts';
 import { type CommandEnd, GENERATED_ETC, type TreeCommand, type TreeOptions } from './process-tree.ts';
 import type { ConfinedProgram, Sandbox } from './sandbox.ts';
 
@@ -50,6 +51,7 @@ const fromHere = (file: string): string => fileURLToPath(new URL(file, import.me
 const PROCESS_PROBE = fromHere('process-probe.main.ts');
 const PORTABLE_PROBE = fromHere('portable-probe.main.ts');
 const TREE_PROBE = readFileSync(fromHere('tree-probe.pl'), 'utf8');
+const OWN_PROBE = readFileSync(fromHere('own/probe.pl'), 'utf8');
 const OVERLAY_PROBE = `open F, '>>a/file' and syswrite F, 'x' and rename 'a', 'b' and mkdir 'a' and -s 'b/file' and !-e 'a/file'
   or die "changing the files of an overlay: $!\\n"; print 'done'`;
 const MANIFEST = fromHere('../../package.json');
@@ -71,11 +73,27 @@ export function testLinuxTree(sandbox: Sandbox, perl: Perl): Promise<Violations>
   return withListener(async (port) => {
     const start = typeof perl === 'string' ? { argv: [perl], env: {} } : perl;
     const argv = [...start.argv, '-e', TREE_PROBE, secret, String(port), String(kernelLimitsTasks() ? TASKS : 0)];
-    const { stdout, stderr } = await runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS }, { argv, env: start.env });
-    const lines = stdout.trim().split('\n');
-    if (lines.pop() === 'done') return lines;
-    throw new ProbeFailed(firstLines(stderr));
+    return linesBeforeDone(await runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS }, { argv, env: start.env }));
   });
+}
+
+/** Tests what the grade `own` promises with this version of Landlock. `perl` is the command that starts Perl. */
+export function testOwnTree(sandbox: Sandbox, perl: readonly string[], abi: number): Promise<Violations> {
+  const restricted = Object.entries(SINCE).flatMap(([name, since]) => (abi >= since ? [name] : []));
+  return withProbeSettings(async ({ privateFolder, port, agent }) => {
+    const argv = [...perl, '-e', OWN_PROBE, privateFolder, String(port), String(agent), ...restricted];
+    const reads = perl.flatMap((word) => word.split(':'));
+    const listener = createServer((socket) => socket.destroy()).listen(path.join(privateFolder, 'socket'));
+    await once(listener, 'listening');
+    const ran = runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS, reads }, { argv, env: {} });
+    return linesBeforeDone(await ran.finally(() => listener.close()));
+  });
+}
+
+function linesBeforeDone({ stdout, stderr }: Printed): Violations {
+  const lines = stdout.trim().split('\n');
+  if (lines.pop() === 'done') return lines;
+  throw new ProbeFailed(firstLines(stderr));
 }
 
 /** Tests that the supervisor works in an image without any program or library, and that the machine's shell is not there. */

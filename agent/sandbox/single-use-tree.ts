@@ -9,6 +9,7 @@ import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import { cloneFile } from '#runtime/os/clone-file.ts';
 
+import { openLoopbackProxy } from './loopback-proxy.ts';
 import {
   type CommandEnd,
   type ProcessTree,
@@ -41,12 +42,20 @@ export interface RunningCommand extends Pick<ProcessTree, 'sample' | 'openFiles'
   setFrozen(isFrozen: boolean): void;
 }
 
+/** What a command must be able to use, besides the system's software. */
+export interface Grants {
+  readonly reads: readonly string[];
+  /** Its own folders, and those of a build. */
+  readonly writes: readonly string[];
+  /** The port of its proxy on 127.0.0.1. */
+  readonly port?: number | undefined;
+}
+
 export interface TreeSystem {
   /** Creates a file of `WorkerChannel.provide`. */
   readonly provideFile: (source: string, target: string) => Promise<void>;
   environment(folders: TreeFolders): Record<string, string>;
-  /** @param reads the files and folders outside `folders` that the command must be able to read */
-  start(folders: TreeFolders, command: TreeCommand, reads: readonly string[]): Promise<RunningCommand>;
+  start(folders: TreeFolders, command: TreeCommand, grants: Grants): Promise<RunningCommand>;
 }
 
 const CLOSED: CommandEnd = { kind: 'lost', reason: 'it was closed', exceeded: null };
@@ -64,6 +73,8 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     await removeTree(root);
     throw error;
   }
+  const writes = [folders.work, folders.tmp, ...(checkpoint === undefined ? [] : [checkpoint])];
+  for (const { source, isWritable } of options.binds ?? []) (isWritable === true ? writes : readable).push(source);
   let running: RunningCommand | undefined;
   let finished: Promise<unknown> = Promise.resolve();
   let isKilled = false;
@@ -81,9 +92,14 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       await (entry.kind === 'link' ? lutimes : utimes)(path.join(folders.work, entry.path), secondsOf(entry.time), secondsOf(entry.time));
     // The system libraries of macOS exist only in dyld's cache.
     const reads = [...readable, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
-    running = await system.start(folders, command, reads);
-    if (isKilled) running.kill();
-    return running.ended;
+    const proxy = command.proxy && (await openLoopbackProxy(command.proxy, command.env));
+    try {
+      running = await system.start(folders, { ...command, env: proxy?.env ?? command.env }, { reads, writes, port: proxy?.port });
+      if (isKilled) running.kill();
+      return await running.ended;
+    } finally {
+      proxy?.close();
+    }
   }
 
   function kill(): void {
@@ -92,7 +108,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   }
 
   return {
-    scratchFolders: [folders.work, folders.tmp, ...(checkpoint === undefined ? [] : [checkpoint])],
+    scratchFolders: writes,
     environment: system.environment(folders),
     places: options.environment && { work: folders.work, environment: options.environment.folder },
     checkpointPath: checkpoint ?? '',
@@ -114,7 +130,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       return end;
     },
     files: () => ({ workdir: folders.work, tmp: folders.tmp }),
-    sample: async () => running?.sample() ?? { memoryBytes: 0, exceeded: null },
+    sample: async (withCpu) => running?.sample(withCpu) ?? { memoryBytes: 0, exceeded: null },
     openFiles: async () => running?.openFiles() ?? [],
     signalHandlers: async (signal) => running?.signalHandlers(signal) ?? 0,
     freeze: () => running?.setFrozen(true),

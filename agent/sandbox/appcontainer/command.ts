@@ -8,7 +8,7 @@ import { WIN } from '#runtime/os/windows/declarations.ts';
 import { suspendChild } from '#runtime/os/windows/suspend.ts';
 
 import type { CommandEnd, CommandExit, TreeCommand, TreeOptions } from '../process-tree.ts';
-import { relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
+import { type Grants, relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
 import type { JobUsage } from './job-process.ts';
 import { launch, type LaunchTools } from './launch.ts';
 import { type LaunchReport, LINK } from './serve-launch.ts';
@@ -78,7 +78,7 @@ export async function startCommand(
   { memoryBytes, tasks, hasChannel = false, environment }: TreeOptions,
   { work, tmp, checkpoint }: TreeFolders,
   command: TreeCommand,
-  reads: readonly string[],
+  { reads }: Grants,
 ): Promise<RunningCommand> {
   let usage: JobUsage = { peakBytes: 0, exceeded: null };
   let resume: (() => void) | undefined;

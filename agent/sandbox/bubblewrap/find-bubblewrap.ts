@@ -26,6 +26,8 @@ export interface LinuxMachine {
   readonly installForSandbox?: InstallForSandbox | undefined;
   /** Leaves a delegated cgroup to the agent that starts later. */
   readonly leavesCgroup?: boolean;
+  /** Allows the grade `own` where bubblewrap runs no commands. `fallback`: only with Landlock. `always`: also without it. */
+  readonly own?: 'fallback' | 'always' | undefined;
 }
 
 const INSTALL = 'run `sudo apt-get install bubblewrap`, or on Fedora `sudo dnf install bubblewrap`';
@@ -35,18 +37,14 @@ const UPGRADE = 'install bubblewrap 0.12.0 or newer, from your distribution or f
 const DELEGATE = 'run the agent as a service of its own with Delegate=yes, as docs/reference/sandbox.md describes';
 
 /** Tries every bubblewrap on the PATH, because a security policy may cover one of them and not another. */
-export async function findBubblewrap(
-  arch: FilteredArch,
-  { path: folders = process.env['PATH'], perlFolder = '/usr/bin', installForSandbox, leavesCgroup = false }: LinuxMachine,
-): Promise<FoundSandbox> {
+export async function findBubblewrap(arch: FilteredArch, machine: LinuxMachine): Promise<FoundSandbox> {
+  const { path: folders = process.env['PATH'], installForSandbox, leavesCgroup = false } = machine;
   const onPath = await findPrograms('bwrap', folders);
   const first = onPath[0] ?? installForSandbox?.('bubblewrap');
   if (first === undefined)
     return { sandbox: bareProcess, problem: { reason: 'bubblewrap is not installed', fix: INSTALL, obstacle: 'bubblewrap' } };
-  const [systemPerl] = await findPrograms('perl', perlFolder);
-  const ownPerl = systemPerl === undefined ? installForSandbox?.('perl') : undefined;
-  const perl = systemPerl ?? (ownPerl === undefined ? undefined : await findHostPerl(ownPerl));
-  const host = { arch, perl, ...(!leavesCgroup && delegatedCgroups(systemPerl, arch)) };
+  const perl = await findPerl(machine);
+  const host = { arch, perl, ...(!leavesCgroup && delegatedCgroups(typeof perl === 'string' ? perl : undefined, arch)) };
 
   let best = await testWithCgroups(first, host);
   const tryAlso = async (bubblewrap: string | undefined): Promise<void> => {
@@ -57,6 +55,12 @@ export async function findBubblewrap(
   // Ubuntu's profile for /usr/bin/bwrap denies the capabilities that the supervisor of a root agent needs, and covers no other copy.
   if (rankOf(best) === RUNS_PROCESSES && perl !== undefined && onPath.length > 0) await tryAlso(installForSandbox?.('bubblewrap'));
   return best;
+}
+
+export async function findPerl({ perlFolder = '/usr/bin', installForSandbox }: LinuxMachine): Promise<Perl | undefined> {
+  const [systemPerl] = await findPrograms('perl', perlFolder);
+  const ownPerl = systemPerl === undefined ? installForSandbox?.('perl') : undefined;
+  return systemPerl ?? (ownPerl === undefined ? undefined : findHostPerl(ownPerl));
 }
 
 const [RUNS_NOTHING, RUNS_PROCESSES, RUNS_COMMANDS] = [0, 1, 2];

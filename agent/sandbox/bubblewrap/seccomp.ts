@@ -132,6 +132,8 @@ const MISSING: Calls = {
   userfaultfd: [323, 282],
 };
 
+const OWNERS: Calls = { chown: [92, null], fchown: [93, 55], lchown: [94, null], fchownat: [260, 54] };
+
 /** What a tree of processes needs and a single process does not. */
 const PROCESSES: Calls = {
   fork: [57, null],
@@ -144,10 +146,7 @@ const PROCESSES: Calls = {
   fchmod: [91, 52],
   fchmodat: [268, 53],
   fchmodat2: [452, 452],
-  chown: [92, null],
-  fchown: [93, 55],
-  lchown: [94, null],
-  fchownat: [260, 54],
+  ...OWNERS,
   mbind: [237, 235],
   set_mempolicy: [238, 237],
   get_mempolicy: [239, 236],
@@ -233,11 +232,17 @@ export function singleProcessFilter(arch: FilteredArch, { loadsCuda = false }: {
 type TreeFacts = Readonly<Record<'hasCgroup' | 'hasGpus' | 'listsTimers', boolean>>;
 
 /** For a tree of ordinary programs. Their sockets end in the sandbox's own network namespace. */
-export function processTreeFilter(arch: FilteredArch, { hasCgroup, hasGpus, listsTimers }: TreeFacts): Buffer {
-  const families = [FAMILY.unix, FAMILY.inet, FAMILY.inet6].flatMap((family) => answerIf(OP.equal, family, ALLOW));
+export function processTreeFilter(arch: FilteredArch, facts: TreeFacts): Buffer {
+  return assemble(arch, treeRules(facts, true, 1));
+}
+
+function treeRules({ hasCgroup, hasGpus, listsTimers }: TreeFacts, hasInternet: boolean, supervisor: number): Rule[] {
+  const families = [FAMILY.unix, ...(hasInternet ? [FAMILY.inet, FAMILY.inet6] : [])].flatMap((family) =>
+    answerIf(OP.equal, family, ALLOW),
+  );
   // getifaddrs needs a routing socket.
   const routing: Instruction[] = [[OP.equal, 0, 3, FAMILY.netlink], loadArgument(2), ...answerIf(OP.equal, NETLINK_ROUTE, ALLOW)];
-  return assemble(arch, [
+  return [
     ...COMMON,
     ...always(EOPNOTSUPP, EXTENDED_ATTRIBUTES),
     // One call could take much disk space before the next measurement. NCCL has no fallback, and the limit of a file's size bounds its mode 0.
@@ -249,7 +254,27 @@ export function processTreeFilter(arch: FilteredArch, { hasCgroup, hasGpus, list
     [SOCKET, [loadArgument(0), ...families, ...routing, answer(EAFNOSUPPORT)]],
     [CLONE, [loadArgument(0), ...answerIf(OP.anyBit, CLONE_NAMESPACES, EPERM), answer(ALLOW)]],
     // A resource limit could kill the supervisor, which would look like a fault of the machine.
-    byArgument(PRLIMIT, 0, [1], EPERM, ALLOW),
+    byArgument(PRLIMIT, 0, [supervisor], EPERM, ALLOW),
+  ];
+}
+
+/** Without an IPC namespace, these would reach the objects of other programs. */
+const FOREIGN_MEMORY: Calls = { shmat: [30, 196], shmctl: [31, 195], semop: [65, 193], semctl: [66, 191], semtimedop: [220, 192] };
+const FOREIGN_QUEUES: Calls = { msgsnd: [69, 189], msgrcv: [70, 188], msgctl: [71, 187], mq_unlink: [241, 181] };
+const KILL_CALL: Numbers = [62, 129];
+
+type SharedFacts = Readonly<Record<'hasTcp' | 'isRoot' | 'mayTruncate', boolean> & { supervisor: number }>;
+
+/** For a tree without namespaces, which shares the machine's network and processes. */
+export function sharedMachineFilter(arch: FilteredArch, { supervisor, hasTcp, isRoot, mayTruncate }: SharedFacts): Buffer {
+  return assemble(arch, [
+    ...treeRules({ hasCgroup: false, hasGpus: false, listsTimers: false }, hasTcp, supervisor),
+    ...always(ENOSYS, FOREIGN_MEMORY, FOREIGN_QUEUES),
+    // -1 means every process of the user.
+    byArgument(KILL_CALL, 0, [-1, supervisor, -supervisor], EPERM, ALLOW),
+    // As root, `tar` and `cp -a` fail unless they can set owners. The calls succeed without an effect.
+    ...(isRoot ? always(refuse(0), OWNERS) : []),
+    ...(mayTruncate ? [] : always(EPERM, { truncate: [76, 45] })),
   ]);
 }
 

@@ -64,6 +64,15 @@ export function systemPrograms(): SystemView {
   return { first: [...first, ...local, ...zone, ...optional([...matching('/etc', PROGRAM_SETTINGS), ...PROGRAM_DATA])], last };
 }
 
+/** The paths of `systemPrograms`, for a sandbox without mounts. Of /usr it has only the software: containers keep projects in /usr/src. */
+export function systemFiles(): string[] {
+  const software = [
+    ...matching('/usr', /^(s?bin|lib.*|include|share|games|.+-linux-.+)$/),
+    ...(existsSync(LOCAL) ? matching(LOCAL, LOCAL_SOFTWARE) : []),
+  ];
+  return [...software, ...LINKED, ...LOADER_SETTINGS, ...matching('/etc', PROGRAM_SETTINGS), ...PROGRAM_DATA, ...AUTHORITIES];
+}
+
 /** What programs need to verify a TLS server. */
 export function authorityMounts(): readonly string[] {
   const present = AUTHORITIES.filter((file) => existsSync(file));

@@ -57,13 +57,29 @@ export async function listProcesses(root: string): Promise<TreeProcess[]> {
   return processes;
 }
 
+/** The processes below a supervisor that has no namespace, with the machine's ids. */
+export async function listDescendants(supervisor: number): Promise<TreeProcess[]> {
+  const [pids, processes] = [new Set([supervisor]), [] as TreeProcess[]];
+  let visited = 0;
+  for (const pid of pids) {
+    const folder = `/proc/${pid}`;
+    const status = readKernelFile(`${folder}/status`);
+    if (status !== '' && pid !== supervisor) processes.push({ pid, folder, status });
+    for (const thread of namesIn(`${folder}/task`)) {
+      for (const child of readKernelFile(`${folder}/task/${thread}/children`).match(/\d+/g) ?? []) pids.add(Number(child));
+      if ((visited += 1) % BATCH === 0) await yieldToLoop();
+    }
+  }
+  return processes;
+}
+
 export function countTasks(processes: readonly TreeProcess[]): number {
   return sum(processes.map(({ status }) => Number(fieldOf(status, 'Threads'))));
 }
 
 /** The CPU time of the processes and of those that have ended, which their parents or the supervisor have inherited. */
-export function cpuSecondsOf(root: string, processes: readonly TreeProcess[]): number {
-  const stats = [`${root}/proc/1`, ...processes.map(({ folder }) => folder)].map((folder) => readKernelFile(`${folder}/stat`));
+export function cpuSecondsOf(root: string, processes: readonly TreeProcess[], supervisor = 1): number {
+  const stats = [`${root}/proc/${supervisor}`, ...processes.map(({ folder }) => folder)].map((folder) => readKernelFile(`${folder}/stat`));
   // The fields utime, stime, cutime and cstime, in hundredths of a second. The name before them may contain spaces.
   const ticks = stats.flatMap((stat) => stat.slice(stat.lastIndexOf(')')).split(' ').slice(12, 16));
   return sum(ticks.map(Number)) / 100;
@@ -80,13 +96,12 @@ export function sharedFileBytes(root: string): number {
 }
 
 /**
- * The memory of the processes and of /dev/shm, without file pages, which the kernel can reclaim. The quick sum counts a page once for each
+ * The memory of the processes and of the `files` in /dev/shm, without file pages, which the kernel can reclaim. The quick sum counts a page once for each
  * process that shares it. If that exceeds `limit`, the result is the exact sum instead, which costs twenty times as much to read.
  */
-export async function measureMemory(root: string, all: readonly TreeProcess[], limit: number): Promise<number> {
+export async function measureMemory(all: readonly TreeProcess[], files: number, limit: number): Promise<number> {
   const statusOf = new Map(all.map(({ pid, status }) => [String(pid), status]));
   const processes = all.filter(({ status }) => !isVforkChild(status, statusOf.get(fieldOf(status, 'PPid')) ?? ''));
-  const files = sharedFileBytes(root);
   const total = (texts: readonly string[]): number => {
     const own = sum(texts.map((text) => bytesOf(text, 'RssAnon', 'VmSwap', 'Pss_Anon', 'SwapPss')));
     return own + Math.max(files, sum(texts.map((text) => bytesOf(text, 'RssShmem', 'Pss_Shmem'))));
@@ -133,9 +148,9 @@ function targetOf(link: string): string {
  * Null while a thread can run. Otherwise a text that changes whenever a thread has run, so two equal results prove that all threads were
  * stopped at the same moment.
  */
-export async function stoppedState(root: string): Promise<string | null> {
+async function stoppedState(processes: readonly TreeProcess[]): Promise<string | null> {
   const threads: string[] = [];
-  for (const { folder } of await listProcesses(root)) {
+  for (const { folder } of processes) {
     for (const thread of namesIn(`${folder}/task`)) {
       const status = readKernelFile(`${folder}/task/${thread}/status`);
       const state = fieldOf(status, 'State');
@@ -149,17 +164,23 @@ export async function stoppedState(root: string): Promise<string | null> {
   return threads.join();
 }
 
-/** The regular files that the processes have open. */
-export async function listOpenFiles(root: string): Promise<OpenFile[]> {
+export async function areStopped(list: () => Promise<readonly TreeProcess[]>): Promise<boolean> {
+  const first = await stoppedState(await list());
+  // An empty list means that the program has not been started yet.
+  return first !== null && first !== '' && first === (await stoppedState(await list()));
+}
+
+/** The regular files below `folders` that the processes have open. */
+export async function listOpenFiles(processes: readonly TreeProcess[], folders: readonly string[]): Promise<OpenFile[]> {
   const files: OpenFile[] = [];
   const counted = new Set<number>();
   let visited = 0;
-  for (const { folder } of await listProcesses(root)) {
+  for (const { folder } of processes) {
     for (const descriptor of namesIn(`${folder}/fd`)) {
       if ((visited += 1) % BATCH === 0) await yieldToLoop();
       const link = `${folder}/fd/${descriptor}`;
       const path = targetOf(link);
-      if (!/^\/(work|tmp|corpgrid)\//.test(path)) continue;
+      if (!folders.some((each) => path.startsWith(`${each}/`))) continue;
       try {
         const { nlink, ino, blocks } = statSync(link);
         const isUncounted = nlink === 0 && !counted.has(ino);

@@ -23,6 +23,7 @@ import { type FilteredArch, mainCommandFilter, processTreeFilter, overlayFilter 
 import { authorityMounts, gpuMounts, sharedFolderMounts, systemPrograms, type SystemView } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
 import {
+  areStopped,
   countTasks,
   cpuSecondsOf,
   handlesSignal,
@@ -31,7 +32,6 @@ import {
   measureMemory,
   sessionFolders,
   sharedFileBytes,
-  stoppedState,
 } from './tree-processes.ts';
 import { WorkOverlay } from './work-overlay.ts';
 
@@ -41,10 +41,17 @@ const [OPTIONS_PIPE, INFO_PIPE, USERS_PIPE] = [FIRST_EXTRA_PIPE, FIRST_EXTRA_PIP
 const OVERHEAD_BYTES = 16 * MIB;
 const OVERHEAD_BYTES_PER_ENTRY = 2048;
 /** A core size of 1 also keeps the kernel from piping a dump to the machine's crash reporter. */
-const RESOURCE_LIMITS = { core: 1, nofile: 4096, stack: 8 * MIB, nice: 0, rtprio: 0 };
+export const RESOURCE_LIMITS = { core: 1, nofile: 4096, stack: 8 * MIB, nice: 0, rtprio: 0 };
 
 /** /usr/local comes last, so that a command means the distribution's program on every machine that has it. */
-const ENVIRONMENT = { PATH: '/usr/bin:/bin:/usr/local/bin', LANG: 'C.UTF-8', HOME: '/tmp', TMPDIR: '/tmp', PWD: '/work', USER: 'job' };
+export const ENVIRONMENT = {
+  PATH: '/usr/bin:/bin:/usr/local/bin',
+  LANG: 'C.UTF-8',
+  HOME: '/tmp',
+  TMPDIR: '/tmp',
+  PWD: '/work',
+  USER: 'job',
+};
 
 export interface TreeTools {
   readonly launch: Launcher;
@@ -170,8 +177,8 @@ async function supervisorOf(info: Readable): Promise<number | null> {
   return pid === undefined ? null : Number(pid);
 }
 
-/** Resolves to the reason when bubblewrap has exited. No command can write to this stderr. */
-async function endOf(child: ChildProcess): Promise<string> {
+/** Resolves to the reason when the process has exited. No command can write to this stderr. */
+export async function endOf(child: ChildProcess): Promise<string> {
   let stderr = '';
   const stream = pipeOf(child, 2).on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-1000)));
   await Promise.all([new Promise((resolve) => child.once('exit', resolve)), new Promise((resolve) => stream.once('close', resolve))]);
@@ -246,10 +253,10 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
       const processes = isRunning() ? await listProcesses(root) : [];
       for (const session of sessionFolders(processes)) lowerSession(session);
       const used = { tasks: countTasks(processes), memoryBytes: 0 };
-      if (used.tasks <= tasks && isRunning()) used.memoryBytes = await measureMemory(root, processes, memoryBytes);
+      if (used.tasks <= tasks && isRunning()) used.memoryBytes = await measureMemory(processes, sharedFileBytes(root), memoryBytes);
       return { memoryBytes: used.memoryBytes, exceeded: exceededBy(used), ...(withCpu && { cpuSeconds: cpuSecondsOf(root, processes) }) };
     },
-    openFiles: async () => (isRunning() ? listOpenFiles(root) : []),
+    openFiles: async () => (isRunning() ? listOpenFiles(await listProcesses(root), ['/work', '/tmp', '/corpgrid']) : []),
     async signalHandlers(signal) {
       const handlers = isRunning() ? (await listProcesses(root)).filter((each) => handlesSignal(each, signal)) : [];
       if (handlers.length > 0) supervisor.send(['signal', signal.slice('SIG'.length), ...handlers.map(({ pid }) => pid)]);
@@ -258,10 +265,7 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
     freeze: () => supervisor.hold(isRunning()),
     async isFrozen() {
       if (!isRunning()) return supervisor.state === 'idle';
-      if (cgroup !== undefined) return cgroup.isFrozen();
-      const first = await stoppedState(root);
-      // An empty list means that the program has not been started yet.
-      return first !== null && first !== '' && first === (await stoppedState(root));
+      return cgroup === undefined ? areStopped(() => listProcesses(root)) : cgroup.isFrozen();
     },
     thaw: () => supervisor.hold(false),
     kill() {

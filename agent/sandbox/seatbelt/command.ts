@@ -11,7 +11,7 @@ import { lowerPriority } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
 import type { CommandEnd, TreeCommand, TreeOptions, TreeUsage } from '../process-tree.ts';
-import { relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
+import { type Grants, relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
 import { runAtAgentDeath } from './guard.ts';
 import type { LibSystem } from './libsystem.ts';
 import { killMembers, markersOf, membersOf, signalAll } from './members.ts';
@@ -62,14 +62,14 @@ export async function startCommand(
   options: TreeOptions,
   folders: TreeFolders,
   command: TreeCommand,
-  reads: readonly string[],
+  { reads, writes }: Grants,
 ): Promise<RunningCommand> {
   const { readable: script, unreadable } = markersOf(folders.root);
   await writeFile(script, startScript(command, tools.system.listPids().length + options.tasks + SPARE_PROCESSES, options.hasChannel));
   await writeFile(unreadable, '');
   const sandbox = sandboxArguments({
     reads: [script, ...(await Promise.all(reads.map((file) => realpath(file))))],
-    writes: [folders.work, folders.tmp, ...(folders.checkpoint === undefined ? [] : [folders.checkpoint])],
+    writes,
     hasGpus: options.gpus !== undefined,
   });
   const stdin = await open(command.stdinPath);

@@ -31,10 +31,12 @@ export function signalAll(pids: readonly number[], signal: NodeJS.Signals): void
   }
 }
 
+export const killMembers = (system: LibSystem, root: string): Promise<void> => killAll(() => membersOf(system, root));
+
 /** Repeats until none is left, because the processes may still be forking. */
-export async function killMembers(system: LibSystem, root: string): Promise<void> {
+export async function killAll(list: () => readonly number[]): Promise<void> {
   for (let waited = 0; waited < EMPTY_WITHIN_MS; waited += POLL_MS) {
-    const members = membersOf(system, root);
+    const members = list();
     if (members.length === 0) return;
     signalAll(members, 'SIGKILL');
     await sleep(POLL_MS);

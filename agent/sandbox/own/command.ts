@@ -1,0 +1,151 @@
+import { spawn } from 'node:child_process';
+import { randomInt } from 'node:crypto';
+import { once } from 'node:events';
+import { constants, openSync, readdirSync, readFileSync } from 'node:fs';
+import { Socket } from 'node:net';
+import path from 'node:path';
+
+import { messageOf } from '#runtime/errors.ts';
+import { lowerPriority, lowerSession } from '#runtime/os/priority.ts';
+import { preferForOomKill } from '#runtime/os/process-memory.ts';
+import { readKernelFile } from '#runtime/os/processes.ts';
+
+import { pipeOf } from '../bubblewrap/launch.ts';
+import { type FilteredArch, sharedMachineFilter } from '../bubblewrap/seccomp.ts';
+import { encodeMessage, listOf, readReports } from '../bubblewrap/supervisor-link.ts';
+import * as proc from '../bubblewrap/tree-processes.ts';
+import { endOf, RESOURCE_LIMITS } from '../bubblewrap/tree.ts';
+import type { CommandEnd, TreeCommand, TreeOptions } from '../process-tree.ts';
+import { killAll, signalAll } from '../seatbelt/members.ts';
+import { type Grants, relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
+import { rulesetOf, SINCE } from './landlock.ts';
+
+/** Runs a command below supervisor.pl, and measures its processes. */
+
+const SUPERVISOR = ['supervisor.pl', '../bubblewrap/supervisor-base.pl']
+  .map((file) => readFileSync(new URL(file, import.meta.url), 'utf8'))
+  .join('');
+/** The supervisor makes the pipes, because those of Node are sockets, which a program cannot open as /dev/stdout. */
+const OUTPUTS = [
+  ['stdout', 20],
+  ['stderr', 21],
+] as const;
+/** RLIMIT_NPROC counts all threads of the user, who may start this many more meanwhile. */
+const SPARE_TASKS = 4096;
+/** The path of a unix socket has at most 107 bytes, and Python's multiprocessing needs 32 of them. */
+const MAX_TMP_BYTES = 70;
+
+export interface OwnTools {
+  /** The command that starts Perl. */
+  readonly perl: readonly string[];
+  readonly arch: FilteredArch;
+  /** Of Landlock; 0 for none. */
+  readonly abi: number;
+}
+
+/** The temporary folder, or a short link to it, which the supervisor makes. */
+export function tmpOf({ root, tmp }: TreeFolders): string {
+  return Buffer.byteLength(tmp) <= MAX_TMP_BYTES ? tmp : `/tmp/corpgrid-${path.basename(root)}`;
+}
+
+/** Finds a command's processes after its supervisor was killed. They inherit `mark` as their limit of file locks, which Linux does not use. */
+function markedWith(mark: number): number[] {
+  const limit = new RegExp(`^Max file locks +\\d+ +${mark} `, 'm');
+  const isMarked = (pid: number): boolean =>
+    limit.test(readKernelFile(`/proc/${pid}/limits`)) && !readKernelFile(`/proc/${pid}/status`).includes('(zombie)');
+  return readdirSync('/proc').map(Number).filter(isMarked);
+}
+
+export async function startCommand(
+  { perl: [perl = '', ...args], arch, abi }: OwnTools,
+  { tasks, memoryBytes: maxBytes, hasChannel = false }: TreeOptions,
+  folders: TreeFolders,
+  command: TreeCommand,
+  { reads, writes, port }: Grants,
+): Promise<RunningCommand> {
+  const { stdinPath, stdoutPath = '' } = command;
+  const ruleset = rulesetOf(abi, [...reads, stdinPath], [...writes, stdoutPath], port);
+  const stdio = Array.from({ length: hasChannel ? 5 : 3 }, () => 'pipe' as const);
+  const child = spawn(perl, [...args, '-e', SUPERVISOR, arch], { env: {}, stdio, detached: true });
+  if (child.pid === undefined) await once(child, 'spawn');
+  const [supervisor, gone, mark] = [Number(child.pid), endOf(child), randomInt(2 ** 40, 2 ** 48)];
+  lowerPriority(supervisor);
+  preferForOomKill(supervisor);
+  let state: 'starting' | 'running' | 'ended' = 'starting';
+  let isKilled = false;
+  const input = pipeOf(child, 0).on('error', () => undefined);
+  const tell = (message: string): void => void (state === 'running' && input.write(encodeMessage([message])));
+  const processes = async (): Promise<proc.TreeProcess[]> => (state === 'running' ? proc.listDescendants(supervisor) : []);
+
+  function start(): Promise<void>[] {
+    const relayed = OUTPUTS.map(([name, descriptor]) => {
+      const fd = openSync(`/proc/${supervisor}/fd/${descriptor}`, constants.O_RDONLY | constants.O_NONBLOCK);
+      return relayOutput(command, name, new Socket({ fd, writable: false }));
+    });
+    const facts = {
+      supervisor,
+      hasTcp: port !== undefined,
+      isRoot: process.getuid?.() === 0,
+      mayTruncate: abi === 0 || abi >= SINCE.truncation,
+    };
+    const filter = sharedMachineFilter(arch, facts).toString('hex');
+    const nproc = Number(/\/(\d+)/.exec(readKernelFile('/proc/loadavg'))?.[1] ?? 0) + tasks + SPARE_TASKS;
+    const limits = { ...RESOURCE_LIMITS, nproc, fsize: command.maxFileBytes, locks: mark };
+    const lists = [command.argv, Object.entries(command.env).flat(), Object.entries(limits).flat(), ruleset].flatMap(listOf);
+    input.write(
+      encodeMessage(['run', folders.work, folders.tmp, tmpOf(folders), stdinPath, stdoutPath, stdio.length - 1, filter, ...lists]),
+    );
+    return relayed;
+  }
+
+  async function run(): Promise<CommandEnd> {
+    let relayed: Promise<void>[] = [];
+    let end: CommandEnd | undefined;
+    try {
+      for await (const report of readReports(pipeOf(child, 1))) {
+        if (report.type === 'ready') relayed = start();
+        if (report.type === 'exit') end = { ...report.exit, exceeded: report.tasks > tasks ? 'tasks' : null };
+        if (report.type !== 'started') continue;
+        state = 'running';
+        if (isKilled) tell('kill');
+        command.started();
+      }
+    } catch (error) {
+      end = { kind: 'lost', reason: messageOf(error), exceeded: null };
+    }
+    state = 'ended';
+    input.destroy();
+    const reason = await gone;
+    if (end === undefined) await killAll(() => markedWith(mark));
+    await Promise.all(relayed);
+    return end ?? { kind: 'lost', reason, exceeded: null };
+  }
+
+  return {
+    ended: run(),
+    pipes: hasChannel ? workerPipes(child, 3) : undefined,
+    async sample(withCpu = false) {
+      const all = await processes();
+      for (const session of proc.sessionFolders(all)) lowerSession(session);
+      if (proc.countTasks(all) > tasks) return { memoryBytes: 0, exceeded: 'tasks' };
+      const memoryBytes = await proc.measureMemory(all, 0, maxBytes);
+      return {
+        memoryBytes,
+        exceeded: memoryBytes > maxBytes ? 'memory' : null,
+        ...(withCpu && { cpuSeconds: proc.cpuSecondsOf('', all, supervisor) }),
+      };
+    },
+    openFiles: async () => proc.listOpenFiles(await processes(), writes),
+    async signalHandlers(signal) {
+      const handlers = (await processes()).filter((each) => proc.handlesSignal(each, signal)).map(({ pid }) => pid);
+      signalAll(handlers, signal);
+      return handlers.length;
+    },
+    setFrozen: (isFrozen) => tell(isFrozen ? 'stop' : 'continue'),
+    isFrozen: async () => state === 'ended' || proc.areStopped(processes),
+    kill() {
+      isKilled = true;
+      tell('kill');
+    },
+  };
+}

@@ -1,0 +1,66 @@
+import { existsSync } from 'node:fs';
+import { symlink, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { findPerl, type LinuxMachine } from '../bubblewrap/find-bubblewrap.ts';
+import type { FilteredArch } from '../bubblewrap/seccomp.ts';
+import { ENVIRONMENT } from '../bubblewrap/tree.ts';
+import { PROGRAM_PATH, type ProcessTree, type TreeOptions } from '../process-tree.ts';
+import { linkOrCopy } from '../provided-files.ts';
+import { type FoundSandbox, problemOf } from '../sandbox-problem.ts';
+import type { Sandbox } from '../sandbox.ts';
+import { testOwnTree } from '../self-test.ts';
+import { openSingleUseTree, type TreeSystem } from '../single-use-tree.ts';
+import { type OwnTools, startCommand, tmpOf } from './command.ts';
+import { landlockAbi } from './landlock.ts';
+
+/** The grade `own`: commands without namespaces, confined as far as Landlock and seccomp can (docs/reference/sandbox.md). */
+
+function unsupportedIn({ environment, sharedFolders = [], hosts = [], gpus }: TreeOptions): string | undefined {
+  if (environment?.layout === 'root') return 'a container image';
+  if (sharedFolders.length > 0) return 'a shared folder';
+  return hosts.length > 0 ? 'a network' : gpus && 'a GPU';
+}
+
+async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): Promise<ProcessTree> {
+  const unsupported = unsupportedIn(options);
+  if (unsupported !== undefined)
+    throw new Error(
+      `a command with ${unsupported} needs the full sandbox, and this machine has the grade own: run \`corpgrid doctor\` there`,
+    );
+  const prefix = options.environment?.folder;
+  const system: TreeSystem = {
+    provideFile: linkOrCopy,
+    environment: (folders) => ({ ...ENVIRONMENT, TZ: 'UTC', HOME: tmpOf(folders), TMPDIR: tmpOf(folders), PWD: folders.work }),
+    async start(folders, command, grants) {
+      // Node looks for both in the folders above a script, and must not find those around the agent's state folder.
+      const [manifest, packages] = [path.join(folders.root, 'package.json'), `${prefix}/node_modules`];
+      await writeFile(manifest, '{}');
+      if (prefix !== undefined && existsSync(packages)) await symlink(packages, path.join(folders.root, 'node_modules'));
+      const argv = program !== undefined && command.argv[0] === PROGRAM_PATH ? command.argv.with(0, program) : command.argv;
+      const reads = [...grants.reads, folders.root, program, prefix].filter((file) => file !== undefined);
+      return startCommand(tools, options, folders, { ...command, argv }, { ...grants, reads });
+    },
+  };
+  return openSingleUseTree(system, options);
+}
+
+/** @param others runs WebAssembly, kernels and stages, as it would without this grade */
+export function createOwnSandbox(others: Sandbox, tools: OwnTools): Sandbox {
+  const commands = { takesPrograms: true, layouts: ['prefix'], overlays: undefined, openTree: openTree.bind(null, tools) } as const;
+  return { ...others, ...commands, grade: 'weak', own: { protectsFiles: tools.abi > 0 } };
+}
+
+/** Adds commands to a sandbox that runs none, if the machine allows that and the self-test passes. */
+export async function withOwnGrade(found: FoundSandbox, arch: FilteredArch, machine: LinuxMachine): Promise<FoundSandbox> {
+  if (machine.own === undefined || found.sandbox.takesPrograms) return found;
+  const installed = await findPerl(machine);
+  if (installed === undefined) return found;
+  const perl = typeof installed === 'string' ? [installed] : installed.outside;
+  const tools = { perl, arch, abi: await landlockAbi(perl) };
+  if (tools.abi === 0 && machine.own === 'fallback') return found;
+  const sandbox = createOwnSandbox(found.sandbox, tools);
+  const failure = await problemOf(testOwnTree(sandbox, perl, tools.abi), { name: 'the grade own', subject: 'command' });
+  if (failure === null) return { ...found, sandbox };
+  return { ...found, problem: { ...found.problem, reason: `${found.problem?.reason}; ${failure.reason}` } };
+}
