@@ -90,7 +90,13 @@ class OpenJob:
         return self.shards == MAX_SHARDS
 
     def submit(self, spec: Mapping[str, Any]) -> None:
-        self._request("POST", "/api/jobs", {"id": self.id, "spec": spec})
+        try:
+            self._request("POST", "/api/jobs", {"id": self.id, "spec": spec})
+        except GridError as error:
+            if "fileTimes" not in spec or "fileTimes" not in f"{error.path} {error.message}":
+                raise
+            # An older coordinator refuses this field. The worker then sets the times itself.
+            self.submit({name: value for name, value in spec.items() if name != "fileTimes"})
         self.state = JobState.OPEN
 
     def append(self, first: int, shards: list[tuple[bytes, list[Reference]]]) -> None:

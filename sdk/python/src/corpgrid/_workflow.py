@@ -6,10 +6,12 @@ import base64
 import contextlib
 import functools
 import hashlib
-import itertools
 import json
 import os
+import pickle
 import shutil
+import sys
+import sysconfig
 import tarfile
 import tempfile
 import time
@@ -22,14 +24,20 @@ from ._connection import Connection
 from ._console import printable
 from ._environment import describe
 from ._errors import GridError, NotFoundError, grid_error
-from ._file_set import upload_file_set
-from ._files.inputs import Inputs
+from ._file_set import upload_bundles, upload_file_set, upload_times
+from ._files.project import Listing, Versions, is_within, mentioned, smallest
 from ._open_job import OpenJob
 from ._options import merged
 from ._worker.command import ARCHIVE, ORDER, PROJECT, UNDECLARED
 
 _SHARED_BYTES = 64 * 2**20
-"""Every command gets the smallest files of the folder, up to this size. Of the others it gets only its own inputs."""
+"""Every command gets the smallest files that the folder had at the start, up to this size."""
+_CHANGED_BYTES = 4 * 2**20
+"""The same for the files that were written since, which are uploaded for each command."""
+_MENTIONED_BYTES = 2**30
+"""The same for the files and folders that a command names without declaring them."""
+_SYSTEM = {"/bin", "/sbin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/proc", "/sys", "/dev/fd"}
+_OUTSIDE = "outside"
 _PATIENT_SECONDS = 20
 
 
@@ -38,6 +46,19 @@ class Ending:
     failure: str | None
     stdout: str
     stderr: str
+
+
+@dataclass(frozen=True)
+class Command:
+    title: str
+    line: str
+    """For a shell, in which $1 is the job's folder."""
+    inputs: list[str]
+    products: list[str]
+    texts: set[str]
+    """In which it may name further files."""
+    order: Mapping[str, Any]
+    """Further entries of the file `ORDER`."""
 
 
 @dataclass
@@ -49,8 +70,10 @@ class _Running:
 
 
 class Workflow:
-    def __init__(self, folders: list[str], named: Iterable[str], made: Iterable[str]) -> None:
-        """`named` are all files that the workflow mentions, and `made` those that it will write."""
+    def __init__(self, folders: list[str], named: Iterable[str], made: Iterable[str], say: Callable[[str], object]) -> None:
+        """`named` are all files that the workflow mentions, and `made` those that it will write. `say` gets warnings."""
+        self._say = say
+        self._reported: set[str] = set()
         self._connection = Connection()
         self._running: dict[str, _Running] = {}
         self._environment = functools.cache(lambda conda, pip: describe(self._connection, conda=conda, pip=pip).spec)
@@ -58,53 +81,114 @@ class Workflow:
         usable = [each for each in devices if each["state"] == "present" and each.get("os", "linux") == "linux"]
         self.most_cores: int = max((min(each["slots"] or 1, each["cores"] or 1) for each in usable), default=0)
         parents = [os.path.dirname(name) for name in named if not os.path.isabs(name)]
-        self._root = Path(os.path.commonpath([os.path.abspath(each) for each in (*folders, *parents)]))
-        outdated = set(map(_absolute, made))
-        found = Inputs(Path.cwd(), [each or "." for each in folders], ()).find()
-        files = sorted((file.stat().st_size, file) for file in found if outdated.isdisjoint([file, *file.parents]))
-        totals = itertools.accumulate(size for size, _ in files)
-        self._shared = {file: _version(file) for (_, file), total in zip(files, totals, strict=True) if total <= _SHARED_BYTES}
-        # A workflow that lists a folder must see the same names as here. Reading a file that was not sent fails.
-        absent = {self._place(file): f"{PROJECT}/.not-an-input" for _, file in files if file not in self._shared}
-        self._bundle = upload_file_set(self._connection, {self._place(file): file for file in self._shared}, absent)
+        self.root = Path(os.path.commonpath([os.path.abspath(each) for each in (*folders, *parents)]))
+        self._folders = {os.path.abspath(each) for each in folders}
+        self.list_files()
+        outdated = set(map(os.path.abspath, made))
+        self._shared = smallest({file: each for file, each in self._listing.files.items() if not is_within(file, outdated)}, _SHARED_BYTES)
+        self._bundles = self._upload(self._shared)
+
+    def list_files(self) -> None:
+        """Call it before commands start, so that they see what earlier ones wrote."""
+        self._listing = Listing(self._folders)
+
+    def warn(self, names: Iterable[str], text: str) -> None:
+        """Puts the names that no earlier warning had at the {} of `text`."""
+        if new := sorted(set(names) - self._reported):
+            self._reported.update(new)
+            self._say(printable(text.replace("{}", ", ".join(new[:5]) + (f" and {len(new) - 5} more" if new[5:] else ""))))
 
     def _name(self, file: str | Path) -> str:
-        return _absolute(file).relative_to(self._root).as_posix()
+        return _absolute(file).relative_to(self.root).as_posix()
 
-    def _place(self, file: Path) -> str:
-        return f"{PROJECT}/{self._name(file)}"
+    def _place(self, file: str) -> str:
+        root = str(self.root).rstrip(os.sep)
+        place = PROJECT + file[len(root) :] if (file + os.sep).startswith(root + os.sep) else _OUTSIDE + os.path.splitdrive(file)[1]
+        return place.replace(os.sep, "/")
 
-    def start(
-        self,
-        command: str,
-        env: Mapping[str, str],
-        inputs: list[str],
-        products: list[str],
-        packages: tuple[list[str], list[str]],
-        fields: list[Mapping[str, Any]],
-    ) -> str:
-        """Returns the job's id. `packages` are those of conda and pip. Later `fields` of the spec replace earlier ones."""
-        if outside := [name for name in products if os.path.isabs(name) and not name.startswith("/dev/")]:
-            raise ValueError(f"{outside[0]} is an absolute path, which means another file on a worker; make it relative")
-        names = [self._name(name) for name in products if not os.path.isabs(name)]
-        # An absolute path outside the folder may be that of a shared folder.
-        paths = [each for name in inputs if (path := _absolute(name)).is_relative_to(self._root) for each in _tree(path)]
-        order = {"command": command, "env": dict(env), "cwd": self._name("."), "products": names}
-        own: dict[str, Path | bytes] = {
-            self._place(path): path for path in paths if path.is_file() and self._shared.get(path) != _version(path)
+    def _upload(self, files: Iterable[str]) -> list[dict[str, Any]]:
+        return upload_bundles(self._connection, {self._place(file): Path(file) for file in files})
+
+    def _send_files(self, command: Command, mounts: Iterable[str]) -> tuple[list[dict[str, Any]], Versions, dict[str, Any]]:
+        """The bundles, their files by place, and the entries of the order that complete the copy of the folder."""
+        listing, root, products = self._listing, str(self.root), set(map(os.path.abspath, command.products))
+        on_worker = {*_SYSTEM, sys.executable, sysconfig.get_path("stdlib"), *(f"/data/{name}" for name in mounts)}
+
+        def is_outside(path: str) -> bool:
+            is_data = (os.path.isfile(path) or os.path.isdir(path)) and os.path.dirname(path) != "/dev"
+            return is_data and not Path(path).is_relative_to(root) and not is_within(path, on_worker)
+
+        inputs = [path for path in map(os.path.abspath, command.inputs) if Path(path).is_relative_to(root) or is_outside(path)]
+        paths = [each for path in inputs for each in _tree(Path(path))]
+        declared = {str(path): _version(path) for path in paths if path.is_file()}
+        folders = {file: time for file, time in listing.folders.items() if not is_within(file, products)}
+        folders |= {str(path): path.stat().st_mtime_ns for path in paths if path.is_dir()}
+        present = {file: each for file, each in listing.files.items() if not is_within(file, products)} | declared
+        kept = {file: each for file, each in self._shared.items() if present.get(file) == each}
+        others = {file: each for file, each in present.items() if file not in kept and file not in declared}
+        names = mentioned(command.texts)
+        # A program finds an index such as ref.fa.fai beside its input.
+        wanted = {file: each for file, each in others.items() if is_within(file, names) or os.path.splitext(file)[0] in declared}
+        named = smallest(wanted, _MENTIONED_BYTES)
+        changed = smallest({file: each for file, each in others.items() if file not in named}, _CHANGED_BYTES)
+        bundles = [*self._bundles, *self._upload(named), *self._upload(changed), *self._upload(declared.keys() - kept.keys())]
+        sent = kept | named | changed | declared
+        absent = others.keys() - sent.keys()
+        unlisted = {path for path in names if Path(path).is_relative_to(root) or is_outside(path)} - {"/tmp"}
+        lacking = {
+            path for path in absent | listing.withheld | unlisted if not (path in sent or path in folders or is_within(path, products))
         }
-        own[ORDER] = json.dumps({**order, "folders": [self._name(path) for path in paths if path.is_dir()]}).encode()
+        needed = {path for path in lacking if path in wanted or is_within(path, names)}
+        fix = "If it needs them, its result can differ from a local one: declare them as inputs."
+        self.warn(
+            (repr(path if is_outside(path) else os.path.relpath(path)) for path in needed),
+            f"{command.title} refers to {{}}, which its worker lacks. {fix}",
+        )
+        if lacking - needed and command.title not in self._reported:
+            self._reported.add(command.title)
+            text = (
+                f"{command.title} and later ones run without undeclared files that are large, hidden, linked or secret-looking: {{}}. {fix}"
+            )
+            self.warn(map(os.path.relpath, lacking - needed), text)
+        places = {path: self._place(path) for path in (root, *filter(is_outside, inputs))}
+        if any(root in text for text in (*command.texts, *command.inputs)) or len(places) > 1:
+            text = "{} has absolute paths, which are replaced by those of the worker's copies. An output that records one will differ."
+            self.warn([f"A job of {command.title[0].lower()}{command.title[1:]}"], text)
+        order = {
+            "places": places,
+            "outdated": [self._place(file) for file in self._shared.keys() - sent.keys()],
+            "absent": list(map(self._place, absent)),
+            "folders": {self._place(folder): time for folder, time in folders.items()},
+            "times": {self._place(file): time for file, (_, time) in sent.items()},
+        }
+        return bundles, {self._place(file): each for file, each in (self._shared | sent).items()}, order
+
+    def start(self, command: Command, packages: tuple[list[str], list[str]], fields: list[Mapping[str, Any]]) -> str:
+        """Returns the job's id. `packages` are those of conda and pip. Later `fields` of the spec replace earlier ones."""
+        if outside := [name for name in command.products if os.path.isabs(name) and not name.startswith("/dev/")]:
+            raise ValueError(f"{outside[0]} is an absolute path, which means another file on a worker; make it relative")
+        names = [self._name(name) for name in command.products if not os.path.isabs(name)]
+        spec: dict[str, Any] = {"version": 1, "shards": {"count": 1}}
+        spec = functools.reduce(lambda base, more: merged(base, more, warns=False), fields, spec)
+        while True:
+            try:
+                files, versions, order = self._send_files(command, spec.get("mounts", ()))
+                break
+            except FileNotFoundError as error:  # The workflow has removed a temporary file since the listing.
+                if self._listing.files.pop(str(error.filename), None) is None:
+                    raise
+        order |= {**command.order, "command": command.line, "cwd": self._name("."), "products": names}
         environment = self._environment(*map(tuple, packages))
-        bundles = [*environment["bundles"], {"object": self._bundle}, {"object": upload_file_set(self._connection, own, {})}]
-        spec = functools.reduce(lambda base, more: merged(base, more, warns=False), fields, {"version": 1, "shards": {"count": 1}})
+        bundles = [*environment["bundles"], *files, {"object": upload_file_set(self._connection, {ORDER: pickle.dumps(order)})}]
+        spec["fileTimes"] = upload_times(self._connection, versions)
         job = OpenJob(self._connection, lambda _: None)
         self._running[job.id] = _Running(job, names, time.monotonic())
         run = ["python", "-m", "corpgrid._worker.command"]
         job.submit(merged(spec, {**environment, "run": run, "bundles": bundles, "outputs": [ARCHIVE]}))
         return job.id
 
-    def finish(self, job_id: str, say: Callable[[str], object]) -> Ending | None:
-        """None while the job runs. `say` gets the reasons why it waits, and the files that it leaves behind."""
+    def finish(self, job_id: str) -> Ending | None:
+        """None while the job runs. It warns of the reasons why the job waits, and of the files that it leaves behind."""
         running = self._running[job_id]
         status = running.job.get("")
         if status["state"] not in ("done", "failed", "cancelled"):
@@ -112,7 +196,7 @@ class Workflow:
                 running.since, why = time.monotonic(), running.job.get("/why")
                 if why["pending"] and why["text"] != running.said:
                     running.said = why["text"]
-                    say(printable(f"job {job_id} waits: {running.said}"))
+                    self._say(printable(f"job {job_id} waits: {running.said}"))
             return None
         reason = (status.get("failure") or {}).get("message") or status.get("reason") or "no reason was given"
         failure = None if status["state"] == "done" else f"job {job_id} {status['state']}: {reason}"
@@ -127,7 +211,7 @@ class Workflow:
         del self._running[job_id]
         ending = Ending(failure and printable(failure), *(printable(each.decode(errors="replace")) for each in streams))
         if not failure and UNDECLARED in ending.stderr:
-            say(f"job {job_id} {ending.stderr[ending.stderr.rindex(UNDECLARED) :].strip()}")
+            self._say(f"job {job_id} {ending.stderr[ending.stderr.rindex(UNDECLARED) :].strip()}")
         return ending
 
     def _receive(self, route: str, products: list[str]) -> None:
@@ -152,7 +236,7 @@ class Workflow:
                     archive.extract(member, folder, filter="data")
             for name in sorted(set(products)):
                 if (made := Path(folder, name)).exists():
-                    (target := self._root / name).parent.mkdir(parents=True, exist_ok=True)
+                    (target := self.root / name).parent.mkdir(parents=True, exist_ok=True)
                     if target.is_dir() and not target.is_symlink():
                         shutil.rmtree(target)
                     shutil.move(made, target)
@@ -168,7 +252,7 @@ def _absolute(file: str | Path) -> Path:
 
 def _version(file: Path) -> tuple[int, int]:
     status = file.stat()
-    return status.st_mtime_ns, status.st_size
+    return status.st_size, status.st_mtime_ns
 
 
 def _tree(path: Path) -> Iterator[Path]:

@@ -61,10 +61,15 @@ class Executor(RemoteExecutor):
                 folders=[".", self._start or ".", os.path.dirname(self.snakefile)],
                 named=[file for job in self.dag.jobs for file in _local([*job.input, *job.products()])],
                 made=[file for job in self.dag.needrun_jobs() for file in _local(job.products())],
+                say=self.logger.warning,
             )
         except Exception as error:
             self.shutdown()
             raise WorkflowError(error) from error
+
+    def run_jobs(self, jobs: list[Any]) -> None:
+        self._grid.list_files()
+        super().run_jobs(jobs)
 
     def run_job(self, job: Any) -> None:
         members = list(job.jobs) if job.is_group() else [job]
@@ -83,20 +88,43 @@ class Executor(RemoteExecutor):
         }
         # The grid's environment replaces those that Snakemake would create.
         command = re.sub(r" --deployment-method '?conda'?", "", self.format_job_exec(job)) + f" --cores {threads}"
+        command = command.replace("-m snakemake", '-m corpgrid._worker.snakefile "$1"', 1)
         if self._start is None:
             command += " --directory ."
         else:
             configs = [os.path.relpath(file, self._start) for file in self.workflow.overwrite_configfiles]
             paths = ["--snakefile", os.path.relpath(self.snakefile, self._start), *(configs and ["--configfiles", *configs])]
             command = f"cd {shlex.quote(self._start)} && {command} {shlex.join(paths)}"
-        # Input functions read the outputs of checkpoints.
-        decided = [file for each in self.dag.jobs if each.is_checkpoint and each not in members for file in each.output]
-        inputs, products = _local([*job.input, *decided]), _local([file for each in members for file in each.products()])
         try:
-            started = self._grid.start(command, self.envvars(), inputs, products, self._packages(members), [fields, self._fields])
+            started = self._grid.start(self._command(job, members, command, threads), self._packages(members), [fields, self._fields])
         except Exception as error:
             raise WorkflowError(f"cannot submit the rule {job.name}", error) from error
         self.report_job_submission(SubmittedJobInfo(job, external_jobid=started))
+
+    def _command(self, job: Any, members: list[Any], line: str, threads: int) -> Any:
+        from corpgrid._workflow import Command
+
+        from .resolved import resolve
+
+        products = [file for each in members for file in each.products()]
+        secrets, env, title = list(self._fields.get("secrets", ())), dict(self.envvars()), f"The rule {job.name}"
+        values = [value for name in secrets if (value := os.environ.get(name))]
+        jobs, texts = {}, set[str]()
+        for each in members:
+            has_inputs = set(products).isdisjoint(each.input)
+            described, own = resolve(each, root=str(self._grid.root), threads=threads, has_inputs=has_inputs, secrets=values)
+            jobs[(each.rule.name, *sorted((name, str(value)) for name, value in each.wildcards_dict.items()))] = described
+            texts |= own
+        read = {*re.findall(r"\$\{*(\w+)", " ".join(texts)), *(texts if texts & {"environ", "getenv"} else ())}
+        unset = (read & os.environ.keys()) - {*env, *secrets, *self._fields.get("env", ()), "PATH", "PWD", "TMPDIR", "_"}
+        fix = "Declare the variables that it needs with envvars:, or as secrets."
+        self._grid.warn((f"${name}" for name in unset), f"{title} appears to read {{}}, but its worker does not get your value. {fix}")
+        # A `run:` block may read the outputs of checkpoints, and a parameter may be the result of workflow.source_path().
+        decided = [file for each in self.dag.jobs if each.is_checkpoint and each not in members for file in each.output]
+        caches = str(self.workflow.sourcecache.cache_path), str(self.workflow.sourcecache.runtime_cache_path)
+        sources = [word for text in texts for word in (text, *text.split()) if word.startswith(caches)]
+        order = {"env": env, "jobs": jobs, "secrets": secrets, "python": sys.executable}
+        return Command(title, line, _local([*job.input, *decided, *sources]), _local(products), texts, order)
 
     def _packages(self, members: list[Any]) -> tuple[list[str], list[str]]:
         conda, pip = shlex.split(self._settings.conda or ""), shlex.split(self._settings.pip or "")
@@ -111,7 +139,7 @@ class Executor(RemoteExecutor):
 
     async def check_active_jobs(self, active_jobs: list[Any]) -> AsyncIterator[Any]:
         for each in active_jobs:
-            ending = self._grid.finish(each.external_jobid, self.logger.warning)
+            ending = self._grid.finish(each.external_jobid)
             if ending is None:
                 yield each
                 continue

@@ -1,10 +1,12 @@
 """The Snakemake plugin on a real grid: Snakemake's own tests for executors, and workflows that are compared with a local run."""
 
+import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 import snakemake.common.tests
 
 from corpgrid._connection import Connection
@@ -132,3 +134,145 @@ def test_workdir_and_update_lose_no_data_and_undeclared_files_are_named(tmp_path
     assert files_of(tmp_path / "out") == {"history": b"old\nnew\n", "new": b"new\n"}
     assert (tmp_path / "out/new").stat().st_mode & 0o222 == 0
     assert "do not return: out/forgotten\n" in result.stderr
+
+
+def on_grid_as_locally(folder: Path, *flags: str) -> str:
+    """Runs twice in one folder, so that paths, times and the order of listings are equal. Returns the stderr of the grid's run."""
+    local = run(folder, "--cores", "2")
+    assert local.returncode == 0, local.stderr
+    expected = files_of(folder / "out")
+    shutil.rmtree(folder / "out")
+    result = run(folder, "--executor", "corpgrid", "--jobs", "4", *flags)
+    assert result.returncode == 0, result.stderr
+    assert files_of(folder / "out") == expected
+    return result.stderr
+
+
+RESOLVED = r"""
+import enum, os, helpers
+LEVEL = os.environ.get("LEVEL", "0")
+# The worker lists the samples in another order, as it does on another file system.
+FOUND = glob_wildcards("data/{name}.txt")
+FOUND.name.sort(reverse=LEVEL != "0")
+NAMES, UNIQUE = FOUND.name, set(FOUND.name)
+config["level"] = LEVEL
+shell.prefix(f"set -eu; PREFIXED={LEVEL}; ")
+class Mode(enum.Enum):
+    LOW, HIGH = "0", "30"
+MODE = Mode(LEVEL)
+def header():
+    return " ".join(FOUND.name)
+
+rule all:
+    input: expand("out/{name}", name=["pasted", "absolute", "second", "script"])
+
+rule paste:
+    input: columns=expand("data/{name}.txt", name=NAMES), unique=expand("data/{name}.txt", name=UNIQUE)
+    output: ensure("out/pasted", non_empty=True), touch("out/flag"), parts=expand("out/part-{name}", name=NAMES)
+    log: f"out/{LEVEL}.log"
+    benchmark: f"benchmarks/{LEVEL}"
+    params: LEVEL, late=lambda _, threads: threads * int(LEVEL)
+    resources: level=int(LEVEL)
+    shell:
+        "(paste {input.columns}; stat -c %Y {input.columns}; echo {NAMES} {params} {resources.level} $PREFIXED) > {output[0]};"
+        "test \"$(paste -d' ' {input.unique})\" = '{UNIQUE}'; n=0; for f in {output.parts}; do echo $((n += 1)) > $f; done;"
+        "echo " + os.environ.get("LEVEL", "0") + " > {log}"
+
+rule absolute:
+    input: expand("RAW/{name}", name=glob_wildcards("RAW/{name}").name), os.path.abspath("data/a.txt"), workflow.source_path("data/b.txt")
+    output: "out/absolute"
+    params: Path(workflow.basedir) / "data/c.txt", workflow.source_path("data/d.txt")
+    shell: "cat {input} {params} {workflow.basedir}/data/e.txt > {output}"
+
+rule first:
+    output: temp("out/first")
+    group: "pair"
+    run: Path(output[0]).write_text(f"{header()} {helpers.level()} {MODE is Mode.HIGH}")
+
+rule second:
+    input: rules.first.output
+    output: "out/second"
+    params: text=lambda _, input: Path(input[0]).read_text() + LEVEL, level=LEVEL
+    group: "pair"
+    shell: "echo {params.text} {params.level} > {output}"
+
+rule script:
+    output: "out/script"
+    params: names=NAMES
+    script: "script.py"
+"""
+
+
+def test_the_worker_runs_the_job_that_the_client_resolved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("LEVEL", "30")
+    write(tmp_path, {"raw/1": "one", "raw/2": "two", **{f"flow/data/{name}.txt": name for name in "abcdef"}})
+    os.utime(tmp_path / "flow/data/a.txt", (1e9, 1e9))
+    code = {
+        "Snakefile": RESOLVED.replace("RAW", str(tmp_path / "raw")),
+        "helpers.py": "import os\nLEVEL = os.getenv('LEVEL')\ndef level():\n    return LEVEL",
+        "script.py": "open(snakemake.output[0], 'w').write(str([snakemake.params.names, snakemake.config]))",
+    }
+    write(tmp_path / "flow", code)
+    stderr = on_grid_as_locally(tmp_path / "flow")
+    assert "rule absolute has absolute paths" in stderr
+    assert "its worker lacks" not in stderr
+
+
+DIFFERENT = """
+import os
+LEVEL = os.environ.get("LEVEL", "0")
+rule secret:
+    output: "secret"
+    params: password="x" + LEVEL
+    shell: "touch {output}"
+rule equal:
+    output: "equal"
+    params: password="x"
+    shell: "echo {params} ${{LEVEL:-0}} > {output}; cat .hidden || true"
+if LEVEL == "0":
+    rule code:
+        output: "code"
+        run: shell("echo low > code")
+else:
+    rule code:
+        output: "code"
+        run: shell("echo high > code")
+"""
+
+
+def test_what_cannot_be_sent_is_compared_or_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("LEVEL", "30")
+    write(tmp_path, {"Snakefile": DIFFERENT, ".hidden": ""})
+    result = run(tmp_path, "secret", "equal", "code", "--executor", "corpgrid", "--jobs", "3", "--keep-going")
+    assert (result.returncode, set(files_of(tmp_path))) == (1, {"Snakefile", "equal"}), result.stderr
+    for text in ("the parameter password differs", "the code differs", "equal appears to read $LEVEL", "equal refers to '.hidden'"):
+        assert text in result.stderr
+
+
+UNDECLARED = """
+import os
+rule summary:
+    input: "out/scan"
+    output: "out/summary"
+    shell: "cat o''ut/logs/* > {output}"
+
+rule scan:
+    output: "out/scan"
+    log: "out/logs/scan"
+    params: folder="ref", option="yes" if os.path.exists("ref/9") else "no"
+    shell: "grep -rl hit {params.folder} | sort | xargs stat -c '%n %Y' > {output}; echo {params.option} > {log}"
+"""
+
+
+@pytest.mark.parametrize("size", [10, 10_000_000])
+def test_an_undeclared_file_is_there_or_is_named(tmp_path: Path, size: int) -> None:
+    write(tmp_path, {"Snakefile": UNDECLARED, **{f"ref/{n}": "hit".ljust(size) for n in range(10)}})
+    stderr = on_grid_as_locally(tmp_path)
+    assert ("secret-looking: ref/6, ref/7, ref/8, ref/9." in stderr) == (size > 10), stderr
+
+
+def test_an_undeclared_file_above_all_limits_is_named(tmp_path: Path) -> None:
+    write(tmp_path, {"Snakefile": 'rule a:\n  output: "out"\n  shell: "find ref -type f > out"', "ref/large": "", "ref/small": ""})
+    os.truncate(tmp_path / "ref/large", 2**30 + 1)
+    assert "a refers to 'ref/large', which its worker lacks" in run(tmp_path, "--executor", "corpgrid", "--jobs", "1").stderr
+    assert (tmp_path / "out").read_text() == "ref/small\n"

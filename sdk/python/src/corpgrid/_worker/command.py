@@ -1,13 +1,15 @@
 """Runs one command of a workflow in its sandbox, and packs the files that it has made (see _workflow.py)."""
 
-import json
 import os
+import pickle
 import subprocess
 import sys
 import tarfile
 from pathlib import Path
 
-ORDER, ARCHIVE, PROJECT = "order.json", "outputs.tar", "project"
+from .times import set_times
+
+ORDER, ARCHIVE, PROJECT = "order.pickle", "outputs.tar", "project"
 UNDECLARED = "wrote files that are no declared outputs or logs, and that do not return: "
 
 
@@ -17,13 +19,18 @@ def _times() -> dict[Path, int]:
 
 
 if __name__ == "__main__":
-    with open(ORDER) as file:
-        order = json.load(file)
+    order = pickle.loads(Path(ORDER).read_bytes())
     folder = os.path.join(PROJECT, order["cwd"])
-    for each in [folder, *(os.path.join(PROJECT, name) for name in order["folders"])]:
-        os.makedirs(each, exist_ok=True)
+    for name in order["outdated"]:
+        os.remove(name)
+    for name in [folder, *order["folders"]]:
+        os.makedirs(name, exist_ok=True)
+    # A workflow that lists a folder must see the same names as on the client. Reading a file that was not sent fails.
+    for name in order["absent"]:
+        os.symlink(os.path.abspath("not-a-declared-input"), name)
+    set_times([*order["times"].items(), *order["folders"].items()])
     before, declared = _times(), set(map(Path, order["products"]))
-    code = subprocess.call(order["command"], shell=True, cwd=folder, env={**os.environ, **order["env"]})
+    code = subprocess.call(["/bin/sh", "-c", order["command"], "sh", os.getcwd()], cwd=folder, env={**os.environ, **order["env"]})
     if left := sorted(file for file, time in _times().items() if before.get(file) != time and declared.isdisjoint([file, *file.parents])):
         print(f"{UNDECLARED}{', '.join(map(str, left[:10]))}", file=sys.stderr)
     with tarfile.open(ARCHIVE, "w", dereference=True) as archive:

@@ -1,0 +1,68 @@
+"""Chooses the files of a workflow's folder that a command gets besides its declared inputs."""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import itertools
+import os
+import re
+from collections.abc import Iterable, Mapping
+
+from .._program.secrets import is_secret_file
+
+Versions = dict[str, tuple[int, int]]
+"""The size and the modification time of files, by absolute path."""
+
+_TOOLS = re.compile(r"\.(git.*|hg|svn|snakemake.*|corpgrid-.*|DS_Store|pixi|idea|vscode|\w+_cache)|__pycache__")
+_MIN_FILE_BYTES = 2**10
+"""What a smaller file counts for, so that a size also limits the number of files."""
+
+
+class Listing:
+    """What the folders hold now, apart from Python environments and the state of tools."""
+
+    def __init__(self, folders: Iterable[str]) -> None:
+        self.files: Versions = {}
+        self.folders: dict[str, int] = {}
+        """With their modification times."""
+        self.withheld: set[str] = set()
+        """Hidden, secret-looking, unreadable and special files, and links to folders."""
+        for folder in sorted(folders):
+            if folder not in self.folders:
+                self._add(folder)
+
+    def _add(self, folder: str) -> None:
+        self.folders[folder] = os.stat(folder).st_mtime_ns
+        for entry in list(os.scandir(folder)):
+            with contextlib.suppress(FileNotFoundError):  # The workflow removes temporary files at any time.
+                if _TOOLS.fullmatch(entry.name) or (entry.is_dir() and os.path.exists(f"{entry.path}/pyvenv.cfg")):
+                    continue
+                is_allowed = entry.name[0] != "." and not is_secret_file(entry.name) and os.access(entry, os.R_OK)
+                if is_allowed and entry.is_dir(follow_symlinks=False):
+                    self._add(entry.path)
+                elif is_allowed and entry.is_file():
+                    self.files[entry.path] = entry.stat().st_size, entry.stat().st_mtime_ns
+                else:
+                    self.withheld.add(entry.path)
+
+
+def smallest(files: Mapping[str, tuple[int, int]], limit: int) -> Versions:
+    ordered = sorted(files, key=lambda file: (files[file][0], file))
+    totals = itertools.accumulate(max(files[file][0], _MIN_FILE_BYTES) for file in ordered)
+    return {file: files[file] for file, total in zip(ordered, totals, strict=True) if total <= limit}
+
+
+def mentioned(texts: Iterable[str]) -> set[str]:
+    """The existing paths that the texts or their words name, also as a pattern. The working folder and its parents do not count."""
+    # A command does not read the folder that it creates, and a compiler's option has no space before its path.
+    texts = (re.sub(r"\bmkdir [^;&|\n]*|(?<!\S)-[IL]", "", text) for text in texts)
+    words = {word for text in texts for word in (text, *re.split(r"""[\s"'`=,;:|&<>()]+""", text)) if re.search(r"\w", word)}
+    found = {os.path.abspath(path) for word in words if "\0" not in word for path in ([word] if os.path.exists(word) else glob.glob(word))}
+    return {path for path in found if not is_within(os.getcwd(), {path})}
+
+
+def is_within(path: str, places: set[str]) -> bool:
+    while path and path not in places:
+        path = path.rpartition(os.sep)[0]
+    return bool(path)
