@@ -94,11 +94,18 @@ class OwnCode:
                     path = Path(*name.split("."), file.relative_to(folder)).as_posix()
                     if not _SECRET_NAME.search(path):
                         self.files.setdefault(path, file)
+            elif name != "corpgrid":
+                self.problems[f"the modules in {folder} that nothing imports"] = (
+                    f"it has over {MAX_UNIMPORTED_FILES}; import those that calls need"
+                )
             if name not in ("", "corpgrid"):
                 self._add_data(name, folder)
 
     def _add_data(self, package: str, folder: Path) -> None:
-        found = _not_ignored(folder, list(itertools.islice(_data_below(folder), 10 * MAX_UNIMPORTED_FILES)))
+        found = list(itertools.islice(_data_below(folder), 10 * MAX_UNIMPORTED_FILES + 1))
+        if len(found) > 10 * MAX_UNIMPORTED_FILES:
+            self.problems[f"the data of {package}"] = "its folder has too many files to examine; name them in Executor(files=[...])"
+        found = _not_ignored(folder, found)
         room = MAX_DATA_BYTES
         for count, (size, file) in enumerate(sorted((file.stat().st_size, file) for file in found)):
             if is_secret_file(name := file.relative_to(folder).as_posix()):

@@ -91,16 +91,27 @@ class Inputs:
         """Calls expect the folders that the program has made, even if they are empty."""
         starts = [self._cwd / literal_start(pattern) for pattern in self._outputs]
         folders = [next(each for each in (start, *start.parents) if each.is_dir()) for start in starts]
-        folders += [each for each in named if each.is_dir()]
-        for folder in folders:
-            if len(folders) < _MAX_FOLDERS and (folder != self._cwd or folder in starts):
-                folders += [each for each in _entries(folder) if each.is_dir() and not each.is_symlink()]
+        for folder in (folders := list(dict.fromkeys(folders))):
+            if len(folders) > _MAX_FOLDERS:
+                fix = "Create a folder in the call before writing to it"
+                warn(f"outputs= covers over {_MAX_FOLDERS} folders, and the workers may lack some. {fix}.", NotReproducibleWarning)
+                break
+            if folder != self._cwd or folder in starts:
+                folders += _subfolders(folder)
+        sent = [each for each in named if each.is_dir()]
+        for folder in sent:
+            sent += _subfolders(folder)
+        folders += sent
         return sorted({Path(os.path.relpath(folder, self._cwd)).as_posix() for folder in folders})
 
 
 def _entries(folder: Path) -> list[Path]:
     is_environment = (folder / "pyvenv.cfg").exists()
     return [] if is_environment else [each for each in folder.iterdir() if not each.name.startswith(".") and each.name != "__pycache__"]
+
+
+def _subfolders(folder: Path) -> list[Path]:
+    return [each for each in _entries(folder) if each.is_dir() and not each.is_symlink()]
 
 
 def _below(folder: Path) -> Iterator[Path]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import fnmatch
 import hashlib
-import itertools
 import json
 import os
 import re
@@ -22,7 +21,7 @@ from .._console import printable
 from .._decode import decode, malformed
 from .._errors import FileWarning, OutputError, warn
 from .._options import Options
-from .._worker.files import digest_of
+from .._worker.files import MAX_SEARCHES, digest_of
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
 from .names import StoredNames
@@ -93,7 +92,11 @@ class Outputs:
         if renamed := [f"{name} as {self._stored(name)}" for name in files if self._stored(name) != name]:
             self._warn(renamed, f"this system cannot store the names of some outputs. It has {', '.join(renamed[:5])}.")
         self._warn_uncollected([printable(name[:300]) for name in uncollected[:20]])
-        for pattern in searches[:20]:
+        if len(searches) > MAX_SEARCHES:
+            self._warn(
+                ["/*"], f"over {MAX_SEARCHES} searches for files found nothing on a worker. Check that files= names all that calls need."
+            )
+        for pattern in searches[:MAX_SEARCHES]:
             with contextlib.suppress(OSError, ValueError):
                 self._warn_search(pattern[:1000])
         if has_moved_paths:
@@ -181,14 +184,15 @@ class Outputs:
         if not any(folder.is_relative_to(project) for project in projects):
             return
         rest = path.relative_to(folder).parts
-        names = (each.name for each in itertools.islice(folder.iterdir(), 10_000) if not each.name.startswith("."))
+        names = (each.name for each in folder.iterdir() if not each.name.startswith("."))
         if any(len(rest) > 1 or fnmatch.fnmatch(name, rest[0]) for name in names) if rest else folder.exists():
             given = printable(json.dumps(Path(os.path.relpath(path if folder == self._cwd else folder, self._cwd)).as_posix()))
             self._warn([given], f"a call found no {printable(pattern)} on its worker. To send your files, add Executor(files=[{given}]).")
 
     def _warn(self, topics: list[str], text: str) -> None:
         if len(self._warned) < _MAX_WARNINGS and not self._warned.issuperset(topics):
-            warn(text, FileWarning)
+            is_last = len(self._warned.union(topics)) >= _MAX_WARNINGS
+            warn(f"{text} Further warnings about files are not shown." if is_last else text, FileWarning)
             self._warned.update(topics)
 
 

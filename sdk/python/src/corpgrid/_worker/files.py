@@ -20,6 +20,7 @@ from .patterns import literal_start, matches
 from .system import remove_unless_open
 
 _MAX_REPORTED = 20
+MAX_SEARCHES = 1000
 _SKIPPED = (".packages", "__pycache__")
 
 
@@ -75,7 +76,7 @@ class WorkFolder:
         """For each path that the call has opened, whether it first did so without truncating the file."""
         if self.patterns:  # An audit hook slows down every `id()`.
             sys.addaudithook(self._note_open)
-        self._searches: list[str] = []
+        self._searches: dict[str, None] = {}
         self._watch_searches()
 
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
@@ -110,7 +111,7 @@ class WorkFolder:
 
     def take_remarks(self) -> tuple[list[str], list[str]]:
         """The other files that were created or changed since the last time, and the patterns that found nothing."""
-        searches, self._searches = self._searches, []
+        searches, self._searches = list(self._searches), {}
         before, self._known = self._known, self._scan_all()
         changed = [path for path, version in self._known.items() if before.get(path) != version]
         return [self._name_of(path) for path in changed[:_MAX_REPORTED]], searches
@@ -136,9 +137,9 @@ class WorkFolder:
                 for each in found:
                     is_empty = False
                     yield each
-                if is_empty and len(self._searches) < _MAX_REPORTED:
+                if is_empty and len(self._searches) <= MAX_SEARCHES:
                     with contextlib.suppress(TypeError):
-                        self._searches.append(paths.to_client(os.fsdecode(pattern_of(*args, **kwargs))))
+                        self._searches.setdefault(paths.to_client(os.fsdecode(pattern_of(*args, **kwargs))))
 
             return functools.wraps(search)(lambda *args, **kwargs: results(search(*args, **kwargs), args, kwargs))
 
