@@ -1,6 +1,6 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
-import { FILE_TIMES, takesFileTimes } from '#contract/jobs/file-times.ts';
+import { FILE_TIMES } from '#contract/jobs/file-times.ts';
 import { type JobSpec, maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import type { Store } from '#store/store.ts';
 
@@ -21,7 +21,7 @@ interface Grid {
 export async function withUsableFileTimes({ store, placement, at }: Grid, spec: JobSpec, tenant: string): Promise<JobSpec> {
   const { fileTimes, ...without } = spec;
   if (fileTimes === undefined) return spec;
-  if (!takesFileTimes(spec)) return without;
+  if (spec.cache === true) return without;
   const devices = (await store.listDevices()).filter(
     ({ state, capabilities }) => state !== 'revoked' && capabilities?.kinds.includes('process'),
   );

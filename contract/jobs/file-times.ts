@@ -17,7 +17,7 @@ export const FileTimes = z.array(z.tuple([z.string(), z.number().int().nonnegati
 
 export const FileTimesRef = ObjectRef.refine(({ size }) => size <= MAX_FILE_TIMES_BYTES, `expected at most ${MAX_FILE_TIMES_BYTES} bytes`);
 
-/** A cached result must not depend on times, and workers outlive their jobs. */
+/** Whether the CLI and the SDK send times. A cached result must not depend on them, and the votes of an open job do not sign them. */
 export function takesFileTimes({ cache, worker, open }: { cache?: unknown; worker?: unknown; open?: unknown }): boolean {
   return cache !== true && worker === undefined && open === undefined;
 }

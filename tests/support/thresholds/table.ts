@@ -61,6 +61,8 @@ export const COMPARED: readonly Compared[] = [
 const PYTHON = 'sdk/python/src/corpgrid';
 const TABLES = 'tests/unit/gateway/tables/table-builder.test.ts › reports a result with too many %s';
 const ARGUMENTS = 'sdk/python/tests/test_thresholds.py › test_arguments_of_any_size_arrive_unchanged';
+const FILES = 'sdk/python/tests/test_file_thresholds.py';
+const SIZES = 'sdk/python/tests/slow/test_file_sizes.py';
 const BATCHES = 'sdk/python/tests/slow/test_executor.py › test_values_on_both_sides_of_each_threshold';
 
 /** Those that a test of their own crosses. */
@@ -81,6 +83,20 @@ export const TESTED: readonly Tested[] = [
   [`${PYTHON}/_batches.py`, '_MAX_CALLS', 'calls fill several batches', BATCHES],
   [`${PYTHON}/_batches.py`, '_MAX_FILES', 'calls fill several batches', BATCHES],
   [`${PYTHON}/_worker/messages.py`, 'BATCH_BYTES', 'a worker hands back the rest of its batch', BATCHES],
+  [`${PYTHON}/_chunks.py`, 'CHUNK_BYTES', 'files are uploaded in chunks', `${SIZES} › test_files_are_as_on_the_client`],
+  [`${PYTHON}/_file_set.py`, '_HELD_BYTES', 'files are read twice', `${SIZES} › test_files_are_as_on_the_client`],
+  [`${PYTHON}/_file_set.py`, '_MAX_ENTRIES', 'files fill several bundles', `${SIZES} › test_files_are_as_on_the_client`],
+  [`${PYTHON}/_file_set.py`, '_MAX_TIMES_BYTES', 'the worker sets some times', `${SIZES} › test_the_worker_sets_the_times`],
+  [`${PYTHON}/_files/inputs.py`, '_MAX_FOLDERS', 'a warning says that folders may be missing', `${FILES} › test_empty_folders`],
+  [`${PYTHON}/_files/inputs.py`, '_MAX_OUTPUT_BYTES', 'an update of an output is refused', `${FILES} › test_an_existing_output`],
+  [`${PYTHON}/_files/outputs.py`, '_MAX_WARNINGS', 'a warning says that it is the last', `${FILES} › test_the_last_warning`],
+  [`${PYTHON}/_worker/files.py`, 'MAX_SEARCHES', 'a general warning replaces exact ones', `${FILES} › test_searches_that_find_nothing`],
+  [`${PYTHON}/_worker/files.py`, '_MAX_REPORTED', 'a warning names only some files', `${FILES} › test_files_that_stay`],
+  [`${PYTHON}/_environment/own_code.py`, 'MAX_UNIMPORTED_FILES', 'files stay, with a warning', `${FILES} › test_the_files_of_an_own_package`],
+  [`${PYTHON}/_environment/own_code.py`, 'MAX_DATA_BYTES', 'files stay, with a warning', `${FILES} › test_the_files_of_an_own_package`],
+  [`${PYTHON}/_workflow.py`, '_SHARED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
+  [`${PYTHON}/_workflow.py`, '_CHANGED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
+  [`${PYTHON}/_workflow.py`, '_MENTIONED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
 ];
 
 export const ROOT = path.join(import.meta.dirname, '..', '..', '..');

@@ -48,7 +48,9 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
     """Does nothing if the grid has these calls under this name, so that a script can be run again to get its results."""
     size = max(1, math.ceil(len(calls) / _MAX_SHARDS))
     shards = [shard_of(calls[at : at + size], is_whole=True) for at in range(0, len(calls), size)]
-    digest = hashlib.sha256(json.dumps([spec["bundles"], spec.get("env"), spec.get("environment")], sort_keys=True).encode())
+    # A script that is run again may write its files again, so their times do not count.
+    bundles = spec["bundles"][1:] if "fileTimes" in spec else spec["bundles"]
+    digest = hashlib.sha256(json.dumps([bundles, spec.get("env"), spec.get("environment")], sort_keys=True).encode())
     for data, _ in shards:
         digest.update(data)
     mark = f"{_FORMAT} {len(calls)} {size} {digest.hexdigest()}"

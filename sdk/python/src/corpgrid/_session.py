@@ -12,16 +12,14 @@ from typing import Any
 
 from ._connection import Connection
 from ._environment import describe
-from ._file_set import upload_file_set
+from ._file_set import upload_bundles, upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
 from ._options import Options
 from ._pickling import Packed, Packer
 from ._program.changes import Changes
-from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, Layout, Settings
+from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Settings
 
-_MOUNTED_BYTES = 256 * 2**20
-"""Larger `files` are mounted read-only instead of being copied for each worker."""
 _CHEAP_SECONDS = 0.005
 
 
@@ -64,15 +62,17 @@ class Session:
             layout, files, links = self._inputs.place(own)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
             self._versions = _versions_of([*files.values(), *self._package_data])
-            bundles: list[dict[str, Any]] = []
-            if files:
-                is_large = sum(file.stat().st_size for file in files.values()) > _MOUNTED_BYTES
-                bundles.append({"object": upload_file_set(self.connection, files, links), **({"readOnly": True} if is_large else {})})
+            bundles = upload_bundles(self.connection, files, links)
+            versions = {name: version for name, file in files.items() if (version := self._versions[file])}
+            if versions:
+                listed = pickle.dumps([(name, modified) for name, (_, modified) in versions.items()], 5)
+                bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
             setup = {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
             if setup or layout != Layout():
                 setup[SETUP_FILE] = pickle.dumps((layout, settings if setup else Settings()), 5)
                 bundles.append({"object": upload_file_set(self.connection, setup)})
-            self.spec = options.spec(self.environment.spec, bundles)
+            times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
+            self.spec = {**options.spec(self.environment.spec, bundles), **times}
 
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
@@ -113,6 +113,6 @@ def _versions_of(files: Iterable[Path]) -> dict[Path, tuple[int, int] | None]:
             status = file.stat()
         except OSError:
             return None
-        return status.st_mtime_ns, status.st_size
+        return status.st_size, status.st_mtime_ns
 
     return {file: version_of(file) for file in files}

@@ -19,8 +19,9 @@ from typing import Any
 from . import script
 from .calls import Runner
 from .files import WorkFolder
-from .messages import INITIALIZER_FILE, SETUP_FILE, Layout, Settings
+from .messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Settings
 from .system import c_library
+from .times import set_times
 
 _SIZES = struct.Struct("<II")
 
@@ -53,6 +54,8 @@ def main(result_limit: str, results: str) -> None:
 
     setup, initializer = (Path(name).read_bytes() if Path(name).exists() else None for name in (SETUP_FILE, INITIALIZER_FILE))
     layout, settings = pickle.loads(setup) if setup else (Layout(), Settings())
+    if Path(TIMES_FILE).exists():
+        set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
     script.install()
     runner = Runner(int(result_limit), results == "pickle", WorkFolder(layout))
     if initializer:

@@ -28,6 +28,8 @@ BATCH_BYTES = 4 * 2**20
 INITIALIZER_FILE = ".corpgrid-initializer"
 SETUP_FILE = ".corpgrid-setup"
 """The pickled `Layout`, and the `Settings` for the initializer."""
+TIMES_FILE = ".corpgrid-times"
+"""The pickled arguments of `set_times`. It is the first bundle of a job that has `fileTimes`."""
 MODULE_MARK = "__corpgrid_module__"
 """In the globals of a function that was pickled by value: the name of the client's module whose globals they are."""
 
