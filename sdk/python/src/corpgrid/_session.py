@@ -20,6 +20,8 @@ from ._pickling import Packed, Packer
 from ._program.changes import Changes
 from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Settings
 
+_MOUNTED_BYTES = 256 * 2**20
+"""An older agent mounts larger `files` read-only instead of copying them for each worker."""
 _CHEAP_SECONDS = 0.005
 
 
@@ -64,6 +66,8 @@ class Session:
             self._versions = _versions_of([*files.values(), *self._package_data])
             bundles = upload_bundles(self.connection, files, links)
             versions = {name: version for name, file in files.items() if (version := self._versions[file])}
+            if sum(size for size, _ in versions.values()) > _MOUNTED_BYTES:
+                bundles = [{**bundle, "readOnly": True} for bundle in bundles]
             if versions:
                 listed = pickle.dumps([(name, modified) for name, (_, modified) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})

@@ -8,7 +8,7 @@ from typing import Any
 from snakemake.shell import shell
 
 from corpgrid._program.secrets import holds_secret
-from corpgrid._worker.rule_values import OrderedSet, compared_parts, dump, fingerprint, used_by
+from corpgrid._worker.rule_values import OrderedSet, compared_parts, dump, fingerprint, fingerprints, used_by
 
 
 def resolve(job: Any, *, root: str, threads: int, has_inputs: bool, secrets: list[str]) -> tuple[dict[str, Any], set[str]]:
@@ -24,7 +24,7 @@ def resolve(job: Any, *, root: str, threads: int, has_inputs: bool, secrets: lis
     variables, texts = used_by(rule, [rule.run_func, *filter(is_late, rule.params)], root)
     words = set(re.findall(r"\w+", " ".join(texts)))
 
-    def pack(name: str, value: Any) -> bytes | str:
+    def pack(name: str, value: Any) -> Any:
         # A local shell command sees a set in the order in which expand() saw it.
         ordered = OrderedSet(list(value)) if rule.shellcmd and type(value) is set else value
         with contextlib.suppress(Exception):
@@ -32,7 +32,7 @@ def resolve(job: Any, *, root: str, threads: int, has_inputs: bool, secrets: lis
             data = dump(ordered, rule.run_func.__globals__, set() if name == "config" else texts)
             if not holds_secret(name, data) and not any(secret.encode() in data for secret in secrets):
                 return data
-        return fingerprint(value)
+        return fingerprints(value)
 
     labels = {start: name for name, (start, _) in rule.params._get_names()}
     params = job.params if has_inputs else rule.expand_params(job.wildcards_dict, job.input, job.output, job, omit_callable=True)[0]

@@ -34,7 +34,7 @@ class OrderedSet(set[Any]):
 def mover(places: Mapping[str, str]) -> Move:
     """Returns a function that replaces these absolute paths wherever a text has them, also directly after an option such as `-I`."""
     paths = "|".join(map(re.escape, sorted(places.keys() - {"/"}, key=len, reverse=True)))
-    pattern = re.compile(rf"(?:(?<![\w.}}*-])|(?<=(?<!\S)-\w))({paths})(?![\w.-])")
+    pattern = re.compile(rf"""(?:(?<![\w.}}*)/-])(?<![\w}})]["'])|(?<=file://)|(?<=(?<!\S)-\w)|(?<=(?<!\S)-\w["']))({paths})(?![\w.-])""")
     return lambda text: pattern.sub(lambda found: places[found[1]], text)
 
 
@@ -84,7 +84,9 @@ def used_by(rule: Any, functions: list[Any], root: str) -> tuple[dict[tuple[str,
 
 
 def _is_snakemakes(value: Any) -> bool:
-    """Such as `workflow` and `shell`, of which the worker has its own."""
+    """Such as `workflow`, `shell` and `os.environ`, of which the worker has its own."""
+    if isinstance(value, type(os.environ)):
+        return True
     if isinstance(value, types.FunctionType):  # The Snakefile shares its variables with a module of Snakemake.
         return value.__code__.co_filename.startswith(sys.modules["snakemake"].__path__[0] + os.sep)
     is_library = str(getattr(value, "__module__", "")).startswith(("snakemake.", "snakemake_interface", "logging"))
@@ -101,6 +103,8 @@ def dump(value: Any, scope: dict[str, Any], texts: set[str]) -> bytes:
             return (kind, text.encode(errors="surrogatepass")) if "/" in text or type(part) is not str else None
         if isinstance(part, type) and scope.get(name := part.__name__) is part:
             return None, name.encode()
+        if isinstance(part, type(os.environ)):
+            raise pickle.PicklingError
         # A copy of a function would not see the Snakefile's variables.
         if getattr(part, "__globals__", None) is scope or isinstance(part, io.IOBase) or part is scope["workflow"]:
             raise pickle.PicklingError
@@ -140,6 +144,28 @@ def fingerprint(value: Any, move: Move = str) -> str:
         return sorted(parts, key=repr) if isinstance(part, set | frozenset) else parts
 
     return hashlib.sha256(ascii(plain(value, ())).encode()).hexdigest()
+
+
+def fingerprints(value: Any) -> Any:
+    """One for each entry of a dictionary, so that the entries beside a secret can be compared."""
+    return {fingerprint(key): fingerprints(each) for key, each in value.items()} if isinstance(value, dict) else fingerprint(value)
+
+
+def matches(value: Any, prints: Any, is_secret: Callable[[Any], bool], move: Move) -> bool:
+    """Whether the worker's value has the client's `fingerprints`, apart from the parts that hold one of the grid's secrets."""
+    if not isinstance(value, dict) or not isinstance(prints, dict):
+        return is_secret(value) or fingerprint(value, move) == prints
+    entries = {fingerprint(key, move): each for key, each in value.items()}
+    has_order = [key for key in entries if key in prints] == list(prints)
+    return has_order and all(matches(each, prints.get(key), is_secret, move) for key, each in entries.items())
+
+
+def with_secrets(sent: Any, own: Any, is_secret: Callable[[Any], bool]) -> Any:
+    """The client's value, with the parts of the worker's that hold one of the grid's secrets."""
+    if not isinstance(sent, dict) or not isinstance(own, dict):
+        return own if is_secret(own) else sent
+    sent.update({key: with_secrets(sent.get(key), each, is_secret) for key, each in own.items() if is_secret(each)})
+    return sent
 
 
 def compared_parts(rule: Any, words: set[str]) -> dict[str, Any]:

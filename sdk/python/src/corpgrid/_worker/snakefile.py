@@ -22,7 +22,7 @@ from snakemake.shell import shell
 from snakemake_interface_common.exceptions import WorkflowError
 
 from .command import ORDER
-from .rule_values import compared_parts, fingerprint, load, mover
+from .rule_values import compared_parts, load, matches, mover, with_secrets
 
 TOP = sys.argv.pop(1)
 _order = pickle.loads(Path(TOP, ORDER).read_bytes())
@@ -40,13 +40,17 @@ def _differs(rule: Any, what: str) -> Any:
     )
 
 
-def _value(rule: Any, what: str, sent: bytes | str | None, own: Callable[[], Any]) -> Any:
+def _is_secret(value: Any) -> bool:
+    return any(repr(secret)[1:-1] in repr(value) for secret in _secrets)
+
+
+def _value(rule: Any, what: str, sent: Any, own: Callable[[], Any]) -> Any:
     """`sent` is a pickle, the fingerprint of a value that stays on the client, or None if only the worker can compute the value."""
-    if sent is None or any(repr(secret)[1:-1] in repr(own()) for secret in _secrets):
+    if sent is None:
         return own()
     if isinstance(sent, bytes):
-        return load(sent, rule.run_func.__globals__, _move)
-    if fingerprint(value := own(), _move_back) != sent:
+        return with_secrets(load(sent, rule.run_func.__globals__, _move), own() if _secrets else None, _is_secret)
+    if not matches(value := own(), sent, _is_secret, _move_back):
         raise _differs(rule, what)
     return value
 

@@ -1,6 +1,7 @@
 """Gives files the modification times that they have on the client."""
 
 import os
+import sys
 from collections.abc import Iterable
 
 
@@ -8,4 +9,7 @@ def set_times(times: Iterable[tuple[str, int]]) -> None:
     """Takes nanoseconds. It skips the files whose times the agent has set, because changing a file in an overlay copies it."""
     for path, time in times:
         if abs(os.stat(path).st_mtime_ns - time) > 2000:
-            os.utime(path, ns=(time, time))
+            try:
+                os.utime(path, ns=(time, time))
+            except OSError as error:  # An older agent mounts large files read-only.
+                print(f"corpgrid: {path} does not have its modification time: {error.strerror}. Update the agent.", file=sys.stderr)
