@@ -7,7 +7,7 @@ import type { NoticeFilter, NoticeSummary } from '#contract/api/notices.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';
-import type { ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
+import type { ScheduleDetail, ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
 import type { Transcript } from '#contract/speech/transcript.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -66,12 +66,19 @@ export interface Client extends Fleet, Deployments {
   /** Job files that run at the times of a cron expression, for this client's key (docs/jobs/schedules.md). `tenant` is for admins. */
   readonly schedules: {
     /**
-     * Uploads the file's inputs once. Its `notify` applies, and the default `timeZone` is this machine's. `warnings` are those of packing.
+     * Uploads the file's inputs once. Its `notify` applies, and the default `timeZone` is this machine's. `warnings` include those of packing.
      *
      * @throws GridError BAD_REQUEST with the option in `path`, CONFLICT for a name that exists, and what `runFile` throws
      */
-    create(name: string, file: string, options: ScheduleOptions): Promise<ScheduleSummary & { readonly warnings: readonly string[] }>;
+    create(name: string, file: string, options: ScheduleOptions): Promise<ScheduleSummary>;
     list(tenant?: string): Promise<ScheduleSummary[]>;
+    /** One schedule, with its steps and latest runs. @throws GridError NOT_FOUND */
+    get(name: string, tenant?: string): Promise<ScheduleDetail>;
+    /** Starts a run now, also while paused, and returns its jobs. @throws GridError CONFLICT if it is refused, or may not overlap the last */
+    run(name: string, tenant?: string): Promise<Job[]>;
+    /** Due times get no run until `resume`. A run that has started continues. */
+    pause(name: string, tenant?: string): Promise<ScheduleSummary>;
+    resume(name: string, tenant?: string): Promise<ScheduleSummary>;
     delete(name: string, tenant?: string): Promise<unknown>;
   };
   /**
@@ -181,11 +188,19 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     ...deploymentsOf(client),
     schedules: {
       async create(schedule, file, settings) {
-        const jobs = await (await import('./client/pack-job.ts')).packJobs(file, randomUUID, {}, { variables: process.env });
+        const jobs = await (
+          await import('./client/pack-job.ts')
+        ).packJobs(file, randomUUID, {}, { variables: process.env, isScheduled: true });
         await (await import('./client/submit-job.ts')).uploadJobs(client, jobs).finally(() => jobs.forEach((job) => job.close()));
-        return { ...(await client.saveSchedule(schedule, jobs, settings)), warnings: jobs.flatMap(warningsOf) };
+        const saved = await client.saveSchedule(schedule, jobs, settings);
+        return { ...saved, warnings: [...jobs.flatMap(warningsOf), ...saved.warnings] };
       },
       list: client.schedules,
+      get: client.schedule,
+      run: async (schedule, of) =>
+        (await client.controlSchedule(schedule, 'run', of)).lastRun?.jobs.map((id) => jobHandle(client, gridKey, id)) ?? [],
+      pause: (schedule, of) => client.controlSchedule(schedule, 'pause', of),
+      resume: (schedule, of) => client.controlSchedule(schedule, 'resume', of),
       delete: client.deleteSchedule,
     },
     usage: usageOf(client),

@@ -23,7 +23,7 @@ export type { ExecRequest } from '#contract/exec/exec.ts';
 export type { ModelSettings } from '#contract/inference/model-settings.ts';
 export type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';
 export type { Receipt, ReceiptVerdict } from '#contract/receipts/receipt.ts';
-export type { ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
+export type { ScheduleDetail, ScheduleOptions, ScheduleRun, ScheduleSummary } from '#contract/schedules/schedules.ts';
 export {
   formatTranscript,
   type Transcript,

@@ -76,7 +76,7 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
         await staging.remove();
       }
     },
-    export: (prefix, { signal } = {}) => untilOver(signal).then(() => client.exportResults(id, prefix, signal)),
+    export: (prefix, { signal, prune } = {}) => untilOver(signal).then(() => client.exportResults(id, prefix, signal, prune)),
     async table({ signal } = {}) {
       await untilOver(signal);
       const table = (await json(bytesOf(await client.openTable(id, 'json', signal), signal))) as ResultTable;

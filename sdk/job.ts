@@ -88,8 +88,11 @@ export interface Job {
   stream(options?: Abortable): AsyncIterable<ShardResult>;
   /** Waits for the end, and writes the outputs and receipts to a folder as `corpgrid results --partial` does. It counts shards. */
   download(folder: string, options?: Abortable): Promise<{ readonly folder: string; readonly outputs: number; readonly missing: number }>;
-  /** Waits for the end, and has the grid write the accepted results to `s3://BUCKET/PREFIX`. A repeated call writes only what is missing. */
-  export(prefix: string, options?: Abortable): Promise<ExportedResults>;
+  /**
+   * Waits for the end, and has the grid write the accepted results to `s3://BUCKET/PREFIX`. A repeated call writes only what is missing.
+   * `prune` deletes the files that only earlier jobs wrote there.
+   */
+  export(prefix: string, options?: Abortable & { readonly prune?: boolean }): Promise<ExportedResults>;
   /**
    * Waits for the end, and returns each shard's parameters, outcome and result fields as `corpgrid results --table` does. A cell is the
    * text that the program wrote, or null.

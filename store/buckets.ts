@@ -24,6 +24,10 @@ export interface BucketWrite extends BucketPlace {
   readonly writeId: string | null;
   /** The ETag of the written object; until then, that of the object that it replaces. */
   readonly etag: string | null;
+  /** The prefix and the id of the job that wrote it, and when (wall clock, ms). Null in rows from before these columns. */
+  readonly prefix: string | null;
+  readonly job: string | null;
+  readonly at: number | null;
 }
 
 export interface BucketMethods {
@@ -32,4 +36,8 @@ export interface BucketMethods {
   findBucketReads(place: BucketPlace, keys: readonly string[]): Promise<readonly BucketRead[]>;
   saveBucketWrite(write: BucketWrite): Promise<void>;
   findBucketWrite(place: BucketPlace, key: string): Promise<BucketWrite | null>;
+  /** In key order: the writes for this prefix, and those without a prefix whose keys start with it. */
+  listBucketWrites(place: BucketPlace, prefix: string): Promise<readonly BucketWrite[]>;
+  /** Does nothing if the key has been written at another time since. */
+  deleteBucketWrite(write: BucketWrite): Promise<void>;
 }

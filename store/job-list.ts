@@ -56,6 +56,8 @@ export interface JobListQuery {
   readonly prefix?: string | undefined;
   /** Only these jobs. */
   readonly ids?: readonly string[];
+  /** Only jobs of a schedule with this name. */
+  readonly schedule?: string;
   /** Only jobs with exactly this name. */
   readonly name?: string | undefined;
 }
@@ -72,14 +74,18 @@ export const SETTLED_MS = 5 * 60_000;
 
 const COMMAND_LENGTH = 200;
 
+export function commandLineOf(spec: JobSpec): string {
+  const words = typeof spec.run === 'string' ? [spec.run] : (spec.run ?? spec.args);
+  return storableText(words.slice(0, COMMAND_LENGTH).join(' ').slice(0, COMMAND_LENGTH));
+}
+
 export function outlineOf(spec: JobSpec): JobOutline {
   const maxError = maxErrorOf(spec);
   const quorum = quorumOf(spec);
-  const words = typeof spec.run === 'string' ? [spec.run] : (spec.run ?? spec.args);
   const needs = needsOf(spec).filter((id) => spec.from?.includes(id) !== true);
   return {
     name: spec.name,
-    commandLine: storableText(words.slice(0, COMMAND_LENGTH).join(' ').slice(0, COMMAND_LENGTH)),
+    commandLine: commandLineOf(spec),
     ...(spec.build && { isBuild: true }),
     shards: shardCount(spec),
     quorum,

@@ -87,12 +87,15 @@ export function createJobSealing(
 
   /** Returns why the job fails, if it does. Such a job is sealed too, so that its results stay on the grid. */
   async function writeToBucket(failed: Explained | undefined): Promise<Explained | undefined> {
-    const out = job.row.spec.buckets?.out;
+    const { out, prune } = job.row.spec.buckets ?? {};
     if (out === undefined) return failed;
     const onProgress = (text: string | null): void => job.showProgress('sealing', text);
     try {
       onProgress(`writes its results to ${out}`);
-      await services.retrying(() => exportResults(services, job.row, { out, signal, onProgress }));
+      const order = { out, prune, signal, onProgress, now: () => context.clock.wall() };
+      const { warnings = [] } = await services.retrying(() => exportResults(services, job.row, order));
+      for (const [n, text] of warnings.entries()) job.warn(`bucket ${n}`, text);
+      await job.warningsStored;
       return failed && { ...failed, reason: `${failed.reason}; the results of the other shards are in ${out}` };
     } catch (error) {
       if (!(error instanceof BucketError || (error instanceof GridError && error.status < 500))) throw error;

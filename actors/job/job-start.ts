@@ -3,6 +3,7 @@ import { releaseBytes } from '#actors/services/storage/admit-bytes.ts';
 import { awaitedUrls } from '#contract/jobs/job-sources.ts';
 import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
 import { SKIPPED } from '#contract/jobs/needs.ts';
+import { fixedTimesWarning } from '#contract/jobs/stale-outputs.ts';
 import { isListed } from '#runtime/errors.ts';
 
 import { checkNeeds, withFailedNeeds, withInputs } from './job-needs.ts';
@@ -25,6 +26,8 @@ export interface JobStartOptions {
   readonly signal: AbortSignal;
   /** Wakes the actor of a build job that this one has created. */
   readonly onBuildCreated: (build: string) => void;
+  /** Whether the files that the job receives can have their modification times. */
+  readonly takesTimes: (spec: JobSpec) => Promise<boolean>;
   /** Awaited when the spec is final, before the job runs. */
   readonly beforeStart: () => Promise<void>;
   /** Called after every check, which may have started or failed the job. */
@@ -49,6 +52,7 @@ export function createJobStart({
   signal,
   onBuildCreated,
   beforeStart,
+  takesTimes,
   onChecked,
 }: JobStartOptions): () => void {
   let state: 'idle' | 'checking' | 'check again' = 'idle';
@@ -92,7 +96,7 @@ export function createJobStart({
     }
     const onProgress = (text: string): void => job.showProgress('queued', text);
     try {
-      const reception = await receiveSources(services, job.row, { at: context.clock.wall(), signal, onProgress });
+      const reception = await receiveSources(services, job.row, { at: context.clock.wall(), signal, onProgress, takesTimes });
       if (reception.type === 'broken') return void (await job.move(['queued'], 'failed', reception.reason));
       if (!(await replaceSpec(reception.spec))) return await reload();
     } finally {
@@ -104,6 +108,8 @@ export function createJobStart({
     const isUntouched = kind === 'process' && regularInputs === undefined && retryOf === undefined && reusedShards + job.votes === 0;
     if (isUntouched && !(await replaceSpec({ ...job.row.spec, regularInputs: true }))) return reload();
     if (job.row.spec.cache === true && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
+    const fixedTimes = fixedTimesWarning(job.row.spec);
+    if (fixedTimes !== null) job.warn('times', fixedTimes);
     await beforeStart();
     await job.move(['queued'], 'running');
   }

@@ -10,7 +10,7 @@ import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/envir
 import type { Append, Appended, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '#contract/api/open-jobs.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
-import type { ExportedResults } from '#contract/data/buckets.ts';
+import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
@@ -209,7 +209,7 @@ export interface JobService extends OpenJobService {
   /** The receipts of a sealed job in shard order and in portions, or that of one shard. NOT_FOUND before the seal. */
   receipts(job: string, index: number | null, tenant: string | null): Promise<AsyncIterable<readonly Receipt[]>>;
   /** Writes the accepted results of a sealed job to a bucket of its tenant. CONFLICT before the seal. */
-  exportResults(job: string, out: string, tenant: string | null, signal: AbortSignal): Promise<ExportedResults>;
+  exportResults(job: string, order: ExportOrder, tenant: string | null, signal: AbortSignal): Promise<ExportedResults>;
   /** Newest first. */
   list(
     tenant: string | null,

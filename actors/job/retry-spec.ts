@@ -59,7 +59,9 @@ export function withChanges(spec: JobSpec, changes: RetryChanges): JobSpec {
     ...(bundles !== undefined && bundles.length > 0 && { bundles }),
     ...(fileTimes && { fileTimes }),
     ...(table && { shards: { table } }),
-    ...(changes.out !== undefined && { buckets: { ...spec.buckets, out: changes.out } }),
+    // Pruning was requested only for the job's own prefix.
+    ...(changes.out !== undefined &&
+      changes.out !== spec.buckets?.out && { buckets: { ...spec.buckets, out: changes.out, prune: undefined } }),
   };
   const shapeOf = ({ shards }: JobSpec): unknown =>
     'table' in shards && [shards.table.count, shards.table.columns, shards.table.placeFiles === true];

@@ -30,6 +30,7 @@ import type { JobService, JobRoutes, Submitter } from './jobs.protocol.ts';
 import { checkRepeatable, withChanges, withInheritance } from './retry-spec.ts';
 import { requireJob } from './require-job.ts';
 import { isMadeFrom } from './same-spec.ts';
+import { withJoinedTimes } from './sources/source-times.ts';
 import { TableRows } from './attempts/table-rows.ts';
 import { withUsableFileTimes } from './usable-file-times.ts';
 import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
@@ -173,10 +174,12 @@ export function createSubmissionService(
         });
       }
       const wanted = withChanges({ ...(await specAgain(store, row)), tenant }, changes);
-      const changed = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);
-      // The comparison of rows reads the new table, which the tenant must own.
-      if (changes.table !== undefined)
-        await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(changed), clock.wall());
+      const usable = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);
+      // The comparison of rows reads the new table, and the join the new times. The tenant must own both.
+      const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
+      if (changes.table !== undefined || hasOtherTimes)
+        await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(usable), clock.wall());
+      const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
       const isSuspect = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
       const { spec, inherited } = failedOnly && !isSuspect ? await withInheritance(services, row, changed) : { spec: changed };
       return submit(

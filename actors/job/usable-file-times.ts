@@ -18,16 +18,22 @@ interface Grid {
  * A job with file times goes only to agents that apply them. This removes the times if the job may need an agent of an earlier release, so
  * that it runs as it did there. Call it before the spec is stored, because votes sign the times.
  */
-export async function withUsableFileTimes({ store, placement, at }: Grid, spec: JobSpec, tenant: string): Promise<JobSpec> {
+export async function withUsableFileTimes(grid: Grid, spec: JobSpec, tenant: string): Promise<JobSpec> {
   const { fileTimes, ...without } = spec;
-  if (fileTimes === undefined) return spec;
-  if (spec.cache === true) return without;
+  return fileTimes === undefined || (await canSetFileTimes(grid, spec, tenant)) ? spec : without;
+}
+
+/** Whether the job could run if its files had times. */
+export async function canSetFileTimes({ store, placement, at }: Grid, job: JobSpec, tenant: string): Promise<boolean> {
+  if (job.cache === true) return false;
   const devices = (await store.listDevices()).filter(
     ({ state, capabilities }) => state !== 'revoked' && capabilities?.kinds.includes('process'),
   );
   const earlier = devices.filter(({ capabilities }) => capabilities?.features?.includes(FILE_TIMES) !== true);
-  if (earlier.length > 0 && earlier.length === devices.length) return without;
-  if (earlier.every(({ lastSeenAt }) => at - (lastSeenAt ?? at) > RETIRED_AFTER_MS)) return spec;
+  if (earlier.length > 0 && earlier.length === devices.length) return false;
+  if (earlier.every(({ lastSeenAt }) => at - (lastSeenAt ?? at) > RETIRED_AFTER_MS)) return true;
+  // Placement only asks whether there is a list.
+  const spec = { ...job, fileTimes: job.fileTimes ?? { sha256: '', size: 0 } };
   // Under `maxError` any device may be needed for an audit.
-  return maxErrorOf(spec) === null && (await placement.ableDevices({ spec, tenant }, SLOW_ASK)) >= quorumOf(spec) ? spec : without;
+  return maxErrorOf(spec) === null && (await placement.ableDevices({ spec, tenant }, SLOW_ASK)) >= quorumOf(spec);
 }

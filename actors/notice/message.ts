@@ -12,23 +12,27 @@ const EVENTS = {
 } as const;
 /** Slack splits a text of more than 4,000 characters, and with it a code block. A reason has its cause first and the program's words last. */
 const LONG_REASON = /^(.{600}).{100,}(.{1200})$/su;
+const LONG_WARNINGS = /^(.{1400}).+$/su;
 const SLACK = /\.slack(-gov)?\.com$/;
 const TEAMS = /\.(logic\.azure|powerplatform|powerautomate|flow\.microsoft|webhook\.office)\.(com|us)$/;
 
 /** @param quote wraps the name */
-export function wordsOf({ type, job, name, reason }: NoticeRow, gridUrl: string, quote = (text: string) => `"${text}"`) {
+export function wordsOf({ type, job, name, reason, warning, schedule }: NoticeRow, gridUrl: string, quote = (text: string) => `"${text}"`) {
   const [subject, verb] = EVENTS[type];
   const line = (text: string): string => inert(text).replaceAll(/\p{Cc}/gu, ' ');
+  const warnings = warning?.split('\n').map((text) => `warning: ${text}`) ?? [];
+  const of = schedule === null ? '' : ` of the schedule ${quote(line(schedule))}`;
+  const texts = [line(reason ?? '').replace(LONG_REASON, '$1 … $2'), warnings.map(line).join('\n').replace(LONG_WARNINGS, '$1 …')];
   return {
-    title: `The ${subject} ${quote(line(name))} ${verb}`,
-    detail: line(reason ?? '').replace(LONG_REASON, '$1 … $2'),
+    title: `The ${subject} ${quote(line(name))}${of} ${verb}${warnings.length === 0 ? '' : ', with warnings'}`,
+    detail: texts.filter(Boolean).join('\n'),
     link: `${gridUrl}/${job === null ? 'schedules' : `jobs/${job}`}`,
   };
 }
 
 /** One JSON object for programs (`type`, `timestamp`, `data`), Slack and Mattermost (`text`), and Teams (the card). */
 export function webhookBody(notice: NoticeRow, gridUrl: string, host: string): string {
-  const { type, tenant, job, name, reason, at } = notice;
+  const { type, tenant, job, name, reason, warning, schedule, at } = notice;
   // Both chats act on <!channel> and <URL|text> even inside code. Only Slack decodes entities there.
   const [and, less, greater] = SLACK.test(host) ? ['&amp;', '&lt;', '&gt;'] : ['&', '‹', '›'];
   const code = (text: string): string => text.replaceAll('&', and).replaceAll('<', less).replaceAll('>', greater).replaceAll('`', 'ˋ');
@@ -45,7 +49,7 @@ export function webhookBody(notice: NoticeRow, gridUrl: string, host: string): s
   return JSON.stringify({
     type: TEAMS.test(host) ? 'message' : type,
     timestamp: new Date(at).toISOString(),
-    data: { type, tenant, job, name, reason, url: link },
+    data: { type, tenant, job, name, reason, warnings: warning?.split('\n') ?? [], schedule, url: link },
     text: [headline, ...(detail === '' ? [] : ['```', code(detail), '```']), link].join('\n'),
     // Teams posts each attachment as a card. Mattermost refuses an unknown `type` unless there is an attachment.
     attachments: [{ contentType: 'application/vnd.microsoft.card.adaptive', content, title: 'Open in CorpGrid', title_link: link }],

@@ -120,7 +120,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     needsProcessTree: needsProcessTree(spec),
     isLongCommand: isLongCommand(spec.run),
     hasCmdQuotes: hasCmdQuotes(spec.run),
-    hasFileTimes: spec.fileTimes !== undefined,
+    hasFileTimes: (spec.fileTimes ?? spec.received?.times) !== undefined,
     hasWorker: spec.worker !== undefined,
     ...(spec.deployment !== undefined && { followsWorker: true }),
     ...(spec.open?.calls !== undefined && { takesCalls: true }),

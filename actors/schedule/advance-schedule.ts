@@ -1,52 +1,71 @@
 import { isFinal } from '#contract/jobs/job-states.ts';
-import type { JobService } from '#actors/job/jobs.protocol.ts';
-import { buildJobId } from '#actors/services/environments/build-job.ts';
 import { keyState } from '#contract/api/key-state.ts';
-import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { dueText } from '#contract/schedules/schedules.ts';
-import { isListed, statusOf } from '#runtime/errors.ts';
+import { GridError, isListed, statusOf } from '#runtime/errors.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
 import type { ScheduleRow } from '#store/schedules/schedules.ts';
-import type { Store } from '#store/store.ts';
 
 import { nextDue } from './due-times.ts';
+import { specOfRun } from './run-spec.ts';
+import { type Advancing, jobIdOf, trimRuns } from './schedule-runs.ts';
 
 /**
  *   active ──due, and missed or skipped──▶ active, with a later `nextAt`
  *   active ──due, and waits for the last run──▶ waiting
  *   active, waiting ──due──▶ starting ──its jobs exist, or one was refused──▶ active
+ *   active ──run on request──▶ starting, with the same `nextAt`
  *   any ──its key has ended──▶ stopped
  *
+ * A paused schedule is never due, and resuming moves `nextAt` past the present.
  * Each transition is one conditional write, so only one coordinator makes it. A new `reason` is sent as a notice.
  */
 
 /** A time that is further back is missed, and a run that has not started by then is reported. */
 const LATE_MS = 300_000;
 
-/** `jobs` must have the admission checks of a client's submission. */
-export type Advancing = Readonly<{ store: Store; jobs: Pick<JobService, 'submit' | 'control'>; now: number }>;
-
 /** Makes one transition. Returns the new row, or null if there was none to make or another coordinator has made it. */
 export async function advanceSchedule(parts: Advancing, row: ScheduleRow): Promise<ScheduleRow | null> {
-  const [{ store, now }, { state, nextAt: dueAt, tenant, lastRun, timeZone }] = [parts, row];
+  const [{ store, now }, { state, nextAt: dueAt, lastRun, timeZone }] = [parts, row];
   const key = await store.findApiKey(row.key.id);
   if (key === null || keyState(key, now) !== 'valid') {
     const reason = `its key ${row.key.name} ${key?.revokedAt === null ? 'has expired' : 'was revoked'}: replace the schedule, using another key`;
     return state === 'stopped' ? null : save(parts, row, { state: 'stopped', reason });
   }
   if (state === 'starting' && lastRun !== null) return startRun(parts, row, lastRun.dueAt, key);
-  if (dueAt > now) return null;
+  if (dueAt > now || row.isPaused === true) {
+    if (row.needsTrim !== true || (await isRunning(parts, row)) || (await trimRuns(parts, row))) return null;
+    return save(parts, row, { needsTrim: false });
+  }
   if (row.missed === 'skip' && state !== 'waiting' && now - dueAt > LATE_MS)
     return save(parts, row, {
       nextAt: nextDue(row, now - LATE_MS),
       reason: `an outage left out the runs from ${dueText(dueAt, timeZone)}`,
     });
   const nextAt = nextDue(row, row.missed === 'all' ? dueAt : now);
-  const last = row.overlap === 'allow' ? [] : await store.listJobs({ tenant, ids: lastRun?.jobs ?? [], limit: 1_000 }, now);
-  if (last.every((job) => isFinal(job.state))) return save(parts, row, { state: 'starting', nextAt, lastRun: { dueAt, jobs: [] } });
+  if (row.overlap === 'allow' || !(await isRunning(parts, row)))
+    return save(parts, row, { state: 'starting', nextAt, lastRun: { dueAt, jobs: [] } });
   if (row.overlap === 'wait') return state === 'waiting' ? null : save(parts, row, { state: 'waiting' });
   const reason = `runs are skipped while that of ${dueText(lastRun?.dueAt ?? 0, timeZone)} is still going`;
   return save(parts, row, { state: 'active', nextAt, reason });
+}
+
+/** Makes the transition that a user requests. Returns null if the schedule has changed meanwhile. @throws GridError CONFLICT */
+export async function controlSchedule(parts: Advancing, row: ScheduleRow, action: 'run' | 'pause' | 'resume'): Promise<ScheduleRow | null> {
+  const [{ now }, { name, state }] = [parts, row];
+  if (state === 'stopped') throw new GridError('CONFLICT', `the schedule ${name} has stopped, because ${row.reason}`);
+  if (action === 'pause') return save(parts, row, { isPaused: true, state: state === 'waiting' ? 'active' : state });
+  if (action === 'resume') return row.isPaused === true ? save(parts, row, { isPaused: false, nextAt: nextDue(row, now) }) : row;
+  if (state !== 'active' || (row.overlap !== 'allow' && (await isRunning(parts, row))))
+    throw new GridError('CONFLICT', `the last run of ${name} is still going`, {
+      fix: `wait for it or cancel it; \`corpgrid schedules show ${name}\` lists its jobs`,
+    });
+  // The due time identifies a run, so it must be neither the last one nor a whole minute.
+  const at = Math.max(Math.floor(now), (row.lastRun?.dueAt ?? 0) + 1);
+  return save(parts, row, { state: 'starting', lastRun: { dueAt: at % 60_000 === 0 ? at + 1 : at, jobs: [] } });
+}
+
+async function isRunning({ store, now }: Advancing, { tenant, lastRun }: ScheduleRow): Promise<boolean> {
+  return (await store.listJobs({ tenant, ids: lastRun?.jobs ?? [], limit: 1_000 }, now)).some((job) => !isFinal(job.state));
 }
 
 async function save({ store, now }: Advancing, row: ScheduleRow, change: Partial<ScheduleRow>): Promise<ScheduleRow | null> {
@@ -58,9 +77,11 @@ async function save({ store, now }: Advancing, row: ScheduleRow, change: Partial
 /** The ids of the jobs follow from the due time, so a repetition on any coordinator only adds those that are missing. */
 async function startRun(parts: Advancing, row: ScheduleRow, dueAt: number, key: ApiKeyRow): Promise<ScheduleRow | null> {
   const steps = await parts.store.scheduleSteps(row);
-  const idOf = (step: string): string => buildJobId(`${row.id} ${dueAt} ${steps?.findIndex(({ id }) => id === step)}`);
+  const idOf = (step: string): string => jobIdOf(row, dueAt, steps?.findIndex(({ id }) => id === step) ?? 0);
   const jobs: string[] = [];
   try {
+    // Runs may follow each other without a break in which to trim.
+    if (row.needsTrim === true && steps !== null) await trimRuns(parts, row);
     for (const { id, spec, targets } of steps ?? []) {
       const submission = { id: idOf(id), spec: specOfRun(spec, row, dueAt, idOf), targets };
       if ((await parts.store.findJob(submission.id)) === null) await parts.jobs.submit(submission, { ...key, keyId: key.id });
@@ -79,12 +100,5 @@ async function startRun(parts: Advancing, row: ScheduleRow, dueAt: number, key: 
     for (const id of next === null ? [] : jobs.toReversed()) await parts.jobs.control(id, 'cancel', row.tenant).catch(() => {});
     return next;
   }
-  return save(parts, row, { state: 'active', reason: null, lastRun: { dueAt, jobs } });
-}
-
-function specOfRun(spec: JobSpec, { name, tenant }: ScheduleRow, dueAt: number, idOf: (step: string) => string): JobSpec {
-  const { needs, from, run, env } = spec;
-  const shards = 'outputsOf' in spec.shards ? { ...spec.shards, outputsOf: idOf(spec.shards.outputsOf) } : spec.shards;
-  const variables = run === undefined ? env : { ...env, CORPGRID_DUE_AT: new Date(dueAt).toISOString().replace('.000', '') };
-  return { ...spec, tenant, schedule: { name, dueAt }, needs: needs?.map(idOf), from: from?.map(idOf), shards, env: variables };
+  return save(parts, row, { state: 'active', reason: null, lastRun: { dueAt, jobs }, needsTrim: row.keep !== undefined });
 }

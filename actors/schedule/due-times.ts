@@ -11,7 +11,7 @@ import { GridError, messageOf } from '#runtime/errors.ts';
 type Timing = Pick<ScheduleSummary, 'cron' | 'timeZone'>;
 
 const DAY_MS = 86_400_000;
-const OPTIONS = { utcOffset: 0, mode: '5-part' } as const;
+const OPTIONS = { utcOffset: 0, mode: '5-part', sloppyRanges: true } as const;
 const formats = new Map<string, Intl.DateTimeFormat>();
 
 function offsetAt(at: number, timeZone: string): number {
@@ -58,4 +58,14 @@ export function firstDue(timing: Timing, now: number): number {
     const problem = /parts/.test(messageOf(error)) ? 'expected five fields' : messageOf(error).replace(/^CronPattern: /, '');
     throw new GridError('BAD_REQUEST', `the cron expression is invalid: ${problem}`, { path: 'cron', fix });
   }
+}
+
+/** Vixie cron requires both day fields to match if one of them starts with `*`. Croner does so only for a plain `*`. */
+export function cronWarnings(cron: string): string[] {
+  const [, , day = '*', , weekday = '*'] = cron.split(/\s+/);
+  const fields = [day, weekday];
+  if (fields.some((field) => /^([*?]$|\+)/.test(field)) || !fields.some((field) => field.startsWith('*'))) return [];
+  return [
+    `it runs when the day ${day} or the weekday ${weekday} matches, whereas Vixie cron requires both. For both, write the weekday as +${weekday}`,
+  ];
 }

@@ -5,7 +5,8 @@ import { mapBounded } from '#runtime/map-bounded.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { ScheduleRow } from '#store/schedules/schedules.ts';
 
-import { advanceSchedule, type Advancing } from './advance-schedule.ts';
+import { advanceSchedule } from './advance-schedule.ts';
+import type { Advancing } from './schedule-runs.ts';
 
 /** `isServing` is false on standby, when this coordinator may not reach the objects. */
 type SchedulesArgs = Omit<Advancing, 'now'> & Readonly<{ log: Pick<Log, 'warn'>; isServing: () => boolean; pollMs?: number }>;

@@ -1,4 +1,4 @@
-import { isGrowing, soFar } from '#contract/api/job-status.ts';
+import { hasResultsInBucket, isGrowing, soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
@@ -38,13 +38,14 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
       : `${job.skipped ? 'skipped' : (job.waiting?.status ?? job.state)}: ${accepted} of ${job.shards} shards${soFar(job)}${checks}`,
     job.from === undefined ? [] : `from: ${job.from.join(', ')}`,
     job.schedule === undefined ? [] : `a run of the schedule ${job.schedule.name}, due at ${new Date(job.schedule.dueAt).toISOString()}`,
-    job.state === 'done' && job.buckets?.out !== undefined ? `its results are in ${job.buckets.out}` : [],
+    hasResultsInBucket(job) ? `its results are in ${job.buckets?.out}` : [],
     isGrowing(job) ? 'open: its client may append more shards' : [],
     progressNote(job) ?? [],
     job.inherited === undefined
       ? []
       : `${job.inherited.shards} results are inherited from job ${shortId(job.inherited.job)}${job.inherited.beforeChange ? BEFORE_CHANGE : ''}`,
     job.reused === undefined ? [] : `${counted(job.reused, 'result')} reused from earlier jobs`,
+    job.reused === undefined ? [] : 'with --cache, every input file has the time 2020-01-01',
     environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
     warningLines(job),
@@ -68,8 +69,8 @@ export function printJob(job: JobSummary, waiting: string | null = null): void {
   for (const line of jobLines(job, waiting)) print(line);
 }
 
-export function exportLine({ out, files, bytes }: ExportedResults): string {
-  return `${counted(files, 'file')} (${sizeText(bytes)}) in ${out}`;
+export function exportLine({ out, files, bytes, pruned }: ExportedResults): string {
+  return `${counted(files, 'file')} (${sizeText(bytes)}) in ${out}${pruned ? `; deleted ${counted(pruned, 'file')} of earlier jobs` : ''}`;
 }
 
 const KEPT_BECAUSE = { inputs: 'took its inputs from there', 'no-files': 'has no files' } as const;

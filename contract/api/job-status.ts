@@ -41,3 +41,10 @@ export function jobStatusNote(job: JobSummary): string | null {
     return 'open: waits for shards from its client';
   return waiting?.text ?? reasons[0]?.reason ?? null;
 }
+
+/** The start of the warning of a job that had no file to write to its bucket. */
+export const NO_RESULTS = 'no new or changed file matched the declared outputs, so only shards.json was written';
+
+export function hasResultsInBucket({ state, buckets, warning = '' }: JobSummary): boolean {
+  return state === 'done' && buckets?.out !== undefined && !warning.includes(NO_RESULTS);
+}

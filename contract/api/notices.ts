@@ -36,6 +36,8 @@ export const NoticeSummary = z.object({
   job: JobId.nullable(),
   name: z.string().describe('of the job or the schedule'),
   reason: z.string().nullable(),
+  warning: z.string().nullable().describe('the job’s warnings, one per line'),
+  schedule: z.string().nullable().describe('the schedule that submitted the job'),
   at: z.number(),
   to: z.string().describe('the host of a webhook, or mailto:ADDRESS'),
   state: z.enum(['pending', 'delivered', 'failed']),

@@ -40,6 +40,8 @@ export const JobBuckets = z.strictObject({
   each: Urls.optional(),
   /** The prefix for the accepted results. */
   out: PrefixUrl.optional(),
+  /** Deletes the files that earlier jobs wrote to `out`, and this one does not. */
+ prune: z.boolean().optional(),
 });
 export type JobBuckets = z.infer<typeof JobBuckets>;
 
@@ -53,7 +55,7 @@ export interface ImportedObject {
 }
 
 /** The body of `POST /api/jobs/ID/export`. */
-export const ExportOrder = z.strictObject({ out: PrefixUrl });
+export const ExportOrder = z.strictObject({ out: PrefixUrl, prune: JobBuckets.shape.prune });
 export type ExportOrder = z.infer<typeof ExportOrder>;
 
 /** Its response. It also counts the files that an earlier try has written. */
@@ -61,4 +63,9 @@ export interface ExportedResults {
   readonly out: string;
   readonly files: number;
   readonly bytes: number;
+ /** With `prune`: the number of files of earlier jobs that were deleted. */
+ readonly pruned?: number;
+ /** Present if files are missing, or if the prefix also holds files of other jobs. */
+ readonly warnings?: readonly string[];
 }
+

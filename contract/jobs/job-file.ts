@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { URL_FIX, urlProblem } from '#runtime/files/relative-path.ts';
 
 import { Notify } from '../api/notices.ts';
-import { BucketUrl, isBucketUrl, PrefixUrl } from '../data/buckets.ts';
+import { BucketUrl, isBucketUrl, JobBuckets, PrefixUrl } from '../data/buckets.ts';
 import { EnvironmentFields } from '../environments/environment-fields.ts';
 import { oneForm } from '../one-form.ts';
 import { Label, MAX_SHARDS, SINGLE_UPLOAD_LIMIT } from '../primitives.ts';
@@ -115,6 +115,7 @@ const Work = {
   outputs: z.preprocess(asList, OutputPatterns.pipe(z.array(LocalText))).optional(),
   /** The prefix in a bucket to which the coordinator writes the accepted results. */
   out: PrefixUrl.optional(),
+  prune: JobBuckets.shape.prune,
   env: z.preprocess(asText, Env).optional(),
   environment: EnvironmentFields.optional(),
   okExitCodes: OkExitCodes.optional(),

@@ -42,6 +42,8 @@ export interface Received {
   readonly largestInput?: number | undefined;
   /** The list of the objects that were read from buckets. */
   readonly imported?: ObjectRef | undefined;
+  /** Lists like `fileTimes`. `own` has the received files, and votes sign it. `all` adds the uploaded files, and agents get it. */
+  readonly times?: { readonly own: ObjectRef; readonly all: ObjectRef } | undefined;
 }
 
 interface Fields {
@@ -65,6 +67,8 @@ export function awaitedUrls({ buckets, received }: Pick<Fields, 'buckets' | 'rec
 export function bucketsProblem({ buckets, shards, merge }: Fields & { readonly shards: object; readonly merge?: unknown }): string | null {
   if (merge !== undefined && awaitedUrls({ buckets }).length > 0)
     return 'inputs in a bucket cannot be combined with `merge`: merge in a further job';
+  if (buckets?.prune === true && buckets.out === undefined)
+    return '`prune` deletes earlier results in a bucket: name their prefix in `out`';
   const isPlaceholder = buckets?.each === undefined || ('each' in shards && JSON.stringify(shards.each) === JSON.stringify(buckets.each));
   return isPlaceholder ? null : '`shards.each` must have the same patterns as `buckets.each`';
 }

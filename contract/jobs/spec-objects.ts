@@ -23,6 +23,7 @@ export function objectsOfSpec(spec: JobSpec): NamedObject[] {
   for (const [i, { object }] of (spec.received?.bundles ?? []).entries())
     named.push({ path: `received.bundles[${i}].object`, ref: object });
   if (spec.received?.imported) named.push({ path: 'received.imported', ref: spec.received.imported });
+  for (const [name, ref] of Object.entries(spec.received?.times ?? {})) named.push({ path: `received.times.${name}`, ref });
   if (spec.builtEnvironment) named.push({ path: 'builtEnvironment.archive', ref: spec.builtEnvironment.archive });
   return named;
 }

@@ -16,8 +16,8 @@ const BUILD_FILE = /(^|\/)([Mm]akefile|GNUmakefile|build\.ninja|Snakefile|Rakefi
 const BUILD_TOOL = /(?:^|[\s;&|(/])(g?make|ninja|snakemake|rake|cmake --build)(?=$|[\s;&|)])/;
 const REBUILDS = /\s(-s?Bs?|--always-make|--forceall|--build-all|clean|--clean-first)\b/;
 
-function causeOf({ cache, fileTimes }: Pick<JobSpec, 'cache' | 'fileTimes'>): string {
-  if (fileTimes !== undefined) return 'The outputs of earlier jobs all have the same modification time';
+function causeOf({ cache, fileTimes, received }: Pick<JobSpec, 'cache' | 'fileTimes' | 'received'>): string {
+  if ((fileTimes ?? received?.times) !== undefined) return 'The outputs of one shard of an earlier job all have the same modification time';
   const why = cache === true ? 'as always with --cache' : 'an agent, the coordinator or the client is older, or the job has too many files';
   return `All files have the same modification time (${why})`;
 }
@@ -28,7 +28,19 @@ export function equalTimesWarning(spec: JobSpec): string | null {
   const command = [spec.run ?? []].flat().join(' ');
   const tool = BUILD_TOOL.exec(command)?.[1];
   if (spec.fileTimes !== undefined || !hasFiles || tool === undefined || REBUILDS.test(command)) return null;
-  return `${causeOf(spec)}, so ${tool} takes any uploaded target for up to date. If there is one, remove it or force the rebuild (make -B)`;
+  return `${causeOf({ cache: spec.cache })}, so ${tool} takes any uploaded target for up to date. If there is one, remove it or force the rebuild (make -B)`;
+}
+
+/** For files from buckets and earlier jobs that lack their real times. The steps of a pipeline with `cache` are expected to. */
+export function fixedTimesWarning({ received, cache, worker, open }: JobSpec): string | null {
+  if (received === undefined || received.times !== undefined || (cache === true && received.imported === undefined)) return null;
+  const why =
+    cache === true
+      ? 'it uses `cache`'
+      : (worker ?? open)
+        ? 'it uses workers or is open'
+        : 'it needs an older agent, or repeats an older job';
+  return `the files that this job receives have a fixed modification time, because ${why}: select them by name, not by time`;
 }
 
 /** Takes the files that a shard delivered, and returns a warning or null. */
@@ -39,7 +51,7 @@ type Check = (delivered: readonly GivenFile[]) => string | null;
  * @returns for a shard's output patterns and its own files with equal times: a check, or null if no output can be stale
  */
 export function staleOutputCheck(
-  spec: Pick<JobSpec, 'cache' | 'fileTimes'>,
+  spec: Pick<JobSpec, 'cache' | 'fileTimes' | 'received'>,
   shared: readonly GivenFile[],
 ): (patterns: readonly string[], own: readonly GivenFile[]) => Check | null {
   const hashes = new Map(shared.map(({ path, sha256 }) => [path, sha256]));

@@ -6,13 +6,21 @@ import { MAX_JOBS } from '../jobs/job-file.ts';
 import { Submission } from '../jobs/job-spec.ts';
 
 export const MAX_SCHEDULES = 200;
+export const MAX_KEPT_RUNS = 1_000;
 
 /** A schedule submits `jobs` at the times of a cron expression (docs/jobs/schedules.md). */
 export const NewSchedule = z.strictObject({
   cron: z.string().trim().min(1).max(200).describe('five fields, or a word such as @daily'),
-  timeZone: z.string().max(100).default('UTC').describe('an IANA name'),
+  timeZone: z.string().max(100).optional().describe('an IANA name; default: that of a leading CRON_TZ=ZONE in `cron`, or UTC'),
   missed: z.enum(['once', 'skip', 'all']).default('once').describe('how many of the times that an outage has covered get a run'),
   overlap: z.enum(['skip', 'wait', 'allow']).optional().describe('while the last run is going; default: skip, or wait with `missed: all`'),
+  keep: z
+    .number()
+    .int()
+    .min(1)
+    .max(MAX_KEPT_RUNS)
+    .optional()
+    .describe('delete all but this many finished runs and the last successful one'),
   replace: z.boolean().default(false).describe('replace a schedule of this name'),
   jobs: z.array(Submission).min(1).max(MAX_JOBS).describe('each after those that it needs; every run gives them new ids'),
 });
@@ -20,17 +28,38 @@ export type NewSchedule = z.output<typeof NewSchedule>;
 export type ScheduleOptions = Omit<z.input<typeof NewSchedule>, 'jobs'> & { tenant?: string | undefined };
 
 /** Times are milliseconds since 1970. */
-export interface ScheduleSummary extends Record<'name' | 'tenant' | 'cron' | 'timeZone', string>, Pick<NewSchedule, 'missed' | 'overlap'> {
+export interface ScheduleSummary
+  extends Record<'name' | 'tenant' | 'cron' | 'timeZone', string>, Pick<NewSchedule, 'missed' | 'overlap' | 'keep'> {
   /** The API key that it acts for. */
   readonly key: { readonly id: string; readonly name: string; readonly expiresAt: number | null };
   /** A `waiting` schedule is due, but its last run is still going. One whose key has ended is `stopped`. */
-  readonly state: 'active' | 'waiting' | 'starting' | 'stopped';
+  readonly state: 'active' | 'waiting' | 'starting' | 'stopped' | 'paused';
+  /** How its runs may differ from what its author expects. */
+  readonly warnings: readonly string[];
   /** What has gone wrong since a run last started. */
   readonly reason: string | null;
   readonly nextAt: number;
   readonly notify: readonly NoticeTarget[];
-  /** `status` is that of its first job that is open, or else of the first that is not done. It is null if no job exists. */
-  readonly lastRun: { readonly dueAt: number; readonly jobs: readonly string[]; readonly status: JobStatus | null } | null;
+  readonly lastRun: ScheduleRun | null;
+}
+
+export interface ScheduleRun {
+  readonly dueAt: number;
+  readonly jobs: readonly string[];
+  /** That of its first job that is open, or else of the first that is not done. It is null if no job exists. */
+  readonly status: JobStatus | null;
+}
+
+export interface ScheduleDetail extends ScheduleSummary {
+  /** The jobs of every run, before `{date}` is filled in. */
+  readonly steps: readonly {
+    readonly name: string;
+    readonly commandLine: string;
+    readonly reads: readonly string[];
+    readonly out: string | null;
+  }[];
+  /** Its latest 20 runs, newest first, with the warnings of their jobs. */
+  readonly runs: readonly (ScheduleRun & { readonly warnings: readonly string[] })[];
 }
 
 /** A time as the schedule's own clock shows it. */

@@ -72,7 +72,7 @@ const ALLOWED: Readonly<Partial<Record<Role, ReadonlySet<string>>>> = {
     'GET /api/jobs/:id/updates', 'GET /api/jobs/:id/archive', 'GET /api/jobs/:id/lock', 'GET /api/jobs/:id/table', 'GET /api/jobs/:id/reuse',
     'GET /api/jobs/:id/pipeline', 'GET /api/jobs/:id/description', 'GET /api/jobs/:id/imported', 'GET /api/jobs/:id/shards/:index/resources',
     'GET /api/jobs/:id/files', 'GET /api/jobs/:id/shards/:index/failed-files', 'GET /api/jobs/:id/shards/:index/chunks',
-    'GET /api/erasures', 'GET /api/erasures/:id', 'GET /api/notices', 'GET /api/schedules',
+    'GET /api/erasures', 'GET /api/erasures/:id', 'GET /api/notices', 'GET /api/schedules', 'GET /api/schedules/:name',
     'GET /api/deployments', 'GET /api/deployments/:name', 'GET /api/deployments/:name/logs', 'GET /api/deployments/:name/set-aside',
     'GET /api/deployments/:name/entities', 'GET /api/deployments/:name/entities/:kind/:id',
     'GET /api/environments', 'GET /api/environments/:id', 'GET /api/environments/:id/lock', 'GET /api/builders',

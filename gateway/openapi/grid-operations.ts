@@ -120,7 +120,7 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
     'GET /api/jobs/:id/result': { id: 'getResult', summary: 'Download the output of the merge step', ...job, response: [BINARY] },
     'GET /api/jobs/:id/archive': { id: 'createArchiveLink', summary: 'Get a link to all results of a finished job', description: 'Returns `{ url }`, which is valid for one minute and needs no key.', ...job, query: archives.ArchiveFormat },
     'GET /api/archives/:id': { id: 'getArchive', summary: 'Download all results as a .tar.gz or .zip from such a link', ...job, query: archives.SignedLink, response: ['application/gzip', 'application/zip'] },
-    'POST /api/jobs/:id/export': { id: 'exportResults', summary: 'Write the accepted results of a sealed job to a bucket', description: 'Returns `{ out, files, bytes }` when all are written. A repeated request writes only what is missing.', ...job, body: ExportOrder },
+    'POST /api/jobs/:id/export': { id: 'exportResults', summary: 'Write the accepted results of a sealed job to a bucket', description: 'Returns `{ out, files, bytes, pruned, warnings }` when all are written. A repeated request writes only what is missing.', ...job, body: ExportOrder },
     'GET /api/jobs/:id/imported': { id: 'listImported', summary: 'List the URL, ETag, size and SHA-256 of each object that a job has read from buckets', ...job },
     'GET /api/jobs/:id/table': { id: 'getTable', summary: 'Get the parameters, outcomes and results of all shards as one table', description: 'With `format=csv` the response is a CSV file. `limit` is the most rows.', ...job, query: TableQuery, response: ResultTable },
     'GET /api/jobs/:id/pipeline': { id: 'getPipeline', summary: 'List a job and the jobs that `from` and `needs` connect it with', ...job, response: z.array(JobSummary) },
@@ -138,6 +138,10 @@ export const GRID_OPERATIONS: Readonly<Record<string, Operations>> = {
   Schedules: {
     'GET /api/schedules': { id: 'listSchedules', summary: 'List schedules, each with its last run', query: secrets.OfTenant },
     'PUT /api/schedules/:name': { id: 'saveSchedule', summary: 'Create or replace a schedule, which acts for the caller’s key', ...deployment, body: NewSchedule },
+    'GET /api/schedules/:name': { id: 'getSchedule', summary: 'Show a schedule with its steps and latest runs', ...deployment },
+    'POST /api/schedules/:name/run': { id: 'runSchedule', summary: 'Start a run now; `lastRun` has its jobs', ...deployment },
+    'POST /api/schedules/:name/pause': { id: 'pauseSchedule', summary: 'Start no runs at the due times', ...deployment },
+    'POST /api/schedules/:name/resume': { id: 'resumeSchedule', summary: 'Continue a paused schedule at its next due time', ...deployment },
     'DELETE /api/schedules/:name': { id: 'deleteSchedule', summary: 'Delete a schedule; its jobs stay', ...deployment },
   },
   Deployments: {

@@ -68,7 +68,7 @@ export function jobOutputRoutes(app: FastifyInstance, { tenants, jobs, services 
     const by = await authenticate(tenants, bearerOf(request));
     const left = new AbortController();
     whenClosed(reply.raw, () => left.abort(new GridError('UNREACHABLE', 'the client closed the connection')));
-    return jobs.exportResults(parse(ById, request.params).id, parse(ExportOrder, request.body ?? {}).out, tenantScope(by), left.signal);
+    return jobs.exportResults(parse(ById, request.params).id, parse(ExportOrder, request.body ?? {}), tenantScope(by), left.signal);
   });
 
   async function sendOutput(reply: FastifyReply, { ref, bytes }: { ref: ObjectRef; bytes: Uint8Array | null }): Promise<FastifyReply> {

@@ -1,11 +1,13 @@
 import { checkPools } from '#actors/job/job-pools.ts';
 import { admitSpec } from '#actors/job/submission-service.ts';
 import { firstDue } from '#actors/schedule/due-times.ts';
+import { stepWarnings } from '#actors/schedule/run-spec.ts';
 import type { Services } from '#actors/services.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { needsOf } from '#contract/jobs/job-spec.ts';
+import { CRON_ZONE } from '#contract/schedules/cron-zone.ts';
 import { MAX_SCHEDULES, type NewSchedule } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ScheduleRow, ScheduleStep } from '#store/schedules/schedules.ts';
@@ -15,7 +17,12 @@ type Order = NewSchedule & Pick<ScheduleRow, 'id' | 'tenant' | 'name'>;
 /** Checks a schedule as a submission of its jobs would be checked, and stores it. @throws GridError also BAD_REQUEST, CONFLICT */
 export async function saveSchedule(services: Services, order: Order, by: Principal, at: number): Promise<ScheduleRow> {
   const [{ store }, { jobs: _jobs, replace, overlap = order.missed === 'all' ? 'wait' : 'skip', ...settings }] = [services, order];
-  const [{ tenant, name, cron, timeZone }, first] = [order, firstDue(order, at)];
+  const { tenant, name } = order;
+  const [cron, zone] = [order.cron.replace(CRON_ZONE, ''), CRON_ZONE.exec(order.cron)?.[1]];
+  const timeZone = order.timeZone ?? zone ?? 'UTC';
+  if (timeZone !== (zone ?? timeZone))
+    throw new GridError('BAD_REQUEST', `the cron expression names another time zone, ${zone}`, { path: 'timeZone', fix: 'give only one' });
+  const first = firstDue({ cron, timeZone }, at);
   if (order.missed === 'all' && overlap === 'skip')
     throw new GridError('BAD_REQUEST', 'the runs for missed times would skip each other', { path: 'overlap', fix: 'choose wait or allow' });
   const steps = await checkSteps(services, order, by, at);
@@ -34,8 +41,12 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   // With the same times, a time that is already due keeps its run.
   const isKept = old?.cron === cron && old.timeZone === timeZone && old.state !== 'stopped';
   const { state, nextAt } = isKept ? old : { state: 'active' as const, nextAt: first };
-  const { id = order.id, revision = 0, lastRun = null } = old ?? {};
-  const row = { ...settings, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
+  const { id = order.id, revision = 0, lastRun = null, isPaused = false } = old ?? {};
+  const warnings = steps.flatMap(({ spec }) => stepWarnings(spec, timeZone));
+  if (old !== undefined && old.isDated !== true)
+    warnings.push(`unlike the schedule that it replaced, it fills in {date}, and its commands have the time zone ${timeZone}`);
+  const derived = { cron, timeZone, warnings, isPaused, isDated: true, needsTrim: order.keep !== undefined };
+  const row = { ...settings, ...derived, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
   if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return row;
   throw new GridError('CONFLICT', `the schedule ${name} is starting a run, or has just changed`, { fix: 'try again, or delete it first' });
 }
@@ -49,7 +60,6 @@ async function checkSteps(services: Services, { jobs, tenant }: Order, by: Princ
     const isBefore = (other: string): boolean => steps.some((step) => step.id === other);
     if (isBefore(id)) throw refusal('id', 'an earlier job has the same');
     if (!needsOf(spec).every(isBefore)) throw refusal('needs', 'a schedule can use only the jobs of its own file');
-    if (spec.cache === true) throw refusal('cache', 'remove it, because every run of a schedule computes its results');
     if (spec.open !== undefined) throw refusal('open', 'a schedule has no client that would append shards');
     if ((spec.tenant ?? tenant) !== tenant) throw refusal('tenant', `remove it, because the schedule belongs to ${tenant}`);
     await checkPools(services.store, tenant, spec.constraints?.pools);

@@ -1,26 +1,51 @@
-import type { FastifyInstance } from 'fastify';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
 
 import { listedSummary } from '#actors/job/views/job-view.ts';
-import { saveSchedule } from './save-schedule.ts';
-import { isOver, jobStatus } from '#contract/api/job-status.ts';
+import { advanceSchedule, controlSchedule } from '#actors/schedule/advance-schedule.ts';
+import { cronWarnings } from '#actors/schedule/due-times.ts';
+import { type Advancing, latestRuns } from '#actors/schedule/schedule-runs.ts';
+import { isOver, type JobStatus, jobStatus } from '#contract/api/job-status.ts';
 import { shownTargets } from '#contract/api/notices.ts';
-import { NewSchedule, type ScheduleSummary } from '#contract/schedules/schedules.ts';
+import { awaitedUrls } from '#contract/jobs/job-sources.ts';
+import { NewSchedule, type ScheduleDetail, type ScheduleSummary } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
+import { commandLineOf, type ListedJob } from '#store/job-list.ts';
 import type { ScheduleRow } from '#store/schedules/schedules.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
 import { ByName } from './deployment-routes.ts';
+import { saveSchedule } from './save-schedule.ts';
 import { existingTenantOf, OfTenant, tenantOf } from './secret-routes.ts';
 
-export function scheduleRoutes(app: FastifyInstance, { tenants, services, host: { clock }, randomId }: GatewayArgs): void {
-  const { store } = services;
+const SHOWN_RUNS = 20;
 
-  async function summaryOf({ id: _id, revision: _revision, targets, lastRun, ...shown }: ScheduleRow): Promise<ScheduleSummary> {
-    const jobs = (await store.listJobs({ tenant: shown.tenant, ids: lastRun?.jobs ?? [], limit: 1_000 }, clock.wall())).map(listedSummary);
-    const telling = jobs.findLast((job) => !isOver(job)) ?? jobs.findLast((job) => job.state !== 'done' && !job.skipped) ?? jobs.at(-1);
-    return { ...shown, notify: shownTargets(targets), lastRun: lastRun && { ...lastRun, status: telling ? jobStatus(telling) : null } };
+/** @param listed the jobs of a run, newest first */
+function statusOfRun(listed: readonly ListedJob[]): JobStatus | null {
+  const jobs = listed.map(listedSummary);
+  const telling = jobs.findLast((job) => !isOver(job)) ?? jobs.findLast((job) => job.state !== 'done' && !job.skipped) ?? jobs.at(-1);
+  return telling ? jobStatus(telling) : null;
+}
+
+export function scheduleRoutes(app: FastifyInstance, { tenants, jobs, services, host: { clock }, randomId }: GatewayArgs): void {
+  const { store } = services;
+  const parts = (): Advancing => ({ store, jobs, now: clock.wall() });
+
+  async function summaryOf(row: ScheduleRow): Promise<ScheduleSummary> {
+    const { id: _id, revision: _revision, isDated: _dated, needsTrim: _trim, isPaused, targets, lastRun, ...shown } = row;
+    const last = await store.listJobs({ tenant: row.tenant, ids: lastRun?.jobs ?? [], limit: 1_000 }, clock.wall());
+    const state = isPaused === true && row.state === 'active' ? 'paused' : row.state;
+    const warnings = [...cronWarnings(row.cron), ...(row.warnings ?? [])];
+    return { ...shown, state, warnings, notify: shownTargets(targets), lastRun: lastRun && { ...lastRun, status: statusOfRun(last) } };
+  }
+
+  async function rowOf(request: FastifyRequest): Promise<ScheduleRow> {
+    const by = await authenticate(tenants, bearerOf(request));
+    const [{ name }, tenant] = [parse(ByName, request.params), tenantOf(by, parse(OfTenant, request.query).tenant)];
+    const row = (await store.listSchedules({ tenant })).find((each) => each.name === name);
+    if (row !== undefined) return row;
+    throw new GridError('NOT_FOUND', `the tenant ${tenant} has no schedule ${name}`, { fix: '`corpgrid schedules` lists them' });
   }
 
   app.get('/api/schedules', async (request) => {
@@ -35,10 +60,38 @@ export function scheduleRoutes(app: FastifyInstance, { tenants, services, host: 
     return summaryOf(await saveSchedule(services, order, by, clock.wall()));
   });
 
+  app.get('/api/schedules/:name', async (request): Promise<ScheduleDetail> => {
+    let row = await rowOf(request);
+    let stored;
+    while ((stored = await store.scheduleSteps(row)) === null) row = await rowOf(request);
+    const steps = stored.map(({ spec }) => ({
+      name: spec.name,
+      commandLine: commandLineOf(spec),
+      reads: awaitedUrls(spec),
+      out: spec.buckets?.out ?? null,
+    }));
+    const runs = (await latestRuns(parts(), row, SHOWN_RUNS)).map(([dueAt, listed]) => {
+      const warnings = listed.flatMap((job) => listedSummary(job).warning?.split('\n') ?? []);
+      return { dueAt, jobs: listed.map(({ id }) => id).toReversed(), status: statusOfRun(listed), warnings };
+    });
+    return { ...(await summaryOf(row)), steps, runs };
+  });
+
+  for (const action of ['run', 'pause', 'resume'] as const) {
+    app.post(`/api/schedules/:name/${action}`, async (request) => {
+      let row: ScheduleRow | null = null;
+      while (row === null) row = await controlSchedule(parts(), await rowOf(request), action);
+      if (action !== 'run') return summaryOf(row);
+      // The actor of any coordinator may make this transition first, and makes it later if this request fails.
+      while (row.state === 'starting') row = (await advanceSchedule(parts(), row)) ?? (await rowOf(request));
+      if (row.lastRun?.jobs.length === 0) throw new GridError('CONFLICT', row.reason ?? 'the run did not start');
+      return summaryOf(row);
+    });
+  }
+
   app.delete('/api/schedules/:name', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const [{ name }, tenant] = [parse(ByName, request.params), tenantOf(by, parse(OfTenant, request.query).tenant)];
-    if (await store.deleteSchedule(tenant, name)) return { tenant, name };
-    throw new GridError('NOT_FOUND', `the tenant ${tenant} has no schedule ${name}`, { fix: '`corpgrid schedules` lists them' });
+    const { tenant, name } = await rowOf(request);
+    await store.deleteSchedule(tenant, name);
+    return { tenant, name };
   });
 }

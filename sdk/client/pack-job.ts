@@ -3,10 +3,12 @@ import type { z } from 'zod';
 import { isBucketUrl, type JobBuckets, prefixUrl } from '#contract/data/buckets.ts';
 import type { NoticeTarget } from '#contract/api/notices.ts';
 import { explainAll } from '#contract/explain.ts';
+import { groupBy } from '#contract/group-by.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { JobSpec, type Trust } from '#contract/jobs/job-spec.ts';
 import { outlivesFailure } from '#contract/jobs/needs.ts';
+import { placeholdersIn } from '#contract/jobs/placeholders.ts';
 import { lastStepFolders } from '#contract/jobs/results-layout.ts';
 import { unknownPlaceholders } from '#contract/jobs/shard-command.ts';
 import { JobId, MIB } from '#contract/primitives.ts';
@@ -37,6 +39,8 @@ export interface PackOverrides {
   readonly cache?: boolean;
   /** A prefix in a bucket for the results of the jobs that no other job of the file uses. Several get a folder each. */
   readonly out?: string;
+  /** Applies to the jobs with `out` that do not set `prune` themselves. */
+  readonly prune?: boolean | undefined;
   /** Added to the file's own `notify`. */
   readonly notify?: readonly NoticeTarget[] | undefined;
 }
@@ -107,6 +111,12 @@ export async function packJobs(
   const used = new Set(Object.values(parsed.jobs).flatMap((work) => namedBy(work).filter((key) => !outlivesFailure(work, key))));
   const last = keys.flatMap((key) => (used.has(key) ? [] : { id: key, name: parsed.jobs[key]?.name ?? key }));
   const folders = lastStepFolders(last);
+  const outs = separatePrefixes(
+    Object.entries(parsed.jobs).map(([id, { name = id, out }]) => {
+      return { id, name, out: overrides.out !== undefined && folders.has(id) ? prefixUrl(overrides.out) + folders.get(id) : out };
+    }),
+    warnings,
+  );
   const common = [...(parsed.notify ?? []), ...(overrides.notify ?? [])];
   // Every step then has the field, so a released coordinator refuses the first one.
   const notifies = common.length > 0 || Object.values(parsed.jobs).some(({ notify }) => notify !== undefined);
@@ -116,17 +126,31 @@ export async function packJobs(
     if (work === undefined || id === undefined) continue;
     try {
       const context = { ...shared, id, idOf, options: { ...shared.options, ...optionsOf.get(key) } };
-      const out = overrides.out !== undefined && folders.has(key) ? prefixUrl(overrides.out) + folders.get(key) : work.out;
       // A failure reaches the last steps, which report it once. A step with `when` reports only its own failure.
       const inherited = work.when ? common.map(({ to }) => ({ to, on: 'failure' as const })) : folders.has(key) ? common : [];
       const notify = notifies ? [...(work.notify ?? []), ...inherited] : undefined;
-      packed.push(await packWork({ ...work, notify, out, version: parsed.version, name: work.name ?? key }, context));
+      packed.push(await packWork({ ...work, notify, out: outs.get(key), version: parsed.version, name: work.name ?? key }, context));
     } catch (error) {
       for (const job of packed) job.close();
       throw error instanceof GridError && error.path !== undefined ? withPath(error, `jobs.${key}.${error.path}`) : error;
     }
   }
   return packed;
+}
+
+/** The prefix of each step that has one. Steps that name the same get a folder each, because a prefix holds the results of one job. */
+function separatePrefixes(
+  steps: readonly { id: string; name: string; out: string | undefined }[],
+  warnings: string[],
+): Map<string, string> {
+  const prefixes = new Map<string, string>();
+  for (const [prefix, sharing] of groupBy(steps, ({ out }) => out && prefixUrl(out))) {
+    if (prefix === undefined) continue;
+    const folders = lastStepFolders(sharing);
+    for (const [id, folder] of folders) prefixes.set(id, prefix + folder);
+    if (folders.size > 1) warnings.push(`several steps write to ${prefix}, so each gets a folder there: ${listed([...folders.values()])}`);
+  }
+  return prefixes;
 }
 
 /** Packs one job that did not come from a file. Its paths are relative to `folder`. Throws like `packJobs`. */
@@ -209,7 +233,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const { shards, fields = [] } = await source.pack();
     const stdin = await packStdin(packing, job);
     const times = takesFileTimes(job) ? packTimes(packing) : undefined;
-    const { workdir: _workdir, inputs: _inputs, out: _out, notify, ...settings } = job;
+    const { workdir: _workdir, inputs: _inputs, out: _out, prune: _prune, notify, ...settings } = job;
     const packed = {
       ...settings,
       // A YAML block scalar ends in a line break, and the name is printed on one line.
@@ -227,7 +251,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       shards,
       needs,
       from,
-      ...bucketsOf(job),
+      ...bucketsOf(job, overrides),
     };
     const spec = checked(JobSpec, options.withEarlier?.(packed as Partial<JobSpec>) ?? packed);
     const doubts = options.withEarlier === undefined ? reviewCommand(packing, job, source.files) : [];
@@ -243,7 +267,13 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       bytes: ('inputs' in shards ? shards.inputs : source.files).reduce((total, { size }) => total + size, 0),
       locations: [...packing.locations, ...source.files.map(({ location }) => location)],
       leftOut: [...new Map(packing.leftOut.map((entry) => [entry.path, entry])).values()].sort(byPath),
-      warnings: [...warnings, ...packing.warnings, ...placeholderWarnings(spec, fields), ...doubts],
+      warnings: [
+        ...warnings,
+        ...packing.warnings,
+        ...placeholderWarnings(spec, fields, options),
+        ...(options.isScheduled ? fixedCopyWarnings(job) : []),
+        ...doubts,
+      ],
       close: () => packing.close(),
     };
   } catch (error) {
@@ -253,21 +283,39 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
 }
 
 /** The coordinator reads and writes these. */
-function bucketsOf({ inputs = [], shards, out }: JobFile): { buckets?: JobBuckets } {
+function bucketsOf({ inputs = [], shards, out, prune }: JobFile, overrides: PackOverrides): { buckets?: JobBuckets } {
   const [shared, each] = [inputs.filter(isBucketUrl), 'each' in shards ? shards.each.filter(isBucketUrl) : []];
   const buckets = {
     ...(shared.length > 0 && { inputs: shared }),
     ...(each.length > 0 && { each }),
     ...(out !== undefined && { out: prefixUrl(out) }),
+    ...((prune ?? (out !== undefined && overrides.prune)) === true && { prune: true }),
   };
   return Object.keys(buckets).length === 0 ? {} : { buckets };
 }
 
-function placeholderWarnings(spec: JobSpec, fields: readonly string[]): string[] {
+/** A schedule uploads its files once, which users expect of programs, but not of data. */
+function fixedCopyWarnings({ shards, from, inputs = [], stdin = '' }: JobFile): string[] {
+  const each = 'each' in shards && from === undefined ? shards.each : [];
+  const source = 'csv' in shards ? shards.csv : 'jsonl' in shards ? shards.jsonl : 'files' in shards ? shards.files.root : '';
+  const local = [...each, source, ...inputs, stdin].filter((name) => name !== '' && !isBucketUrl(name));
+  const fix = 'Read changing data from a bucket, or replace the schedule (--replace) after each change';
+  return local.length === 0 ? [] : [`every run gets today’s copy of ${listed(local)}, and sees no later changes or new files. ${fix}`];
+}
+
+function placeholderWarnings(spec: JobSpec, fields: readonly string[], { isScheduled = false }: PackOptions): string[] {
+  const stays = (name: string): boolean => !isScheduled || name.toLowerCase() !== 'date';
   const { unknown, known } = unknownPlaceholders(spec);
   const braced = (names: readonly string[]): string[] => [...new Set(names)].map((name) => `{${name}}`);
-  const available = listed(braced([...known, ...fields]), 12);
-  return braced(unknown).map((name) => `${name} is not a placeholder of this job and stays as typed. The job has ${available}`);
+  const available = listed(braced([...known, ...fields, ...(isScheduled ? ['date'] : [])]), 12);
+  const { inputs = [], each = [], out = '' } = spec.buckets ?? {};
+  const inUrls = [...inputs, ...each, out].flatMap(placeholdersIn).filter((name) => !/,|\.\./.test(name));
+  return [
+    ...braced(unknown.filter(stays)).map((name) => `${name} is not a placeholder of this job and stays as typed. The job has ${available}`),
+    ...braced(inUrls.filter(stays)).map(
+      (name) => `${name} stays as typed in an s3:// URL. Only a schedule fills in a placeholder there: {date}`,
+    ),
+  ];
 }
 
 /** An overriding quorum counts votes, and still compares results as the job says. */

@@ -53,20 +53,8 @@ export interface SubmitListener {
  */
 export async function submitPacked(client: SubmitClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<JobSummary[]> {
   try {
-    const objects = distinct(jobs.flatMap((job) => job.objects));
-    const sent = await uploadAll(client, objects, listener);
-    listener.onUploaded?.({
-      files: jobs.reduce((total, job) => total + job.files, 0),
-      bytes: jobs.reduce((total, job) => total + job.bytes, 0),
-      objects: objects.length,
-      leftOut: jobs.flatMap((job) => job.leftOut),
-      parts: jobs
-        .flatMap((job) => job.parts)
-        .map(({ label, contents, objects: all }) => {
-          const own = distinct(all);
-          return { label, contents, bytes: sizeOf(own), sentBytes: own.reduce((sum, { ref }) => sum + (sent.get(ref.sha256) ?? 0), 0) };
-        }),
-    });
+    const uploaded = await uploadJobs(client, jobs, listener);
+    listener.onUploaded?.(uploaded);
     const submitted: JobSummary[] = [];
     for (const { id, spec, step, notify } of jobs) {
       const sent = sendWithFileTimes(spec, (fields) => {
@@ -93,8 +81,21 @@ function namingStep(error: unknown, step: string | undefined): unknown {
 }
 
 /** Uploads without submitting. */
-export function uploadJobs(client: SubmitClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<unknown> {
-  return uploadAll(client, distinct(jobs.flatMap((job) => job.objects)), listener);
+export async function uploadJobs(client: SubmitClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<Uploaded> {
+  const objects = distinct(jobs.flatMap((job) => job.objects));
+  const sent = await uploadAll(client, objects, listener);
+  return {
+    files: jobs.reduce((total, job) => total + job.files, 0),
+    bytes: jobs.reduce((total, job) => total + job.bytes, 0),
+    objects: objects.length,
+    leftOut: jobs.flatMap((job) => job.leftOut),
+    parts: jobs
+      .flatMap((job) => job.parts)
+      .map(({ label, contents, objects: all }) => {
+        const own = distinct(all);
+        return { label, contents, bytes: sizeOf(own), sentBytes: own.reduce((sum, { ref }) => sum + (sent.get(ref.sha256) ?? 0), 0) };
+      }),
+  };
 }
 
 function distinct(objects: readonly PackedObject[]): PackedObject[] {

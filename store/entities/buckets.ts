@@ -23,9 +23,17 @@ export const BucketReadEntity = defineEntity({
   indexes: [{ name: 'bucket_reads_of_object', properties: ['object'] }],
 });
 
-/** A result that was written to a tenant's bucket. Only such an object may be replaced. */
+/** A result that was written to a tenant's bucket. Only such an object may be replaced or deleted. */
 export const BucketWriteEntity = defineEntity({
   name: 'BucketWrite',
   tableName: 'bucket_writes',
-  properties: { ...keyOfObject(), sha256: p.text(), writeId: p.text().nullable(), etag: p.text().nullable() },
+  properties: {
+    ...keyOfObject(),
+    sha256: p.text(),
+    writeId: p.text().nullable(),
+    etag: p.text().nullable(),
+    prefix: p.text().nullable().index('bucket_writes_of_prefix'),
+    job: p.uuid().nullable(),
+    at: p.bigint('number').nullable(),
+  },
 });

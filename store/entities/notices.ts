@@ -18,5 +18,7 @@ export const Notice = defineEntity({
     attempts: p.integer(),
     nextAt: p.bigint('number').nullable().index('notices_due'),
     error: p.text().nullable(),
+    warning: p.text().nullable(),
+    schedule: p.text().nullable(),
   },
 });

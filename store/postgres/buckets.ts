@@ -4,6 +4,7 @@ import type { BucketMethods, BucketPlace, BucketRead, BucketWrite } from '../buc
 import type { Database } from './transaction.ts';
 
 const at = ({ tenant, endpoint, bucket }: BucketPlace) => sql`tenant = ${tenant} and endpoint = ${endpoint} and bucket = ${bucket}`;
+const WRITE = sql`tenant, endpoint, bucket, key, sha256, write_id as "writeId", etag, prefix, job, at`;
 
 export function bucketMethods(db: Database): BucketMethods {
   return {
@@ -24,18 +25,29 @@ export function bucketMethods(db: Database): BucketMethods {
       `.execute(db);
       return rows;
     },
-    async saveBucketWrite({ tenant, endpoint, bucket, key, sha256, writeId, etag }) {
+    async saveBucketWrite({ tenant, endpoint, bucket, key, sha256, writeId, etag, prefix, job, at: time }) {
       await sql`
-        insert into bucket_writes (tenant, endpoint, bucket, key, sha256, write_id, etag)
-        values (${tenant}, ${endpoint}, ${bucket}, ${key}, ${sha256}, ${writeId}, ${etag})
-        on conflict (tenant, endpoint, bucket, key) do update set sha256 = excluded.sha256, write_id = excluded.write_id, etag = excluded.etag
+        insert into bucket_writes (tenant, endpoint, bucket, key, sha256, write_id, etag, prefix, job, at)
+        values (${tenant}, ${endpoint}, ${bucket}, ${key}, ${sha256}, ${writeId}, ${etag}, ${prefix}, ${job}, ${time})
+        on conflict (tenant, endpoint, bucket, key) do update set sha256 = excluded.sha256, write_id = excluded.write_id, etag = excluded.etag,
+          prefix = excluded.prefix, job = excluded.job, at = excluded.at
       `.execute(db);
     },
     async findBucketWrite(place, key) {
       const { rows } = await sql<BucketWrite>`
-        select tenant, endpoint, bucket, key, sha256, write_id as "writeId", etag from bucket_writes where ${at(place)} and key = ${key}
+        select ${WRITE} from bucket_writes where ${at(place)} and key = ${key}
       `.execute(db);
       return rows[0] ?? null;
+    },
+    async listBucketWrites(place, prefix) {
+      const { rows } = await sql<BucketWrite>`
+        select ${WRITE} from bucket_writes
+        where ${at(place)} and (prefix = ${prefix} or (prefix is null and starts_with(key, ${prefix}))) order by key collate "C"
+      `.execute(db);
+      return rows;
+    },
+    async deleteBucketWrite(write) {
+      await sql`delete from bucket_writes where ${at(write)} and key = ${write.key} and at is not distinct from ${write.at}`.execute(db);
     },
   };
 }

@@ -7,16 +7,17 @@ import type { NoticeMethods, NoticeRow, StoredTarget } from '../notices.ts';
 import { storableText } from '../rules/storable-text.ts';
 import type { Database } from './transaction.ts';
 
-const COLUMNS = sql`id, tenant, type, job, name, reason, at, target, attempts, next_at as "nextAt", error`;
+const COLUMNS = sql`id, tenant, type, job, name, reason, warning, schedule, at, target, attempts, next_at as "nextAt", error`;
 
 export const targetsJson = (targets: readonly StoredTarget[] = []) => sql`${targets.length === 0 ? null : JSON.stringify(targets)}::jsonb`;
 
 /** `event` selects at most one row. */
 function insertFor(event: RawBuilder<unknown>): RawBuilder<unknown> {
   return sql`
-    insert into notices (id, tenant, type, job, name, reason, at, target, attempts, next_at)
-    select distinct on (target ->> 'digest') gen_random_uuid(), e.tenant, e.type, e.job, e.name, e.reason, e.at, target, 0, e.at
-    from (${event}) e (tenant, type, job, name, reason, at, notify) left join tenants t on t.name = e.tenant,
+    insert into notices (id, tenant, type, job, name, reason, at, target, attempts, next_at, warning, schedule)
+    select distinct on (target ->> 'digest') gen_random_uuid(), e.tenant, e.type, e.job, e.name, e.reason, e.at, target, 0, e.at,
+      e.warning, e.schedule
+    from (${event}) e (tenant, type, job, name, reason, at, notify, warning, schedule) left join tenants t on t.name = e.tenant,
       jsonb_array_elements(coalesce(e.notify, '[]') || coalesce(t.notify, '[]')) target
     where target ->> 'on' = 'end' or e.type not in ('job.done', 'job.cancelled')
   `;
@@ -25,7 +26,7 @@ function insertFor(event: RawBuilder<unknown>): RawBuilder<unknown> {
 /** For a job that has just ended. The coordinator's own jobs and skipped steps are not reported. */
 export function notifyOfJob(job: string): RawBuilder<unknown> {
   return insertFor(sql`
-    select tenant, 'job.' || state, id, spec ->> 'name', reason, finished_at, notify from jobs
+    select tenant, 'job.' || state, id, spec ->> 'name', reason, finished_at, notify, warning, spec -> 'schedule' ->> 'name' from jobs
     where id = ${job}::uuid and not ${isPrivateJob(job)}::boolean and deployment is null and spec -> 'build' is null
       and reason is distinct from ${SKIPPED}
   `);
@@ -36,7 +37,7 @@ export function insertNotices(event: Pick<NoticeRow, 'tenant' | 'type' | 'name' 
   const { tenant, type, name, reason, at } = event;
   const why = reason && storableText(reason);
   return insertFor(
-    sql`select ${tenant}::text, ${type}::text, null::uuid, ${name}::text, ${why}::text, ${at}::bigint, ${targetsJson(targets)}`,
+    sql`select ${tenant}::text, ${type}::text, null::uuid, ${name}::text, ${why}::text, ${at}::bigint, ${targetsJson(targets)}, null, null`,
   );
 }
 

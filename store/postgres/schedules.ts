@@ -17,7 +17,8 @@ export function scheduleMethods(db: Database): ScheduleMethods {
         return rows.length === 1;
       }),
     async listSchedules({ tenant = null, dueAt }) {
-      const isDue = sql`body ->> 'state' = 'starting' or (body ->> 'nextAt')::bigint <= ${dueAt} or revoked_at is not null or expires_at <= ${dueAt}`;
+      const isDue = sql`body ->> 'state' = 'starting' or body ->> 'needsTrim' = 'true'
+        or (body ->> 'nextAt')::bigint <= ${dueAt} or revoked_at is not null or expires_at <= ${dueAt}`;
       const { rows } = await sql<{ body: ScheduleRow }>`
         select body from schedules s left join api_keys k on k.id = body -> 'key' ->> 'id'
         where s.tenant = coalesce(${tenant}, s.tenant) ${dueAt === undefined ? sql`` : sql`and body ->> 'state' <> 'stopped' and (${isDue})`}

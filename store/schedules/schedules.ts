@@ -6,10 +6,18 @@ import type { NoticeRow, StoredTarget } from '../notices.ts';
 /** One job of every run. The steps name each other by `id`. */
 export type ScheduleStep = Readonly<{ id: string; spec: JobSpec; targets: readonly StoredTarget[] }>;
 
-export interface ScheduleRow extends Omit<ScheduleSummary, 'notify' | 'lastRun'> {
+export interface ScheduleRow extends Omit<ScheduleSummary, 'notify' | 'lastRun' | 'state' | 'warnings'> {
   /** Secret, because the ids of its jobs follow from it. */
   readonly id: string;
   readonly revision: number;
+  readonly state: Exclude<ScheduleSummary['state'], 'paused'>;
+  /** Apart from `state`, because a paused schedule can be run on request. */
+  readonly isPaused?: boolean;
+  /** Its runs get `{date}` and `TZ`. Absent in schedules from before those, whose jobs run as they were stored. */
+  readonly isDated?: boolean;
+  /** It may have more runs than `keep` once the last one has ended. */
+  readonly needsTrim?: boolean;
+  readonly warnings?: readonly string[];
   readonly targets: readonly StoredTarget[];
   readonly lastRun: { readonly dueAt: number; readonly jobs: readonly string[] } | null;
 }
@@ -17,7 +25,7 @@ export interface ScheduleRow extends Omit<ScheduleSummary, 'notify' | 'lastRun'>
 export interface ScheduleMethods {
   /** False unless the row follows the stored revision, or is revision 1 of a new name. The notice is stored in the same transaction. */
   saveSchedule(row: ScheduleRow, also: { steps?: ScheduleStep[]; notice?: Pick<NoticeRow, 'type' | 'reason' | 'at'> }): Promise<boolean>;
-  /** By tenant and name. `dueAt` selects those that have not stopped, and are starting, due by then, or have a key that has ended. */
+  /** By tenant and name. `dueAt` selects those that have not stopped, and are starting, due, in need of a trim, or without a valid key. */
   listSchedules(query: { tenant?: string | null; dueAt?: number }): Promise<readonly ScheduleRow[]>;
   /** Null if the schedule has changed since it was read. */
   scheduleSteps(row: ScheduleRow): Promise<readonly ScheduleStep[] | null>;

@@ -178,6 +178,11 @@ describe('reading', () => {
     await expect(keysOf(findInput, 'odd/')).rejects.toThrow('"s3://grid/odd//x" cannot be a file');
   });
 
+  it('does not take the empty marker of a folder for its contents', async () => {
+    await front.put({ t: '', 't/sub': '', 't/sub/a': 'a', 't/empty': '' });
+    expect(await keysOf(findInput, 't')).toEqual(['t/empty', 't/sub/a']);
+  });
+
   it('keeps names with special characters', async () => {
     const names = ['names/ a b ', 'names/100%25+&<x>', 'names/?#=', 'names/größe'];
     await front.put(Object.fromEntries(names.map((name) => [name, name])));
@@ -207,10 +212,11 @@ describe('reading', () => {
 });
 
 describe('writing', () => {
+  const author = { job: 'job', now: () => 1 };
   function write(prefix: string, text: string | Uint8Array, setup?: Setup, contents?: AsyncIterable<Uint8Array>): Promise<void> {
     const bytes = Buffer.from(text);
     return using(async (bucket) => {
-      const writer = new PrefixWriter(store, bucket, prefix);
+      const writer = new PrefixWriter(store, bucket, prefix, author);
       await writer.add({ path: 'a', size: bytes.length, sha256: sha256Hex(bytes) }, contents ?? Readable.from([bytes]));
       await writer.flush();
     }, setup);
@@ -266,6 +272,50 @@ describe('writing', () => {
     crash.mockRestore();
     await write('crash/', 'second');
     expect(await front.texts('crash/')).toEqual({ a: 'second' });
+  });
+
+  const prune = (prefix: string, setup?: Setup): Promise<unknown> =>
+    using(async (bucket) => {
+      const writer = new PrefixWriter(store, bucket, prefix, author);
+      return writer.unchanged(await writer.writes(), { remove: true });
+    }, setup);
+
+  it.each([false, true])('deletes only its unchanged objects; the write was interrupted: %s', async (isInterrupted) => {
+    const save = store.saveBucketWrite.bind(store);
+    if (isInterrupted) store.saveBucketWrite = async (row) => (row.writeId === null ? undefined : save(row));
+    const top = `prune-${isInterrupted}`;
+    const prefixes = ['own', 'edited', 'same'].map((name) => `${top}/${name}/`);
+    for (const prefix of [...prefixes, `${top}/own/below/`]) await write(prefix, 'result');
+    await front.put({ [`${top}/edited/a`]: 'edited' }, (await front.get(`${top}/edited/a`)).metadata);
+    await front.put({ [`${top}/same/a`]: 'result', [`${top}/own/theirs`]: 'x' });
+    expect(await prune(`${top}/own/`, { tenant: 'art' })).toEqual([]);
+    for (const prefix of prefixes) await prune(prefix);
+    expect(await front.texts(`${top}/`)).toEqual({ 'edited/a': 'edited', 'same/a': 'result', 'own/theirs': 'x', 'own/below/a': 'result' });
+    await expect(write(`${top}/edited/`, 'result')).rejects.toThrow(FOREIGN);
+  });
+
+  it('does not repeat a deletion after somebody has taken the key', async () => {
+    await write('raced/', 'result');
+    let condition: unknown;
+    onFirst(/^DELETE/, async ({ incoming, response }) => {
+      condition = incoming.headers['if-match'];
+      await front.put({ 'raced/a': 'theirs' });
+      response.destroy();
+    });
+    await prune('raced/');
+    expect([condition, await front.texts('raced/')]).toEqual([expect.stringMatching(/^"\w+"$/), { a: 'theirs' }]);
+  });
+
+  it('assigns a write without a recorded prefix to the nearest shards.json', async () => {
+    const save = store.saveBucketWrite.bind(store);
+    store.saveBucketWrite = async (row) => {
+      const old = { ...row, prefix: null, job: null, at: null };
+      await save(old);
+      if (row.prefix !== 'old/plots/') await save({ ...old, key: `${row.prefix}shards.json` });
+    };
+    for (const prefix of ['old/', 'old/plots/', 'old/run/']) await write(prefix, 'x');
+    await prune('old/');
+    expect(await front.texts('old/')).toEqual({ 'run/a': 'x' });
   });
 
   it('writes a large file in parts, and leaves nothing of one that fails its check', async () => {

@@ -89,7 +89,18 @@ export function storeRecordsContract(open: OpenStore): void {
 
     it('keeps the latest write to a bucket by tenant, endpoint, bucket and key', async () => {
       const { store } = await Scene.open(open);
-      const begun = { tenant: 'art', endpoint: 'https://s3.test', bucket: 'data', key: 'a', sha256: 'hash', writeId: 'id', etag: null };
+      const begun = {
+        tenant: 'art',
+        endpoint: 'https://s3.test',
+        bucket: 'data',
+        key: 'a',
+        sha256: 'hash',
+        writeId: 'id',
+        etag: null,
+        prefix: '',
+        job: crypto.randomUUID(),
+        at: 1,
+      };
       for (const write of [begun, { ...begun, writeId: null, etag: '"1"' }]) {
         await store.saveBucketWrite(write);
         expect(await store.findBucketWrite(begun, 'a')).toEqual(write);
@@ -97,6 +108,17 @@ export function storeRecordsContract(open: OpenStore): void {
       for (const field of ['tenant', 'endpoint', 'bucket'])
         expect(await store.findBucketWrite({ ...begun, [field]: 'other' }, 'a')).toBeNull();
       expect(await store.findBucketWrite(begun, 'b')).toBeNull();
+
+      const [own, below, old, beside] = [
+        { ...begun, key: 'o_/b', prefix: 'o_/' },
+        { ...begun, key: 'o_/x/a', prefix: 'o_/x/' },
+        { ...begun, key: 'o_/a', prefix: null, job: null, at: null },
+        { ...begun, key: 'ox/a', prefix: null },
+      ];
+      for (const write of [own, below, old, beside, { ...own, tenant: 'other' }]) await store.saveBucketWrite(write);
+      expect(await store.listBucketWrites(begun, 'o_/')).toEqual([old, own]);
+      for (const write of [old, { ...own, at: 0 }]) await store.deleteBucketWrite(write);
+      expect(await store.listBucketWrites(begun, 'o_/')).toEqual([own]);
     });
 
     it('keeps files until they are deleted', async () => {

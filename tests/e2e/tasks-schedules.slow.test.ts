@@ -35,6 +35,7 @@ describeRealGridUi('unattended work', (ui) => {
     await page.getByLabel('Name of the schedule').fill('nightly');
     await page.getByLabel('Cron expression').fill('0 2 29 2 *');
     await page.getByLabel('Time zone').fill('Europe/Berlin');
+    await page.getByLabel('Runs to keep').fill('7');
     await addFiles(page, { 'totals.sh': 'echo "no rows" >&2; exit 3' });
     await page.getByRole('textbox', { name: 'Command' }).fill('sh totals.sh');
     await page.getByLabel('Name', { exact: true }).fill('totals');
@@ -52,11 +53,23 @@ describeRealGridUi('unattended work', (ui) => {
     await page.getByRole('link', { name: /^failed/ }).click();
     await page.getByRole('link', { name: 'nightly' }).waitFor();
     expect(alerts).toEqual([expect.stringContaining(new URL(page.url()).pathname)]);
+    await page.getByRole('link', { name: 'nightly' }).click();
+    await page.getByRole('button', { name: 'Pause' }).click();
+    await page.getByText(/It is paused.*Runs kept: 7/).waitFor();
+    await page.getByRole('button', { name: 'Run now' }).click();
+    await page
+      .getByRole('row', { name: /failed/ })
+      .nth(1)
+      .waitFor();
+    await waitUntil('the alert of that run has arrived', () => alerts.length > 1);
+    await page.getByRole('button', { name: 'Resume' }).click();
+    await page.getByText('Next run:').waitFor();
+    await checkView(page, 'schedule');
     await page.close();
 
     await ui.grid.client.post(`/api/keys/${id}/revoke`);
-    await waitUntil('the second alert has arrived', () => alerts.length > 1);
-    expect(alerts[1]).toContain('its key ana was revoked');
+    await waitUntil('the last alert has arrived', () => alerts.length > 2);
+    expect(alerts[2]).toContain('its key ana was revoked');
     const admin = await ui.open('/schedules');
     await admin.getByRole('row', { name: /nightly.*stopped.*failed/ }).waitFor();
     await checkView(admin, 'schedules');

@@ -1,5 +1,6 @@
-import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+import { text as textOf } from 'node:stream/consumers';
 
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
 
@@ -173,6 +174,84 @@ it('runs a pipeline from a bucket to a bucket', async () => {
   });
 });
 
+it('names the results of an earlier job, and deletes them only on request', async () => {
+  const { corpgrid } = await userFolder(grid);
+  const run = async (script: string, ...flags: string[]) =>
+    (await corpgrid('run', '--name', 'night', '--output', '*.html', '--out', 's3://grid/night', ...flags, '--', 'sh', '-c', script)).stderr;
+  const names = async () => Object.keys(await front.texts('night/')).join(' ');
+  const types = new Set<unknown>();
+  front.intercept = ({ line, incoming }) => line.startsWith('PUT') && (types.add(incoming.headers['content-type']), false);
+  expect(await run('echo 1 | tee a.html b.html > c.html')).not.toContain('warning');
+  expect([...types]).toEqual(['text/html', 'application/json']);
+  await front.put({ 'night/c.html': 'theirs' });
+  expect(await run('echo 2 > d.html')).toContain('still holds files of earlier jobs: a.html, b.html.');
+  const empty = await run('true', '--prune');
+  expect(empty).toContain('only shards.json was written');
+  expect(empty).not.toContain('its results are in');
+  expect(await names()).toBe('a.html b.html c.html d.html shards.json');
+  expect(await run('echo 3 > e.html', '--prune', '--input', 's3://grid/night/a.html')).not.toContain('warning');
+  expect(await names()).toBe('a.html c.html e.html shards.json');
+  front.intercept = ({ line, response }) => line.startsWith('DELETE') && (response.writeHead(403).end(), true);
+  expect(await run('echo 4 > e.html', '--prune')).toContain('a.html. They could not be deleted');
+  front.intercept = () => false;
+  expect((await corpgrid('results', 'night', '--out', 's3://grid/night', '--prune')).stdout).toContain('deleted 1 file');
+  expect(await names()).toBe('c.html e.html shards.json');
+});
+
+it('separates steps that name one prefix, and warns of other jobs that share one', async () => {
+  const out = 's3://grid/shared';
+  const jobs = { a: { run: 'echo north', out }, b: { run: 'echo south', out: `${out}/` } };
+  const { corpgrid } = await userFolder(grid, { 'job.json': JSON.stringify({ version: 1, jobs }) });
+  expect((await corpgrid('submit', 'job.json')).stderr).toContain('each gets a folder');
+  const client = await sdk();
+  const held = Promise.withResolvers<() => void>();
+  front.intercept = ({ line, response }) => line.startsWith('HEAD /grid/ref/head') && (held.resolve(() => response.destroy()), true);
+  const slow = await client.run({ run: 'echo 1 > x', workdir: false, inputs: 's3://grid/ref/head', outputs: 'x', out, prune: true });
+  const release = await held.promise;
+  front.intercept = () => false;
+  await (await client.run({ run: 'echo 2 > y', workdir: false, outputs: 'y', out })).wait();
+  release();
+  expect((await slow.wait()).warning).toContain('also wrote to s3://grid/shared/ meanwhile');
+  expect(await front.texts('shared/')).toMatchObject({ 'a/shard-000000': 'north\n', 'b/shard-000000': 'south\n', x: '1\n', y: '2\n' });
+});
+
+it('gives objects, outputs of earlier jobs and uploaded files their own times, also in a retry', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'main.sh': 'exit 1' });
+  await front.put({ 'times/own': '1', 'times/all/shared': '2' });
+  // Garage cannot backdate an object.
+  front.intercept = ({ line, response, forward }) => {
+    if (!line.includes('list-type')) return false;
+    const date = line.includes('times/all') ? '2023-01-01' : '2024-01-01';
+    void forward()
+      .then(textOf)
+      .then((xml) => response.end(xml.replaceAll(/(?<=<LastModified>)[^<]+/g, `${date}T00:00:00Z`)));
+    return true;
+  };
+  const source = await (await (await sdk()).run({ run: 'echo 1 > made', workdir: false, outputs: 'made' })).wait();
+  const flags = [
+    '--name',
+    'times',
+    '--from',
+    source.id,
+    '--each',
+    's3://grid/times/*',
+    '--input',
+    's3://grid/times/all/',
+    '--workdir',
+    '.',
+  ];
+  expect((await corpgrid('run', ...flags, '--', 'sh', 'main.sh')).code).toBe(1);
+  await writeFile(path.join(folder, 'main.sh'), 'stat -Lc %Y times/own times/all/shared main.sh made');
+  await utimes(path.join(folder, 'main.sh'), 1e9, 1e9);
+  expect(await corpgrid('retry', 'times', '--update', '--out', 'results')).toMatchObject({ code: 0 });
+  const times = (await readFile(path.join(folder, 'results/shard-000000'), 'utf8')).split('\n').map(Number);
+  expect(times.slice(0, 3)).toEqual([Date.UTC(2024) / 1000, Date.UTC(2023) / 1000, 1e9]);
+  expect(times[3]).toBeGreaterThanOrEqual(Math.floor(source.submittedAt / 1000));
+  expect(times[3]).toBeLessThanOrEqual((source.finishedAt ?? 0) / 1000);
+  expect((await corpgrid('verify', 'results')).code).toBe(0);
+  expect((await corpgrid('run', ...flags, '--cache', '--', 'true')).stderr).toContain('have a fixed modification time');
+});
+
 it('refuses what cannot work before the job runs', async () => {
   const client = await sdk();
   const job = { run: 'true', workdir: false } as const;
@@ -189,8 +268,11 @@ it('refuses what cannot work before the job runs', async () => {
 
 it('reads nothing that does not fit its tenant’s storage quota', async () => {
   await front.put({ bulky: seededBytes(2 * MIB, 2) });
+  await grid.client.setTenant('default', { storageBytes: 1.5 * MIB });
+  const refused = await (await (await sdk()).run({ run: 'true', workdir: false, inputs: 's3://grid/bulky' })).wait();
+  expect(refused.failure?.message).toContain('exceed the tenant’s whole storage quota');
   const [storage] = await grid.client.tenantStorage('default');
-  await grid.client.setTenant('default', { storageBytes: (storage?.usedBytes ?? 0) + MIB });
+  await grid.client.setTenant('default', { storageBytes: Math.max(2 * MIB, (storage?.usedBytes ?? 0) + MIB) });
   const job = await (await sdk()).run({ run: 'true', workdir: false, inputs: 's3://grid/bulky' });
   await waitUntil('the job waits for room', async () => (await job.status()).reasons[0]?.reason.includes('do not fit') === true);
   expect(requests('GET', 'bulky')).toEqual([]);

@@ -1,4 +1,4 @@
-import { readFile, rename, rm } from 'node:fs/promises';
+import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -97,4 +97,67 @@ it('lists its bucket again for each run', async () => {
   expect((await client.jobs.list()).flatMap(({ schedule, shards }) => (schedule?.name === 'copies' ? shards : []))).toEqual([2, 1]);
   await client.schedules.delete('copies');
   expect(await client.schedules.list()).toEqual([]);
+});
+
+it('runs on request in its own zone, reuses unchanged objects, and keeps only its last run', async () => {
+  await grid.client.setTenant('default', { allowHosts: [front.target] });
+  await grid.client.setSecret('s3:grid', front.secret());
+  const job = {
+    version: 1,
+    name: 'zone',
+    shards: { each: 's3://grid/new/*' },
+    inputs: 'list',
+    run: 'date +%z',
+    out: 's3://grid/{stem}/{date}',
+  };
+  const { corpgrid } = await userFolder(grid, { 'job.json': JSON.stringify(job), list: '1' });
+  const { stderr } = await corpgrid(
+    'schedules',
+    'create',
+    'zoned',
+    'job.json',
+    '--cron',
+    `CRON_TZ=asia/tokyo ${RARELY}`,
+    '--cache',
+    '--keep',
+    '1',
+  );
+  for (const text of ['today’s copy of list', '{stem} stays as typed', 'no CORPGRID_DUE_AT', ', uploaded']) expect(stderr).toContain(text);
+  expect(stderr).not.toContain('{date} stays');
+  expect((await corpgrid('schedules', 'pause', 'zoned')).stdout).toContain('paused');
+  await front.put({ 'new/b': 'b' });
+  expect(await corpgrid('schedules', 'run', 'zoned')).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('a run of the schedule zoned'),
+  });
+  await front.put({ 'new/a': 'a' });
+  const client = await connect({ url: grid.url, key: grid.adminKey });
+  const second = await (await client.schedules.run('zoned'))[0]?.wait();
+  expect(second).toMatchObject({ state: 'done', shards: 2, reused: 1 });
+  const date = new Date((second?.schedule?.dueAt ?? 0) + 9 * 3_600_000).toISOString().slice(0, 10);
+  expect(await front.texts(`{stem}/${date}/`)).toMatchObject({ 'shard-000000': '+0900\n', 'shard-000001': '+0900\n' });
+  await waitUntil('the first run is deleted', async () => (await client.schedules.get('zoned')).runs.length === 1);
+  expect((await corpgrid('schedules', 'show', 'zoned')).stdout).toContain(second?.id.slice(0, 8));
+  expect((await client.schedules.resume('zoned')).state).toBe('active');
+
+  await grid.client.setTenant('default', { allowHosts: [] });
+  expect(await corpgrid('schedules', 'run', 'zoned')).toMatchObject({ code: 1, stderr: expect.stringContaining('was refused') });
+});
+
+it('does not delete its last successful run, and reports the warnings of a run', async () => {
+  await grid.client.setTenant('default', { allowHosts: [front.target] });
+  const { folder, corpgrid } = await userFolder(grid);
+  for (const run of ['echo 1 > lost.txt', 'false', 'false']) {
+    await writeFile(
+      path.join(folder, 'job.json'),
+      JSON.stringify({ version: 1, name: 'kept', run, outputs: '*.csv', notify: `http://${front.target}/hook` }),
+    );
+    await corpgrid('schedules', 'create', 'kept', 'job.json', '--cron', RARELY, '--keep', '1', '--replace');
+    await corpgrid('schedules', 'run', 'kept');
+  }
+  await waitUntil(
+    'one run is deleted',
+    async () => (await grid.client.schedule('kept')).runs.map(({ status }) => status).join() === 'failed,done',
+  );
+  expect((await grid.client.notices({})).at(-1)).toMatchObject({ schedule: 'kept', warning: expect.stringContaining('lost.txt') });
 });

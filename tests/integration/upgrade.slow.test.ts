@@ -42,6 +42,7 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
   let key: string;
   let oldJob: JobSummary;
   let halfDone: JobSummary;
+  let oldSchedule: object;
   let oldModel: ModelReport;
   let oldChat: Awaited<ReturnType<typeof chat>>;
   const file = (name: string): string => path.join(grid.folder, name);
@@ -106,6 +107,10 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
       const args = ['run', '--json', '--no-workdir', '--input', 'many', '--array', '1-2', '--', 'sh', '-c', FAILS_ON_LINKS];
       halfDone = JSON.parse((await runCorpgrid(args, env, grid.folder, released)).stdout) as JobSummary;
     }
+    if (format >= 4) {
+      await writeFile(file('nightly.json'), JSON.stringify({ version: 1, name: 'nightly', run: 'echo {date} $TZ', workdir: false }));
+      oldSchedule = await json(released, 'schedules', 'create', 'nightly', 'nightly.json', '--cron', '0 3 1-7 2 */7', '--tz', 'Asia/Tokyo');
+    }
     await json(released, 'db', 'export', 'grid.export', '--data', 'data');
 
     expect(await grid.coordinator.stop()).toBe(0);
@@ -125,6 +130,16 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     for (const folder of ['before', which])
       expect(await json(program, 'verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ valid: 3, invalid: 0 });
   });
+
+  if (format >= 4) {
+    it('keeps the due time, the literal {date} and the time zone of a stored schedule’s command', async () => {
+      expect(await json(released, 'schedules', 'list')).toMatchObject([oldSchedule]);
+      const { id } = await json<JobSummary>(CORPGRID, 'schedules', 'run', 'nightly');
+      await json(released, 'results', id, '--out', 'nightly');
+      expect((await filesIn('nightly'))['shard-000000']).toBe('{date} UTC\n');
+      expect(await json(CORPGRID, 'schedules', 'show', 'nightly')).toMatchObject({ ...oldSchedule, lastRun: { jobs: [id] } });
+    });
+  }
 
   it('serves a completion from the released agent to an old key, and still has the receipt of the old one', async () => {
     expect(oldChat.text).not.toBe('');

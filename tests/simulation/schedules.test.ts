@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { saveSchedule } from '#gateway/rest/save-schedule.ts';
+import { controlSchedule } from '#actors/schedule/advance-schedule.ts';
 import { schedulesActor } from '#actors/schedule/schedules.actor.ts';
 import { NewSchedule, type ScheduleOptions } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -39,6 +40,8 @@ async function sceneOf(stage: Stage) {
     start,
     addKey,
     shown,
+    control: async (action: 'run' | 'pause' | 'resume') =>
+      controlSchedule({ store, jobs, now: host.clock.wall() }, (await shown()) ?? expect.fail(), action),
     create: (settings: Partial<ScheduleOptions> = {}, steps: object[] = [{ deadlineSeconds: 1 }], keyId = 'ann') => {
       const specs = steps.map((step) => ({ version: 1, name: 'work', run: 'true', shards: { count: 1 }, ...step }));
       const given = specs.map((spec, n) => ({ id: jobId(n), spec, notify: [{ to: HOOK, on: 'when' in spec ? 'failure' : 'end' }] }));
@@ -84,6 +87,34 @@ describe('a schedule', () => {
       expect(await notices()).toEqual(missed === 'skip' ? ['schedule.failed: an outage left out the runs from 2026-01-01 00:10'] : []);
     }),
   );
+
+  it('drops the times of a pause, and runs on request without moving its times', () =>
+    play(async ({ create, control, until, runs, notices }) => {
+      await create({ cron: '* * * * *', missed: 'all' }, [{ deadlineSeconds: 15 }]);
+      await control('pause');
+      await until(1.5);
+      await control('run');
+      await until(1.7);
+      await expect(control('run')).rejects.toThrow('still going');
+      await until(2.25);
+      await control('resume');
+      await control('run');
+      await until(3.5);
+      expect([await runs(), await notices()]).toEqual([['1.5 failed', '2.25 failed', '3 failed'], []]);
+    }));
+
+  it('deletes whole runs beyond `keep`, but not those of an earlier schedule of its name', () =>
+    play(async ({ create, until, runs, store, shown }) => {
+      await create({ cron: '* * * * *' });
+      await until(1.5);
+      const row = (await shown()) ?? expect.fail();
+      await store.deleteSchedule('acme', 'often');
+      await store.saveSchedule({ ...row, id: jobId(98), revision: 1 }, {});
+      await create({ cron: '* * * * *', keep: 1, replace: true }, [{ deadlineSeconds: 1 }, { needs: [jobId(0)] }]);
+      await until(4.5);
+      expect(await runs()).toEqual(['1 failed', '4 failed', '4 failed']);
+      expect(await shown()).toMatchObject({ needsTrim: false });
+    }));
 
   it('is not missed by a short restart', () =>
     play(async ({ create, downUntil, until, runs }) => {
@@ -170,7 +201,6 @@ describe('a schedule', () => {
     }));
 
   it.each([
-    [{ cache: true }, 'cache'],
     [{ needs: [jobId(7)] }, 'needs'],
     [{ tenant: 'others' }, 'tenant'],
     [{ network: { allow: ['other.example.com'] } }, 'network.allow'],

@@ -52,7 +52,7 @@ export function inputDigest(spec: JobSpec, index: number, outputs: readonly Obje
   // The vote also signs the shard's index, so the hash of the table determines the row.
   const table = 'table' in spec.shards && !isMergeShard(spec, index) ? [spec.shards.table.object] : [];
   // The times are no part of the settings, whose hash identifies the command for reputation and for `cache`.
-  const shared = [settingsOf(spec) ?? [], spec.fileTimes ?? []].flat();
+  const shared = [settingsOf(spec) ?? [], spec.fileTimes ?? [], spec.received?.times?.own ?? []].flat();
   const inputs = [...inputsOf(spec, index, outputs), ...table, ...shared].map(({ sha256 }) => sha256);
   return inputDigestOf({ args: signedArguments(spec, index), inputs, framed: isMergeShard(spec, index) }, sha256);
 }

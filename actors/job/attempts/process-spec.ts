@@ -41,12 +41,17 @@ export async function processSpecOf(
   // A released Windows agent would write such a file outside the attempt's folder.
   if (row?.path?.split(/[\\/]/).includes('..') === true && systemsOf(spec)?.includes('win32') === true)
     throw new GridError('BAD_SPEC', `on Windows, ${JSON.stringify(row.path)} would leave the working directory`, { fix: 'rename it' });
-  const isUploaded = 'table' in shards && spec.received?.each === undefined;
+  const all = spec.received?.times?.all;
+  const times = all ?? spec.fileTimes;
+  const listed = {
+    bundles: (all ? bundlesOf(spec) : spec.bundles)?.length ?? 0,
+    own: 'table' in shards && (all !== undefined || spec.received?.each === undefined),
+  };
   const order: ProcessSpec = {
     ...(spec.run !== undefined && { argv }),
     env,
     bundles: await Promise.all(bundlesOf(spec).map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),
-    ...(spec.fileTimes && { fileTimes: { body: await address(spec.fileTimes), bundles: spec.bundles?.length ?? 0, own: isUploaded } }),
+    ...(times && { fileTimes: { body: await address(times), ...listed } }),
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),

@@ -1,36 +1,48 @@
+import { json } from 'node:stream/consumers';
+
 import type { Services } from '#actors/services.ts';
 import { withBucket } from '#actors/services/buckets/bucket-access.ts';
+import { BucketError, reasonOf } from '#actors/services/buckets/bucket-error.ts';
 import type { BucketOptions } from '#actors/services/buckets/bucket.ts';
 import { PrefixWriter } from '#actors/services/buckets/prefix-writer.ts';
 import { ResultsFolder } from '#actors/services/results/results-folder.ts';
-import { type ExportedResults, prefixUrl, splitBucketUrl } from '#contract/data/buckets.ts';
+import { NO_RESULTS } from '#contract/api/job-status.ts';
+import { type ExportedResults, type ExportOrder, type ImportedObject, prefixUrl, splitBucketUrl } from '#contract/data/buckets.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
+import type { BucketWrite } from '#store/buckets.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import type { JobStoreMethods } from '../job.store.ts';
 import { ShardReports } from '../views/shard-reports.ts';
 
-export interface Export extends BucketOptions {
-  readonly out: string;
+const MAX_NAMED = 5;
+
+export interface Export extends BucketOptions, ExportOrder {
+  /** The wall clock, ms. */
+  readonly now: () => number;
   readonly onProgress?: (text: string) => void;
 }
 
 /**
  * Writes the accepted results of a job to a bucket, with the names that a download gives them, and then shards.json. The results must have
- * passed their review. A repetition writes only what is missing.
+ * passed their review. A repetition writes only what is missing. Leftovers, the files that only earlier jobs wrote there, are named or deleted.
  *
  * @throws BucketError, and what `ResultsFolder` throws
  */
 export function exportResults(
   services: Services<JobStoreMethods>,
   job: JobRow,
-  { onProgress, ...options }: Export,
+  { onProgress, now, prune = false, ...options }: Export,
 ): Promise<ExportedResults> {
   const { spec, tenant } = job;
   const out = prefixUrl(options.out);
   return withBucket(services, { ...options, tenant, url: out }, async (bucket) => {
-    const writer = new PrefixWriter(services.store, bucket, splitBucketUrl(out).key);
+    const prefix = splitBucketUrl(out).key;
+    const writer = new PrefixWriter(services.store, bucket, prefix, { job: job.id, now });
+    const since = job.finishedAt === null ? job.submittedAt : now();
+    const isConcurrent = (row: BucketWrite): boolean => row.job !== job.id && (row.at ?? 0) > since;
     const reports = new ShardReports(services);
     const written = { out, files: 0, bytes: 0 };
     const folder = new ResultsFolder(
@@ -49,8 +61,48 @@ export function exportResults(
     );
     const names = await folder.plan('an export');
     await writer.check([...names, RECORDS.shards]);
+    const before = (await writer.writes()).find(isConcurrent);
     await folder.addShards({ withFailed: false });
     await writer.flush();
-    return written;
+
+    const writes = await writer.writes();
+    const other = (before ?? writes.find(isConcurrent))?.job;
+    const warnings: string[] = [];
+    if (names.length === 0) warnings.push(`${NO_RESULTS} to ${out}`);
+    else if (folder.emptyShards > 0)
+      warnings.push(`in ${folder.emptyShards} of the shards, no new or changed file matched the declared outputs`);
+    if (other)
+      warnings.push(
+        `job ${shortId(other)} also wrote to ${out} meanwhile, and files of the same name replaced each other: give each job its own prefix`,
+      );
+
+    const own = new Set([...names, RECORDS.shards].map((name) => prefix + name));
+    const earlier = writes.filter(({ key }) => !own.has(key));
+    const inputs = await inputUrls(services, earlier.length === 0 ? undefined : spec.received?.imported?.sha256);
+    const leftovers = earlier.filter(({ key }) => !inputs.has(bucket.urlOf(key)));
+    let advice = `\`corpgrid results ${shortId(job.id)} --out URL --prune\` deletes them, and \`prune\` in a job does so each time`;
+    let pruned: number | undefined;
+    if (names.length === 0) advice = 'A job without files deletes none';
+    else if (prune && !other) {
+      try {
+        pruned = (await writer.unchanged(leftovers, { remove: true })).length;
+      } catch (error) {
+        if (!(error instanceof BucketError)) throw error;
+        advice = `They could not be deleted: ${reasonOf(error)}`;
+      }
+    }
+    const left = pruned === undefined ? (await writer.unchanged(leftovers)).map(({ key }) => key.slice(prefix.length)) : [];
+    const more = left.length > MAX_NAMED ? ` and ${left.length - MAX_NAMED} more` : '';
+    if (left.length > 0)
+      warnings.push(`${out} still holds files of earlier jobs: ${left.slice(0, MAX_NAMED).join(', ')}${more}. ${advice}`);
+    return { ...written, ...(pruned !== undefined && { pruned }), ...(warnings.length > 0 && { warnings }) };
   });
+}
+
+/** The objects that a job has read are not leftovers, even if an earlier job wrote them to the same prefix. */
+async function inputUrls({ objects }: Pick<Services, 'objects'>, list: string | undefined): Promise<ReadonlySet<string>> {
+  if (list === undefined) return new Set();
+  const opened = await objects.open(list);
+  if (opened === null) throw new BucketError('OBJECT_MISSING', 'the list of the job’s inputs is missing from the store');
+  return new Set(((await json(opened.stream)) as ImportedObject[]).map(({ url }) => url));
 }

@@ -46,7 +46,7 @@ export function createResultService(services: Services, clock: Clock): ResultSer
       if (manifest === null) throw new GridError('NOT_FOUND', `job ${id} is ${job.state}: receipts exist once it is done`);
       return receipts.of(job, manifest, index);
     },
-    async exportResults(id, out, tenant, signal) {
+    async exportResults(id, order, tenant, signal) {
       const job = await requireJob(store, id, tenant);
       if ((await store.findManifest(id)) === null) {
         throw new GridError('CONFLICT', `job ${id} is ${job.state} and not sealed, so it has no final results`, {
@@ -58,7 +58,7 @@ export function createResultService(services: Services, clock: Clock): ResultSer
           fix: 'try again when one has ended',
         });
       exporting.push(job.tenant);
-      return exportResults(services, job, { out, signal, tries: EXPORT_TRIES }).finally(() =>
+      return exportResults(services, job, { ...order, now: () => clock.wall(), signal, tries: EXPORT_TRIES }).finally(() =>
         exporting.splice(exporting.indexOf(job.tenant), 1),
       );
     },

@@ -31,6 +31,9 @@ export async function unchangedOutputWarning({ store, objects }: Places, job: Jo
   const isOwnReceived = received?.each !== undefined || 'inputs' in shards;
   if (spec.outputs === undefined || spec.open !== undefined || (fileTimes !== undefined && received === undefined && !isOwnReceived))
     return null;
+  // Each object of a bucket has its own time.
+  if (received?.times !== undefined && received.sources.length === 0 && (fileTimes !== undefined || spec.bundles === undefined))
+    return null;
 
   async function listingOf({ sha256 }: ObjectRef, range?: ByteRange, bytes?: Uint8Array): Promise<readonly Entry[]> {
     const source = bytes === undefined ? (await objects.open(sha256, range))?.stream : [bytes];

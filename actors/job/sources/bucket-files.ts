@@ -7,6 +7,7 @@ import { findInput, findMatches, tooManyObjects } from '#actors/services/buckets
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import { type ImportedObject, type JobBuckets, splitBucketUrl } from '#contract/data/buckets.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
@@ -75,7 +76,13 @@ export async function importObjects(work: Import, buckets: JobBuckets): Promise<
       }
       for (const { key, etag, version, size, sha256, object, offset } of await copiesOf(work, bucket, [...listed.values()])) {
         imported.set(key, { url: bucket.urlOf(key), etag, ...(version !== null && { version }), size, sha256 });
-        const file = { path: key, entry: { type: 'file', path: key, size, sha256, executable: false }, object, offset } as const;
+        const file = {
+          path: key,
+          entry: { type: 'file', path: key, size, sha256, executable: false },
+          object,
+          offset,
+          modifiedAt: listed.get(key)?.modifiedAt ?? work.at,
+        } as const;
         for (const field of ['inputs', 'each'] as const) if (keys[field].has(key)) files[field].set(key, file);
       }
     });
@@ -110,6 +117,11 @@ async function copiesOf(
   }
 
   const total = missing.reduce((sum, { size }) => sum + size, 0);
+  const quota = (await services.store.storageLevels()).get(tenant)?.quotaBytes ?? Infinity;
+  if (total > quota)
+    throw new UnusableSources(
+      `the ${sizeText(total)} from s3://${place.bucket} exceed the tenant’s whole storage quota of ${sizeText(quota)}: read less, or ask an admin to run \`corpgrid tenants set ${tenant} --storage SIZE\``,
+    );
   if (total > 0) await admitBytes(services, tenant, { sha256: id, size: total }, at);
   // Otherwise each new try would read them again, until the disk is full.
   if (total > 0 && (await services.objects.hasRoom?.(total)) === false)

@@ -2,10 +2,12 @@ import { BucketError, reasonOf } from '#actors/services/buckets/bucket-error.ts'
 import { keepListed } from '#actors/services/chunks/chunk-lists.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import { splitBucketUrl } from '#contract/data/buckets.ts';
+import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { awaitedSources, awaitedUrls, type SealedSource } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { type Bundle, MAX_BUNDLES } from '#contract/jobs/process-fields.ts';
 import { MIB, OBJECT_LIMIT, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { JobRow } from '#store/rows.ts';
@@ -15,12 +17,13 @@ import { type Import, importObjects } from './bucket-files.ts';
 import { SourceBytes, UnusableSources } from './source-bytes.ts';
 import { listSourceFiles, type SourceFile } from './source-files.ts';
 import { bytesOf, groupBySize, matchSources, sizeOf, tableOf } from './source-shards.ts';
+import { storeTimes } from './source-times.ts';
 
 /** Gives a job the files of its sources and buckets. As with local files, a match of `each` goes to its own shard, and the rest to all. */
 
 export type Reception = { readonly type: 'received'; readonly spec: JobSpec } | { readonly type: 'broken'; readonly reason: string };
 
-/** Shared files up to this total are copied into the working directory, where a program may change them. More are mounted read-only. */
+/** Above this total, an older agent mounts the shared files instead of copying them. Other agents treat both alike. */
 const MAX_WRITABLE_BYTES = 256 * MIB;
 /** An output of this size whose files are all shared is a bundle as it is. */
 const LARGE_OUTPUT_BYTES = 16 * MIB;
@@ -32,7 +35,7 @@ const MAX_BUNDLE_BYTES = SINGLE_UPLOAD_LIMIT - LISTING_BYTES;
 export async function receiveSources(
   services: JobServices,
   { id: jobId, spec, tenant }: JobRow,
-  options: Pick<Import, 'at' | 'signal' | 'onProgress'>,
+  options: Pick<Import, 'at' | 'signal' | 'onProgress'> & { readonly takesTimes: (spec: JobSpec) => Promise<boolean> },
 ): Promise<Reception> {
   const [{ store, objects }, { at }] = [services, options];
   const ids = new Set(awaitedSources(spec));
@@ -64,9 +67,13 @@ export async function receiveSources(
     const shards = each === undefined ? spec.shards : { table: await tableOf(bytes, items) };
     const largestInput = items.reduce((largest, item) => Math.max(largest, sizeOf(item)), 0);
     const received = { sources, bundles, ...(each && { each, largestInput }), ...(read && { imported: read.imported }) };
-    return { type: 'received', spec: { ...spec, shards, received } };
+    const resolved = { ...spec, shards, received };
+    if (!takesFileTimes(spec) || !(await options.takesTimes(resolved))) return { type: 'received', spec: resolved };
+    const times = await storeTimes(bytes, spec, [...shared, ...(read?.inputs ?? []), ...own]);
+    return { type: 'received', spec: { ...resolved, received: { ...received, times } } };
   } catch (error) {
-    if (error instanceof BucketError) return { type: 'broken', reason: reasonOf(error) };
+    if (error instanceof BucketError || (error instanceof GridError && error.code === 'BAD_SPEC'))
+      return { type: 'broken', reason: reasonOf(error) };
     if (error instanceof UnusableSources) return { type: 'broken', reason: error.message };
     if (error instanceof FileSetError) return { type: 'broken', reason: `the files of its sources cannot be combined: ${error.message}` };
     throw error;

@@ -8,8 +8,8 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { JobRow } from '#store/rows.ts';
 
-import type { VoteSource } from '../evidence/proving-votes.ts';
-import { smallOutputs } from '../small-outputs.ts';
+import { provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
+import { outputsIn } from '../small-outputs.ts';
 import { LostOutput, type SourceBytes, type Stored, UnusableSources } from './source-bytes.ts';
 
 /** Lists the output files of a job's sources, and finds the paths that clash. */
@@ -25,6 +25,8 @@ export interface SourceOutput {
 
 export interface PlacedFile extends Stored {
   readonly path: string;
+  /** Wall clock, ms. */
+  readonly modifiedAt: number;
 }
 
 export interface SourceFile extends PlacedFile {
@@ -66,7 +68,8 @@ async function* filesIn(
   job: JobRow,
   range: { readonly from: number; readonly to: number },
 ): AsyncGenerator<SourceFile> {
-  const [shards, inline] = await Promise.all([store.shardsOf(job.id, range), smallOutputs(store, job, range)]);
+  const [shards, votes] = await Promise.all([store.shardsOf(job.id, range), provingVotes(store, job, range)]);
+  const [inline, votesOf] = [outputsIn(votes), Map.groupBy(votes, ({ index }) => index)];
   const explained = <T>(shard: number, work: Promise<T>): Promise<T> =>
     work.catch((error: unknown) => {
       if (!(error instanceof LostOutput || error instanceof FileSetError)) throw error;
@@ -83,10 +86,12 @@ async function* filesIn(
   for (const { shard, ref, small } of outputs) {
     const [object, start] = small === null ? [ref, 0] : [window, next];
     next += small?.length ?? 0;
+    // Outputs have no times, because votes compare their bytes. A reused result counts as written when its job was submitted.
+    const modifiedAt = Math.max(job.submittedAt, ...(votesOf.get(shard) ?? []).flatMap(({ at, refusal }) => (refusal === null ? at : [])));
     if (job.spec.outputs === undefined) {
       const path = stdoutName(shard, job.spec.merge !== undefined);
       const entry = { type: 'file', path, size: ref.size, sha256: ref.sha256, executable: false } as const;
-      yield { path, entry, object, offset: start, output: { job, shard, ref, entries: 0 } };
+      yield { path, entry, object, offset: start, modifiedAt, output: { job, shard, ref, entries: 0 } };
       continue;
     }
     const { entries, listingBytes } = await explained(
@@ -96,7 +101,7 @@ async function* filesIn(
     const output = { job, shard, ref, entries: entries.length };
     let offset = start + listingBytes;
     for (const entry of entries) {
-      yield { path: entry.path, entry, object, offset, output };
+      yield { path: entry.path, entry, object, offset, modifiedAt, output };
       if (entry.type === 'file') offset += entry.size;
     }
   }

@@ -10,6 +10,7 @@ import { machineNetwork, type Network } from '#runtime/net/route.ts';
 import { fixedParts } from '#runtime/objects/fixed-parts.ts';
 
 import { BucketError, requestError } from './bucket-error.ts';
+import { contentTypeOf } from './content-type.ts';
 import { type BucketAccess, connectToS3 } from './s3-connection.ts';
 
 export interface BucketOptions {
@@ -23,6 +24,8 @@ export interface BucketObject {
   readonly key: string;
   readonly size: number;
   readonly etag: string;
+  /** Its LastModified, in ms since 1970. */
+  readonly modifiedAt?: number | undefined;
 }
 
 export interface Write {
@@ -76,7 +79,8 @@ export class Bucket {
       const page = await this.#request(Prefix, (Bucket, http) =>
         this.#s3.listObjectsV2({ Bucket, Prefix, Delimiter, ContinuationToken }, http),
       );
-      for (const { Key = '', Size = 0, ETag = '' } of page.Contents ?? []) yield { key: Key, size: Size, etag: quoted(ETag) };
+      for (const { Key = '', Size = 0, ETag = '', LastModified } of page.Contents ?? [])
+        yield { key: Key, size: Size, etag: quoted(ETag), modifiedAt: LastModified?.getTime() };
       ContinuationToken = page.NextContinuationToken || undefined;
       if (page.IsTruncated === true && ContinuationToken === undefined)
         throw new BucketError('BAD_CONFIGURATION', `${this.urlOf(Prefix)}: the server’s listing is incomplete`, {
@@ -90,7 +94,9 @@ export class Bucket {
     const found = await this.#request(Key, (Bucket, http) => this.#s3.headObject({ Bucket, Key }, http)).catch((error: unknown) =>
       error instanceof BucketError && error.code === 'NOT_FOUND' ? null : Promise.reject(error),
     );
-    return found && { key: Key, size: found.ContentLength ?? 0, etag: quoted(found.ETag ?? ''), writeId: found.Metadata?.[WRITE_ID] };
+    if (found === null) return null;
+    const { ContentLength: size = 0, ETag = '', LastModified, Metadata } = found;
+    return { key: Key, size, etag: quoted(ETag), modifiedAt: LastModified?.getTime(), writeId: Metadata?.[WRITE_ID] };
   }
 
   /** Exactly the bytes that were listed. A broken response is continued. */
@@ -123,7 +129,7 @@ export class Bucket {
   /** Returns the new ETag. The object appears only after `contents` has ended without an error. */
   async write(write: Write, contents: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<string> {
     const { key: Key, size, writeId, replaces } = write;
-    const Metadata = { [WRITE_ID]: writeId };
+    const headers = { Metadata: { [WRITE_ID]: writeId }, ContentType: contentTypeOf(Key) };
     const condition = replaces === null ? { IfNoneMatch: '*' } : { IfMatch: replaces };
     /** The repetition of a request that had succeeded fails its own condition. */
     const commit = (send: Send<{ readonly ETag?: string | undefined }>): Promise<string> =>
@@ -136,9 +142,9 @@ export class Bucket {
       );
     if (size <= PART_BYTES) {
       const Body = await buffer(fixedParts(contents, PART_BYTES));
-      return commit((Bucket, http) => this.#s3.putObject({ Bucket, Key, Body, Metadata, ...condition }, http));
+      return commit((Bucket, http) => this.#s3.putObject({ Bucket, Key, Body, ...headers, ...condition }, http));
     }
-    const { UploadId } = await this.#request(Key, (Bucket, http) => this.#s3.createMultipartUpload({ Bucket, Key, Metadata }, http));
+    const { UploadId } = await this.#request(Key, (Bucket, http) => this.#s3.createMultipartUpload({ Bucket, Key, ...headers }, http));
     const upload = { Bucket: this.access.name, Key, UploadId };
     try {
       const Parts: CompletedPart[] = [];
@@ -153,6 +159,16 @@ export class Bucket {
       await this.#s3.abortMultipartUpload(upload, { abortSignal: AbortSignal.timeout(ABORT_MS) }).catch(() => undefined);
       throw error;
     }
+  }
+
+  /** Deletes the object, unless it has changed. Some servers ignore the condition, so each try checks the object first. */
+  async remove(Key: string, { etag, writeId }: { readonly etag: string; readonly writeId: string }): Promise<void> {
+    await this.#request(Key, async (Bucket, http) => {
+      const { ETag = '', Metadata } = await this.#s3.headObject({ Bucket, Key }, http);
+      if (quoted(ETag) === etag && Metadata?.[WRITE_ID] === writeId) await this.#s3.deleteObject({ Bucket, Key, IfMatch: etag }, http);
+    }).catch((error: unknown) => {
+      if (!(error instanceof BucketError && ['NOT_FOUND', 'CONFLICT'].includes(error.code))) throw error;
+    });
   }
 
   async #request<T>(key: string, send: Send<T>): Promise<T> {

@@ -8,11 +8,18 @@ import { BucketError } from './bucket-error.ts';
 
 /** Lists the objects that a job's URLs name. Each function throws a BucketError if there is none, or if one cannot be a file. */
 
-/** The object with this key, or else those below it. */
+/** The object with this key, or else those below it. An empty object with others below it only marks their folder. */
 export async function findInput(bucket: Bucket, key: string): Promise<BucketObject[]> {
   const isPrefix = key === '' || key.endsWith('/');
   const object = isPrefix ? null : await bucket.head(key);
-  const found = await filesAmong(bucket, object === null ? bucket.list(isPrefix ? key : `${key}/`) : [object], () => true);
+  const below =
+    (object?.size ?? 0) > 0
+      ? []
+      : await filesAmong(bucket, bucket.list(isPrefix ? key : `${key}/`), () => true).catch(
+          // The keys may be allowed to read an object, but not to list.
+          (error: unknown) => (object !== null && error instanceof BucketError && error.code === 'FORBIDDEN' ? [] : Promise.reject(error)),
+        );
+  const found = object === null || below.length > 0 ? below : await filesAmong(bucket, [object], () => true);
   if (found.length > 0) return found;
   throw new BucketError('NOT_FOUND', `there is no object at or below ${bucket.urlOf(key)}`, {
     fix: 'check the URL; an input has no wildcards',
@@ -55,5 +62,6 @@ async function filesAmong(
       });
     if (found.push(object) > MAX_SOURCE_FILES) throw tooManyObjects();
   }
-  return found;
+  const folders = new Set(found.flatMap(({ key }) => parentsOf(key)));
+  return found.filter(({ key, size }) => size > 0 || !folders.has(key));
 }

@@ -1,16 +1,18 @@
-import { randomUUID } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 
+import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
-import type { BucketMethods, BucketPlace } from '#store/buckets.ts';
+import type { BucketMethods, BucketPlace, BucketWrite } from '#store/buckets.ts';
 
 import type { Bucket } from './bucket.ts';
 import { BucketError } from './bucket-error.ts';
 
 /**
- * Writes files below a prefix, and replaces only what it wrote there for the same tenant. A write is recorded before it starts, and its
- * ETag afterwards. In between, the object is known by the id of the write in its metadata.
+ * Writes files below a prefix, and replaces or deletes only what it wrote there for the same tenant. A write is recorded before it starts, and its
+ * ETag afterwards. In between, the object is known by the id of the write in its metadata, and by its hash.
  */
 
 const CONCURRENT_REQUESTS = 16;
@@ -19,15 +21,23 @@ const SMALL_BYTES = 2 * MIB;
 
 type File = ObjectRef & { readonly path: string };
 
+/** `sha256` is null for an object whose replacement was interrupted. */
+type OwnObject = Readonly<{ etag: string; writeId: string; sha256: string | null }>;
+/** The job whose results are written, and the wall clock. */
+type Author = Readonly<{ job: string; now: () => number }>;
+export type WriteStore = Pick<BucketMethods, 'findBucketWrite' | 'saveBucketWrite' | 'listBucketWrites' | 'deleteBucketWrite'>;
+
 export class PrefixWriter {
-  readonly #store: Pick<BucketMethods, 'findBucketWrite' | 'saveBucketWrite'>;
+  readonly #store: WriteStore;
   readonly #bucket: Bucket;
   readonly #prefix: string;
+  readonly #author: Author;
   readonly #place: BucketPlace;
   readonly #pending = new Set<Promise<void>>();
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(store: Pick<BucketMethods, 'findBucketWrite' | 'saveBucketWrite'>, bucket: Bucket, prefix: string) {
+  constructor(store: WriteStore, bucket: Bucket, prefix: string, author: Author) {
+    this.#author = author;
     this.#store = store;
     this.#bucket = bucket;
     this.#prefix = prefix;
@@ -36,7 +46,7 @@ export class PrefixWriter {
 
   /** Finds a foreign object before anything is written. @throws BucketError */
   async check(paths: readonly string[]): Promise<void> {
-    await mapBounded(paths, CONCURRENT_REQUESTS, (path) => this.#ownObject(this.#prefix + path));
+    await mapBounded(paths, CONCURRENT_REQUESTS, (path) => this.#replaceable(this.#prefix + path));
   }
 
   /** Reads `contents` to the end. The file may still be on its way until `flush`. */
@@ -55,28 +65,64 @@ export class PrefixWriter {
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
+  /** The recorded writes for exactly this prefix, in key order. A prefix below it holds other results. */
+  async writes(): Promise<BucketWrite[]> {
+    const rows = await this.#store.listBucketWrites(this.#place, this.#prefix);
+    const keys = new Set(rows.map(({ key }) => key));
+    const isOtherPrefix = (folder: string): boolean => folder.length >= this.#prefix.length && keys.has(`${folder}/${RECORDS.shards}`);
+    // A write without a recorded prefix belongs to the nearest shards.json.
+    return rows.filter(({ key, prefix }) => prefix !== null || !parentsOf(key).some(isOtherPrefix));
+  }
+
+  /** Those of the writes whose objects still exist unchanged. With `remove`, it deletes these objects. */
+  async unchanged(rows: readonly BucketWrite[], { remove = false } = {}): Promise<BucketWrite[]> {
+    const found = await mapBounded(rows, CONCURRENT_REQUESTS, async (row) => {
+      const own = await this.#inspect(row.key);
+      if (own === 'free' && row.writeId === null) await this.#store.deleteBucketWrite(row);
+      if (own === 'free' || own === 'foreign') return [];
+      if (!remove) return [row];
+      // Another job may have taken the key since the rows were read.
+      if ((await this.#store.findBucketWrite(this.#place, row.key))?.at !== row.at) return [];
+      await this.#bucket.remove(row.key, own);
+      await this.#store.deleteBucketWrite(row);
+      return [row];
+    });
+    return found.flat();
+  }
+
   async #write({ path, size, sha256 }: File, contents: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<void> {
     const key = this.#prefix + path;
-    const own = await this.#ownObject(key);
+    const own = await this.#replaceable(key);
+    const write = { ...this.#place, key, sha256, prefix: this.#prefix, job: this.#author.job, at: this.#author.now() };
     if (own?.sha256 === sha256) {
       for await (const chunk of contents) void chunk;
-      return this.#store.saveBucketWrite({ ...this.#place, key, sha256, writeId: null, etag: own.etag });
+      return this.#store.saveBucketWrite({ ...write, writeId: null, etag: own.etag });
     }
-    const row = { ...this.#place, key, sha256, writeId: randomUUID(), etag: own?.etag ?? null };
+    const row = { ...write, writeId: randomUUID(), etag: own?.etag ?? null };
     await this.#store.saveBucketWrite(row);
     const etag = await this.#bucket.write({ key, size, writeId: row.writeId, replaces: row.etag }, contents);
     await this.#store.saveBucketWrite({ ...row, writeId: null, etag });
   }
 
-  /** Null if the key is free. `sha256` is null for an object whose replacement was interrupted. */
-  async #ownObject(key: string): Promise<{ readonly etag: string; readonly sha256: string | null } | null> {
+  async #inspect(key: string): Promise<OwnObject | 'free' | 'foreign'> {
     const found = await this.#bucket.head(key);
-    if (found === null) return null;
+    if (found === null) return 'free';
     const { etag, writeId } = found;
     // An ETag may be a hash of the contents, which somebody else's copy has too.
-    const row = writeId === undefined ? null : await this.#store.findBucketWrite(this.#place, key);
-    if (row !== null && row.writeId === writeId) return { etag, sha256: row.sha256 };
-    if (row?.etag === etag) return { etag, sha256: row.writeId === null ? row.sha256 : null };
+    if (writeId === undefined) return 'foreign';
+    const row = await this.#store.findBucketWrite(this.#place, key);
+    if (row?.writeId !== writeId)
+      return row?.etag === etag ? { etag, writeId, sha256: row.writeId === null ? row.sha256 : null } : 'foreign';
+    // The ETag of this write was never recorded, and some tools keep the metadata of an object that they edit.
+    const hash = createHash('sha256');
+    for await (const chunk of this.#bucket.read(found, () => {})) hash.update(chunk);
+    return hash.digest('hex') === row.sha256 ? { etag, writeId, sha256: row.sha256 } : 'foreign';
+  }
+
+  /** Null if the key is free. */
+  async #replaceable(key: string): Promise<OwnObject | null> {
+    const own = await this.#inspect(key);
+    if (own !== 'foreign') return own === 'free' ? null : own;
     throw new BucketError('CONFLICT', `${this.#bucket.urlOf(key)} exists, and CorpGrid did not write it`, {
       fix: 'delete that object, or choose another prefix',
     });

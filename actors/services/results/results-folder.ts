@@ -37,6 +37,8 @@ export class ResultsFolder {
   /** After `addShards`: the names of the standard outputs, and the shards without a result. */
   readonly stdouts: string[] = [];
   readonly missing: number[] = [];
+  /** After `plan`: the number of accepted shards in which no file matched the declared outputs. */
+  emptyShards = 0;
   readonly #job: Job;
   readonly #places: Places;
   #collides: (name: string) => boolean = () => false;
@@ -54,6 +56,7 @@ export class ResultsFolder {
       const { shard, outputPatterns } = report;
       if (outputPatterns === undefined) return void stdouts.push(this.#stdoutOf(shard));
       const files = await this.#readFiles(report, (listed) => listed);
+      if (files.length === 0) this.emptyShards += 1;
       if (declared.length + files.length > maxFiles)
         throw new GridError('BAD_REQUEST', `${place} holds at most ${maxFiles} output files`, {
           fix: 'use `corpgrid results` with a folder',

@@ -6,7 +6,7 @@ import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import { warningLines } from '#bin/terminal/warning-lines.ts';
-import { failureOfJob } from '#contract/api/job-status.ts';
+import { failureOfJob, hasResultsInBucket } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
 import { outlivesFailure } from '#contract/jobs/needs.ts';
@@ -60,7 +60,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       const results = new Map<string, FetchedResults>();
       for (const step of steps) {
         const out = folders.get(step.id);
-        if (step.state === 'done' && step.buckets?.out) say(`results of ${onOneLine(step.name)}: ${step.buckets.out}`);
+        if (hasResultsInBucket(step)) say(`results of ${onOneLine(step.name)}: ${step.buckets?.out}`);
         if (out === undefined || out === step.buckets?.out || step.counts.provisional + step.counts.sealed === 0) continue;
         if (options.out === undefined) {
           say(`results: ${returnCommand(step.id, { out })}`);

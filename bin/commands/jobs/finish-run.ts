@@ -6,7 +6,7 @@ import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progres
 import { exitFor, exportLine, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
 import { LogPrinter } from '#bin/terminal/log-printer.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
-import { EXIT, note, print, printError, printJson } from '#bin/terminal/print.ts';
+import { EXIT, note, onOneLine, print, printError, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
@@ -74,9 +74,9 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       ])
         note(line);
       // The coordinator has written to the job's own prefix, or has failed the job for it.
-      const isWritten = prefix === job.buckets?.out && (options.cancels || job.state === 'done');
+      const isWritten = prefix === job.buckets?.out && (options.cancels || (job.state === 'done' && options.prune !== true));
       const exports = prefix !== undefined && !isWritten && job.counts.provisional + job.counts.sealed > 0;
-      const exported = exports ? await exportTo(client, job.id, prefix, signal) : undefined;
+      const exported = exports ? await exportTo(client, job.id, prefix, signal, options.prune) : undefined;
       if (exported !== undefined) note(exportLine(exported));
       const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
       for (const line of table === undefined ? [] : tableLines(table)) note(line);
@@ -113,11 +113,19 @@ export function download(
 }
 
 /** Has the coordinator write the results of a sealed job to a bucket. */
-export function exportTo(client: GridClient, id: string, prefix: string, signal: AbortSignal): Promise<ExportedResults> {
-  return withProgress((progress) => {
+export async function exportTo(
+  client: GridClient,
+  id: string,
+  prefix: string,
+  signal: AbortSignal,
+  prune?: boolean,
+): Promise<ExportedResults> {
+  const exported = await withProgress((progress) => {
     progress.update(`the grid writes the results to ${prefix}`);
-    return client.exportResults(id, prefix, signal);
+    return client.exportResults(id, prefix, signal, prune);
   });
+  for (const text of exported.warnings ?? []) note(`warning: ${onOneLine(text)}`);
+  return exported;
 }
 
 function isSingle({ shards, shardsUnknown }: JobSummary): boolean {

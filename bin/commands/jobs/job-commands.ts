@@ -31,6 +31,8 @@ export function withGrid(command: Command): Command {
     .hook('preAction', ignoreHangupUnderNohup);
 }
 
+export const PRUNE = ['--prune', 'delete the files that only earlier jobs wrote to the same s3:// prefix'] as const;
+
 export function repeated(value: string, earlier: readonly string[] = []): string[] {
   return [...earlier, value];
 }
@@ -98,7 +100,7 @@ export function jobCommands(program: Command): void {
           j.counts.sealed + j.counts.provisional,
           isGrowing(j) ? `${j.shards}+` : j.shards,
           j.quorum,
-          j.submittedBy,
+          j.schedule === undefined ? j.submittedBy : `${j.submittedBy} (schedule ${j.schedule.name})`,
           durationText(Math.max(0, (j.finishedAt ?? Date.now()) - j.submittedAt) / 1_000),
           isOver(j) ? null : jobStatusNote(j),
         ]),
@@ -116,6 +118,7 @@ export function jobCommands(program: Command): void {
       '--out <dir>',
       'folder or s3://BUCKET/PREFIX to write to (default for output files: ./results); another job’s results there are replaced',
     )
+    .option(...PRUNE)
     .option('--table <file.csv>', 'write each shard’s parameters, exit code, time and result fields as one table; - for stdout')
     .option(
       '--partial',

@@ -41,7 +41,7 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
     if (job !== undefined && !isOver(job) && !partial) throw notFinalError(job);
     const files =
       out === undefined || prefix !== undefined ? undefined : await download(client, { id }, path.resolve(out), signal, partial);
-    const exported = prefix === undefined ? undefined : await exportTo(client, id, prefix, signal);
+    const exported = prefix === undefined ? undefined : await exportTo(client, id, prefix, signal, options.prune);
     const written = table === undefined ? undefined : await writeTable(client, id, table, signal);
     const lines = [
       ...(files ? resultsLines(files) : []),

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander';
 
-import { repeated, withGrid, withNotify } from './job-commands.ts';
+import { PRUNE, repeated, withGrid, withNotify } from './job-commands.ts';
 import type { RunOptions } from './run/run-options.ts';
 
 const EXAMPLES = `Examples:
@@ -47,6 +47,7 @@ export function runCommand(program: Command): void {
     .option('--from <job>', 'start with the output files of this job, which --each then matches; waits for it; repeatable', repeated)
     .option('--output <glob>', 'files to collect from each shard; repeatable', repeated)
     .option('--out <dir>', 'where the outputs are downloaded (default: ./results), or s3://BUCKET/PREFIX')
+    .option(...PRUNE)
     .option('--table <file.csv>', 'write each shard’s parameters, exit code, time and result fields as one table; - for stdout')
     .optionsGroup('Environment (default: what the PEP 723 header of a Python script asks for, or else the machine’s programs):')
     .option('--conda <packages>', 'conda packages, as in python=3.12,numpy, or an environment.yml; repeatable', repeated)

@@ -1,13 +1,15 @@
 import { type Command, Option } from 'commander';
 
-import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
-import { dueText, type ScheduleOptions, type ScheduleSummary } from '#contract/schedules/schedules.ts';
+import { note, onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { targetsText } from '#contract/api/notices.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
+import { dueText, MAX_KEPT_RUNS, type ScheduleDetail, type ScheduleOptions, type ScheduleSummary } from '#contract/schedules/schedules.ts';
 
-import { clientOf } from '../settings.ts';
-import { withGrid, withNotify } from './job-commands.ts';
+import { clientOf, parseWhole } from '../settings.ts';
+import { PRUNE, withGrid, withNotify } from './job-commands.ts';
 import type { SubmitOptions } from './submit-file.ts';
 
-type Options = SubmitOptions & ScheduleOptions & { readonly tz?: string };
+type Options = SubmitOptions & Omit<ScheduleOptions, 'keep'> & { readonly tz?: string; readonly keep?: string };
 
 export function scheduleCommands(program: Command): void {
   const schedules = program.command('schedules').description('run job files at the times of a cron expression');
@@ -23,20 +25,65 @@ export function scheduleCommands(program: Command): void {
     .option('--tz <zone>', 'time zone, such as Europe/Berlin (default: that of this machine)')
     .addOption(new Option('--missed <runs>', 'what runs after missed times (default: once)').choices(['once', 'skip', 'all']))
     .addOption(new Option('--overlap <rule>', 'while the last run is going (default: skip)').choices(['skip', 'wait', 'allow']))
+    .option('--keep <runs>', 'delete all but this many finished runs and the last successful one; buckets keep their results')
+    .option('--cache', 'reuse the results of shards whose command and inputs have not changed')
+    .option(...PRUNE)
     .option('--replace', 'replace the schedule of this name')
     .action(async (name: string, file: string, options: Options) => {
       const [{ cron, tz: timeZone, missed, overlap, replace, tenant }, client] = [options, clientOf(options)];
+      const keep = options.keep === undefined ? undefined : parseWhole(options.keep, '--keep', 1, MAX_KEPT_RUNS);
       const jobs = await (await import('./submit-file.ts')).packFile(file, options);
       await (await import('./submit-packed.ts')).showUpload(client, jobs);
-      const saved = await client.saveSchedule(name, jobs, { cron, timeZone, missed, overlap, replace, tenant });
+      const saved = await client.saveSchedule(name, jobs, { cron, timeZone, missed, overlap, keep, replace, tenant });
+      if (jobs.some(({ parts }) => parts.length > 0)) note('note: every run uses these uploaded files; --replace updates them');
+      for (const text of saved.warnings) note(`warning: ${onOneLine(text)}`);
       if (saved.key.expiresAt !== null) note(`warning: it stops when your key expires, at ${dueText(saved.key.expiresAt, saved.timeZone)}`);
       return options.json ? printJson(saved) : printSchedules([saved]);
     });
+
+  command('show <name>', 'show a schedule with its steps and latest runs').action(async (name: string, options: Options) =>
+    (options.json ? printJson : printSchedule)(await clientOf(options).schedule(name, options.tenant)),
+  );
+
+  command('run <name>', 'start a run now and follow it; the due times stay')
+    .option('--no-wait', 'return as soon as the jobs are submitted')
+    .action(async (name: string, options: Options) => {
+      const client = clientOf(options);
+      const { lastRun } = await client.controlSchedule(name, 'run', options.tenant);
+      const jobs = await Promise.all(lastRun?.jobs.map((id) => client.job(id)) ?? []);
+      await (await import('./submit-file.ts')).followJobs(client, jobs, options);
+    });
+
+  for (const action of ['pause', 'resume'] as const) {
+    const description = action === 'pause' ? 'start no runs at the due times' : 'continue a paused schedule at its next due time';
+    command(`${action} <name>`, description).action(async (name: string, options: Options) => {
+      const changed = await clientOf(options).controlSchedule(name, action, options.tenant);
+      return options.json ? printJson(changed) : printSchedules([changed]);
+    });
+  }
 
   command('delete <name>', 'delete a schedule; its jobs stay').action(async (name: string, options: Options) => {
     const deleted = await clientOf(options).deleteSchedule(name, options.tenant);
     return options.json ? printJson(deleted) : print(`deleted the schedule ${name} of the tenant ${deleted.tenant}`);
   });
+}
+
+function printSchedule(schedule: ScheduleDetail): void {
+  const { missed, overlap, keep = 'all', key, notify, steps, runs, warnings, timeZone } = schedule;
+  printSchedules([schedule]);
+  print(onOneLine(`missed: ${missed}; overlap: ${overlap}; keep: ${keep}; key: ${key.name}; notifies: ${targetsText(notify) || 'nobody'}`));
+  for (const text of warnings) print(`warning: ${onOneLine(text)}`);
+  print('');
+  printTable(
+    ['STEP', 'READS', 'WRITES', 'COMMAND'],
+    steps.map(({ name, reads, out, commandLine }) => [name, reads.join(' ') || null, out, commandLine]),
+  );
+  print('');
+  if (runs.length === 0) return print('no runs');
+  printTable(
+    ['DUE', 'STATUS', 'JOBS', 'WARNINGS'],
+    runs.map((run) => [dueText(run.dueAt, timeZone), run.status, run.jobs.map(shortId).join(' '), run.warnings.join('; ') || null]),
+  );
 }
 
 function printSchedules(list: readonly ScheduleSummary[]): void {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { withGrid, withNotify } from './job-commands.ts';
+import { PRUNE, withGrid, withNotify } from './job-commands.ts';
 import type { SubmitOptions } from './submit-file.ts';
 
 export function submitCommand(program: Command): void {
@@ -13,6 +13,7 @@ export function submitCommand(program: Command): void {
       '--out <dir>',
       'folder or s3://BUCKET/PREFIX for the outputs of the jobs that no other job of the file uses; several get a folder each',
     )
+    .option(...PRUNE)
     .option('--cache', 'reuse the results of earlier shards with the same command, environment and inputs, in every job with `run`')
     .option('--name <name>', 'override the name in the job file')
     .option('--quorum <n>', 'override the quorum in the job file')

@@ -26,6 +26,9 @@ export interface SubmitOptions extends GridOptions {
   readonly root?: string;
   readonly cache?: boolean;
   readonly out?: string;
+  readonly prune?: boolean;
+  /** Present for a schedule. */
+  readonly cron?: string;
   readonly wait: boolean;
 }
 
@@ -37,24 +40,33 @@ export async function packFile(file: string, options: SubmitOptions, prefix?: st
     ...(quorum !== undefined && { quorum: parseWhole(quorum, '--quorum', 1, 9) }),
     ...(root !== undefined && { root: path.resolve(root) }),
     ...(cache === true && { cache }),
+    prune: options.prune,
     notify: notifyOf(options),
     ...(prefix !== undefined && { out: prefix }),
   };
   const outFolders = [path.resolve(path.dirname(file), 'results'), path.resolve('results'), ...writtenPaths({ out })];
   const jobs = await showPacking((onProgress) =>
-    packJobs(file, randomUUID, overrides, { outFolders, variables: process.env, standardInput, onProgress }),
+    packJobs(file, randomUUID, overrides, {
+      outFolders,
+      variables: process.env,
+      standardInput,
+      onProgress,
+      isScheduled: options.cron !== undefined,
+    }),
   ).catch(async (error: unknown) => {
     // Reading a pipe again would wait for ever.
     const mayBeOther = error instanceof GridError && ['BAD_SPEC', 'TOO_LARGE'].includes(error.code) && statSync(file).isFile();
     throw (mayBeOther && (await (await import('#bin/advice/other-files.ts')).otherKindError(file))) || error;
   });
+  if (options.prune === true && jobs.every(({ spec }) => spec.buckets?.out === undefined))
+    note('warning: --prune has no effect, because no job writes to a bucket');
   noteFields(jobs.flatMap(({ warnings }) => warnings));
   return jobs;
 }
 
 /** `corpgrid submit`. */
 export async function submitFile(file: string, options: SubmitOptions): Promise<void> {
-  const prefix = prefixOf(options);
+  const prefix = prefixOf({ out: options.out });
   const out = prefix === undefined ? options.out : undefined;
   const client = clientOf(options);
   if (out !== undefined && options.wait) checkWritable({ out }, true);
@@ -65,6 +77,11 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
     throw error;
   });
   if (isPipeline || out !== undefined) return finishPipeline(client, submitted, { ...options, out, file, prefix });
+  return followJobs(client, submitted, options);
+}
+
+/** Follows the jobs one after another, and prints how they ended. */
+export async function followJobs(client: GridClient, submitted: readonly JobSummary[], options: SubmitOptions): Promise<void> {
   const summaries: JobSummary[] = [];
   for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);
   if (options.json) printJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });

@@ -70,8 +70,11 @@ export async function showSubmission(client: GridClient, jobs: readonly PackedJo
   return submitted;
 }
 
-export function showUpload(client: GridClient, jobs: readonly PackedJob[]): Promise<unknown> {
-  return step((update) => uploadJobs(client, jobs, { onBytes: (done, all) => update(`uploading ${sizeText(done)} of ${sizeText(all)}`) }));
+export async function showUpload(client: GridClient, jobs: readonly PackedJob[]): Promise<void> {
+  const { parts } = await step((update) =>
+    uploadJobs(client, jobs, { onBytes: (done, all) => update(`uploading ${sizeText(done)} of ${sizeText(all)}`) }),
+  );
+  for (const line of new Set(parts.map(partLine))) note(onOneLine(line));
 }
 
 function partLine({ label, contents, bytes, sentBytes }: Uploaded['parts'][number]): string {

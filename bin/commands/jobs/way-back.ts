@@ -17,12 +17,16 @@ import { interruptible } from '../interruptible.ts';
 export interface Destinations {
   /** The folder or the prefix in a bucket that the user named. Without one, declared outputs go to `./results`, and standard output is only printed. */
   readonly out?: string | undefined;
+  /** Deletes the files that only earlier jobs wrote to that prefix. */
+  readonly prune?: boolean | undefined;
   /** The CSV file for the job's table; `-` is stdout. */
   readonly table?: string | undefined;
 }
 
 /** The prefix in a bucket, if `--out` names one. @throws GridError BAD_REQUEST */
-export function prefixOf({ out }: Destinations): string | undefined {
+export function prefixOf({ out, prune }: Destinations): string | undefined {
+  if (prune === true && !isBucketUrl(out ?? ''))
+    throw new GridError('BAD_REQUEST', 'it deletes earlier results in a bucket', { path: '--prune', fix: 'add --out s3://BUCKET/PREFIX' });
   if (out === undefined || !isBucketUrl(out)) return undefined;
   const [issue] = PrefixUrl.safeParse(out).error?.issues ?? [];
   if (issue !== undefined) throw new GridError('BAD_REQUEST', issue.message, { path: '--out' });
@@ -30,9 +34,9 @@ export function prefixOf({ out }: Destinations): string | undefined {
 }
 
 /** The command that follows a job again and delivers to the same places. */
-export function returnCommand(id: string, { out, table }: Destinations): string {
+export function returnCommand(id: string, { out, table, prune }: Destinations): string {
   const flags = Object.entries({ out, table }).map(([name, value]) => (value === undefined ? '' : ` --${name} ${shellWord(value)}`));
-  return `${CLI} results ${id} --wait${flags.join('')}`;
+  return `${CLI} results ${id} --wait${flags.join('')}${prune === true ? ' --prune' : ''}`;
 }
 
 export interface Following extends Destinations {

@@ -15,8 +15,14 @@ export function dataRoutes({ get, remove, post, json, open }: Verbs) {
     /** The chunk list of a shard's output. The grid answers NOT_FOUND if it has none. */
     outputChunks: (id: string, index: number, signal?: AbortSignal) => open({ path: `${job(id)}/shards/${index}/chunks`, signal }),
     /** Writes the results of a sealed job to a bucket. A repeated request continues an interrupted one. */
-    exportResults: (id: string, out: string, signal?: AbortSignal) =>
-      json({ method: 'POST', path: `${job(id)}/export`, body: { out }, isSlow: true, signal }) as Promise<ExportedResults>,
+    exportResults: (id: string, out: string, signal?: AbortSignal, prune = false) =>
+      json({
+        method: 'POST',
+        path: `${job(id)}/export`,
+        body: { out, ...(prune && { prune }) },
+        isSlow: true,
+        signal,
+      }) as Promise<ExportedResults>,
     /** The list of the objects that a job has read from buckets, with the bytes that its manifest names. */
     openImported: (id: string) => open({ path: `${job(id)}/imported` }),
     /** For an admin key all tenants, or the named one; other keys see their own. */

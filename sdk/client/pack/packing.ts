@@ -14,6 +14,8 @@ export interface PackOptions {
   readonly jobFile?: string;
   /** The job comes from command-line flags, so advice names flags instead of job-file fields. */
   readonly fromFlags?: boolean;
+  /** The job is for a schedule, which fills in `{date}` and sets the time zone. */
+  readonly isScheduled?: boolean;
   /** A program has passed the job as an object. */
   readonly hasNoFile?: boolean;
   /** The variables of the user's shell, which a shard does not get. */

@@ -54,6 +54,7 @@ export function shellDifferences({ options }: Packing, job: FileWork, { source, 
     sorter !== undefined &&
       `a shard has the locale C.UTF-8, so ${sorter} orders text differently from your ${locale}. Give ${setting('LC_ALL', locale)} if the machines have that locale, or ${setting('LC_ALL', 'C.UTF-8')} to accept this`,
     readsClock &&
+      options.isScheduled !== true &&
       !isSet('TZ') &&
       hasOffset() &&
       `a shard’s time zone is UTC. For yours, give ${setting('TZ', local['TZ'] || new Intl.DateTimeFormat().resolvedOptions().timeZone)}`,

@@ -13,6 +13,7 @@ export interface JobFlags {
   readonly output?: readonly string[];
   /** Part of the job only if it is a prefix in a bucket. */
   readonly out?: string | undefined;
+  readonly prune?: boolean | undefined;
   readonly env?: readonly string[];
   readonly conda?: readonly string[];
   readonly channel?: readonly string[];

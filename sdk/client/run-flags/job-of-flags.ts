@@ -116,6 +116,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     // In a pattern, a backslash would escape the next character.
     outputs: path.sep === '/' ? options.output : options.output?.map((pattern) => pattern.replaceAll(/\\(?![[\]])/g, '/')),
     out: options.out,
+    prune: options.prune,
     env: given(options.env, envOf),
     environment: environmentOf(options),
     okExitCodes: options.okExit?.split(',').map((code) => parseWhole(code.trim(), '--ok-exit', 0, 255)),

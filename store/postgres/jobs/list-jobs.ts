@@ -22,7 +22,7 @@ interface Kept {
  * no spec twice, and counts only the shards of open jobs. An outline without `commandLine` is of an earlier release, and is replaced.
  */
 export async function listJobs(db: Database, query: JobListQuery, at: number): Promise<readonly ListedJob[]> {
-  const { tenant, limit, before, device, prefix, name, ids, arePrivate = false } = query;
+  const { tenant, limit, before, device, prefix, name, ids, schedule, arePrivate = false } = query;
   const ofKind = sql`j.id ${arePrivate ? sql`between` : sql`not between`} ${PRIVATE_JOB_IDS[0]}::uuid and ${PRIVATE_JOB_IDS[1]}::uuid`;
   const ofTenant = tenant === null ? sql`` : sql`and j.tenant = ${tenant}`;
   const older = before === undefined ? sql`` : sql`and (j.submitted_at, j.id) < (${before.submittedAt}::bigint, ${before.id}::uuid)`;
@@ -30,11 +30,12 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   const idOf = (digit: string): RawBuilder<unknown> => sql`${prefix?.padEnd(32, digit)}::uuid`;
   const listed = prefix === undefined ? sql`j.deployment is null` : sql`j.id between ${idOf('0')} and ${idOf('f')}`;
   const named = name === undefined ? sql`` : sql`and coalesce(j.outline ->> 'name', j.spec ->> 'name') = ${name}`;
+  const scheduled = schedule === undefined ? sql`` : sql`and coalesce(j.outline, j.spec) -> 'schedule' ->> 'name' = ${schedule}`;
   const chosen = ids === undefined ? sql`` : sql`and j.id = any(${[...ids]}::uuid[])`;
   const { rows } = await sql<ListedRecord>`
     select j.id, j.tenant, j.submitted_by, j.priority, j.state, j.reason, j.failure, j.submitted_at, j.finished_at, j.warning, j.tally,
       j.entered, case when j.outline -> 'commandLine' is not null then j.outline end as outline
-    from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${onDevice} ${named} ${chosen}
+    from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${onDevice} ${named} ${chosen} ${scheduled}
     order by j.submitted_at desc, j.id desc limit ${limit}
   `.execute(db);
   const outlines = await readOutlines(db, rows.flatMap(({ id, outline }) => (outline === null ? id : []))); // prettier-ignore

@@ -48,7 +48,8 @@ export function scheduleRequest(): object {
     cron: '0 2 29 2 *',
     timeZone: 'Europe/Berlin',
     missed: 'once',
-    overlap: 'wait',
+    overlap: 'allow',
+    keep: 5,
     replace: true,
     jobs: [{ id: randomUUID(), spec }],
   };

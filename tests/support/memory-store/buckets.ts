@@ -19,5 +19,18 @@ export function bucketMethods(connection: Connection, { bucketReads, bucketWrite
         tx.put(bucketWrites, keyOf(write, write.key), { ...write });
       }),
     findBucketWrite: (place, key) => connection.read('findBucketWrite', () => bucketWrites.get(keyOf(place, key)) ?? null),
+    listBucketWrites: (place, prefix) =>
+      connection.read('listBucketWrites', () =>
+        [...bucketWrites.values()]
+          .filter(
+            (row) => keyOf(row, '') === keyOf(place, '') && (row.prefix === null ? row.key.startsWith(prefix) : row.prefix === prefix),
+          )
+          .sort((a, b) => (a.key < b.key ? -1 : 1)),
+      ),
+    deleteBucketWrite: (write) =>
+      connection.transaction('deleteBucketWrite', async (tx) => {
+        await tx.statement();
+        if (bucketWrites.get(keyOf(write, write.key))?.at === write.at) tx.remove(bucketWrites, keyOf(write, write.key));
+      }),
   };
 }

@@ -65,7 +65,7 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
         const job = tables.jobs.get(id);
         return job ? jobRow(job) : null;
       }),
-    listJobs: ({ tenant, limit, before, device, prefix, name, ids, arePrivate = false }) =>
+    listJobs: ({ tenant, limit, before, device, prefix, name, ids, schedule, arePrivate = false }) =>
       connection.read('listJobs', () =>
         (ids?.flatMap((id) => tables.jobs.get(id) ?? []) ?? [...tables.jobs.values()])
           .filter(({ row }) => (prefix === undefined ? row.spec.deployment === undefined : row.id.startsWith(prefix)))
@@ -73,6 +73,7 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
           .filter(({ row }) => before === undefined || bySubmission({ row }, { row: before }) < 0)
           .filter((job) => device === undefined || isOfDevice(tables, job, device))
           .filter(({ row }) => name === undefined || row.spec.name === name)
+          .filter(({ row }) => schedule === undefined || row.spec.schedule?.name === schedule)
           .sort((a, b) => bySubmission(b, a))
           .slice(0, limit)
           .map((job) => {

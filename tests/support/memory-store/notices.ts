@@ -6,7 +6,7 @@ import { storableText } from '#store/rules/storable-text.ts';
 import type { Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
-type Event = Pick<NoticeRow, 'tenant' | 'type' | 'name' | 'reason' | 'at'> & { readonly job?: string };
+type Event = Pick<NoticeRow, 'tenant' | 'type' | 'name' | 'reason' | 'at'> & Partial<Pick<NoticeRow, 'job' | 'warning' | 'schedule'>>;
 
 export function insertNotices(tx: Transaction, tables: Tables, event: Event, own: readonly StoredTarget[]): void {
   const isFailure = event.type !== 'job.done' && event.type !== 'job.cancelled';
@@ -14,7 +14,18 @@ export function insertNotices(tx: Transaction, tables: Tables, event: Event, own
   for (const target of new Map(targets.map((each) => [each.digest, each])).values()) {
     const id = `00000000-0000-4000-8000-${String((tables.noticeIds += 1)).padStart(12, '0')}`;
     const reason = event.reason && storableText(event.reason);
-    tx.put(tables.notices, id, { job: null, ...event, reason, id, target, attempts: 0, nextAt: event.at, error: null });
+    tx.put(tables.notices, id, {
+      job: null,
+      warning: null,
+      schedule: null,
+      ...event,
+      reason,
+      id,
+      target,
+      attempts: 0,
+      nextAt: event.at,
+      error: null,
+    });
   }
 }
 
@@ -23,7 +34,21 @@ export function notifyOfJob(tx: Transaction, tables: Tables, row: JobRow): void 
   const { id, tenant, spec, state, reason, finishedAt, notify = [] } = row;
   if (isPrivateJob(id) || spec.deployment !== undefined || spec.build !== undefined || reason === SKIPPED) return;
   const type = `job.${state}` as NoticeRow['type'];
-  insertNotices(tx, tables, { tenant, type, job: id, name: spec.name, reason, at: finishedAt ?? 0 }, notify);
+  insertNotices(
+    tx,
+    tables,
+    {
+      tenant,
+      type,
+      job: id,
+      name: spec.name,
+      reason,
+      at: finishedAt ?? 0,
+      warning: row.warning ?? null,
+      schedule: spec.schedule?.name ?? null,
+    },
+    notify,
+  );
 }
 
 export function noticeMethods(connection: Connection, { notices, jobs }: Tables): NoticeMethods {

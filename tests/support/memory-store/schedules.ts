@@ -32,8 +32,9 @@ export function scheduleMethods(connection: Connection, tables: Tables): Schedul
           .map(([, { row }]) => row)
           .filter((row) => row.tenant === (tenant ?? row.tenant))
           .filter(
-            ({ state, nextAt, key }) =>
-              dueAt === undefined || (state !== 'stopped' && (state === 'starting' || nextAt <= dueAt || hasEnded(key.id, dueAt))),
+            ({ state, nextAt, key, needsTrim }) =>
+              dueAt === undefined ||
+              (state !== 'stopped' && (state === 'starting' || needsTrim === true || nextAt <= dueAt || hasEnded(key.id, dueAt))),
           ),
       ),
     scheduleSteps: ({ id, revision }) =>

@@ -23,3 +23,7 @@ export function deploymentHref({ name, tenant }: DeploymentAddress, entity?: { r
   const path = [name, ...(entity ? [entity.kind, entity.id] : [])].map((segment) => encodeURIComponent(segment)).join('/');
   return `/deployments/${path}${tenant === undefined ? '' : `?tenant=${encodeURIComponent(tenant)}`}`;
 }
+
+export function scheduleHref(name: string, tenant: string): string {
+  return `/schedules/${encodeURIComponent(name)}?tenant=${encodeURIComponent(tenant)}`;
+}

@@ -16,6 +16,7 @@ export const PAGES: readonly Page[] = [
   { path: '/jobs/:job', title: 'Job', needs: 'GET /api/jobs/:id', load: () => import('../routes/job/JobPage.svelte') },
   { path: '/schedules', title: 'Schedules', nav: { label: 'Schedules', key: 'c' }, needs: 'GET /api/schedules', load: () => import('../routes/schedules/SchedulesPage.svelte'),
     commands: [{ label: 'Schedule a job', href: '/jobs/new?schedule', needs: 'PUT /api/schedules/:name' }] },
+  { path: '/schedules/:schedule', title: 'Schedule', needs: 'GET /api/schedules/:name', load: () => import('../routes/schedules/SchedulePage.svelte') },
   { path: '/environments', title: 'Environments', nav: { label: 'Environments', key: 'b', isDiagnostic: true }, needs: 'GET /api/environments', load: () => import('../routes/environments/EnvironmentsPage.svelte'),
     commands: [{ label: 'Show the builders of environments', href: '/environments', needs: 'GET /api/builders' }] },
   { path: '/erasures', title: 'Erasures', nav: { label: 'Erasures', key: 'x', isDiagnostic: true }, needs: 'GET /api/erasures', load: () => import('../routes/erasures/ErasuresPage.svelte') },

@@ -23,7 +23,7 @@ export type JobRequest =
   | { readonly command: readonly string[]; readonly flags: JobFlags; readonly earlier?: Earlier }
   | { readonly jobFile: string };
 
-export type ScheduleRequest = Omit<NewSchedule, 'jobs'> & { name: string };
+export type ScheduleRequest = Omit<NewSchedule, 'jobs' | 'timeZone'> & { name: string; timeZone: string };
 
 export interface PackSummary {
   readonly warnings: readonly string[];
@@ -41,15 +41,20 @@ function randomId(): string {
 }
 
 const submitter = {
-  pack(request: JobRequest, files: readonly DroppedFile[], onStep: (step: string) => void): Promise<Outcome<PackSummary>> {
+  pack(
+    request: JobRequest,
+    files: readonly DroppedFile[],
+    onStep: (step: string) => void,
+    isScheduled = false,
+  ): Promise<Outcome<PackSummary>> {
     return outcomeOf(async () => {
       mountFiles(files);
-      if ('jobFile' in request) packed = await packJobs(request.jobFile, randomId, {}, { onProgress: onStep });
+      if ('jobFile' in request) packed = await packJobs(request.jobFile, randomId, {}, { onProgress: onStep, isScheduled });
       else {
         const { job } = jobOfFlags(request.command, request.flags);
         const { earlier } = request;
         const again: PackOptions = earlier ? { withEarlier: (fields) => withEarlier(earlier, fields) } : {};
-        const options = { fromFlags: true, outFolders: ['/results'], onProgress: onStep, ...again };
+        const options = { fromFlags: true, outFolders: ['/results'], onProgress: onStep, isScheduled, ...again };
         packed = [await packJob(job, '/', randomId(), options).catch((error: unknown) => Promise.reject(namingFlags(error)))];
       }
       return { warnings: packed.flatMap((job) => job.warnings), leftOut: packed.flatMap((job) => job.leftOut) };

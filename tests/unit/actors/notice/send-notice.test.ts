@@ -27,6 +27,8 @@ const NOTICE: NoticeRow = {
   name: 'nightly',
   reason: 'shard 0: exit code 3',
   at: 0,
+  warning: null,
+  schedule: null,
   target: { to: '', on: 'end', digest: '' },
   attempts: 1,
   nextAt: 0,
@@ -209,6 +211,21 @@ describe('users’ text', () => {
     expect({ type, attachments }).toMatchObject({
       type: 'message',
       attachments: [{ contentType: 'application/vnd.microsoft.card.adaptive', content: { body: [run, run], actions: [{ url: LINK }] } }],
+    });
+  });
+
+  it('includes the warnings and the schedule of a job that is done', () => {
+    const notice = { ...NOTICE, type: 'job.done', reason: null, warning: 'lost <!channel>.csv\n```', schedule: 'daily' } as const;
+    expect(JSON.parse(webhookBody(notice, GRID, 'chat.test'))).toMatchObject({
+      data: { warnings: ['lost <!channel>.csv', '```'], schedule: 'daily' },
+      text: [
+        'The job `nightly` of the schedule `daily` is done, with warnings',
+        '```',
+        'warning: lost ‹!channel›.csv',
+        'warning: ˋˋˋ',
+        '```',
+        LINK,
+      ].join('\n'),
     });
   });
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { firstDue, nextDue } from '#actors/schedule/due-times.ts';
+import { cronWarnings, firstDue, nextDue } from '#actors/schedule/due-times.ts';
 
 const at = (text: string): number => Date.parse(`2027-${text}Z`);
 
@@ -13,6 +13,9 @@ it.each([
   ['30 2 * * *', 'Europe/Berlin', '10-31T01:10', ['11-01T01:30']],
   ['0,30 2 * * *', 'Europe/Berlin', '10-30T23:10', ['10-31T00:00', '10-31T00:30', '11-01T01:00']],
   ['*/30 * * * *', 'Europe/Berlin', '10-31T00:10', ['10-31T00:30', '10-31T01:00', '10-31T01:30', '10-31T02:00']],
+  ['5/30 * * * *', 'UTC', '01-01T00:10', ['01-01T00:35', '01-01T01:05']],
+  ['0 3 1-7 * */7', 'UTC', '01-01T00:00', ['01-01T03:00', '01-02T03:00']],
+  ['0 3 1-7 * +*/7', 'UTC', '01-01T00:00', ['01-03T03:00', '02-07T03:00']],
   ['@hourly', 'Europe/Berlin', '03-27T23:10', ['03-28T00:00', '03-28T01:00', '03-28T02:00']],
   ['15,40 2 * * *', 'Australia/Lord_Howe', '10-02T01:00', ['10-02T15:40', '10-02T15:45', '10-03T15:15']],
   ['0 0 * * *', 'America/Santiago', '09-04T12:00', ['09-05T04:00', '09-06T03:00']],
@@ -35,4 +38,11 @@ it.each([
 
 it('refuses an unknown time zone', () => {
   expect(() => firstDue({ cron: '@daily', timeZone: 'Berlin' }, 0)).toThrow('time zone is unknown');
+});
+
+it('warns where Vixie cron has other days', () => {
+  const doubtful = ['0 3 1-7 * */7', '0 0 */2 * 1'];
+  expect([...doubtful, '0 0 */2 * +1', '0 0 */2 * *', '0 0 1 * 1', '@daily'].filter((cron) => cronWarnings(cron).length > 0)).toEqual(
+    doubtful,
+  );
 });

@@ -5,7 +5,7 @@
   import type { JobSummary } from '#contract/api/live.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
-  import { jobHref } from '../../app/links.ts';
+  import { jobHref, scheduleHref } from '../../app/links.ts';
   import { clearOnReconnect } from '../../live/on-reconnect.ts';
   import { createAction } from '../../parts/action.svelte.ts';
   import Cell from '../../parts/Cell.svelte';
@@ -34,8 +34,9 @@
         <p>
           <span class="state {summary.state}"><Cell kind={glyphOfJob(jobStatus(summary))} />{jobStatus(summary)}</span>
           <span>Submitted by {summary.submittedBy}, {clock(summary.submittedAt, now.current)}</span>
-          {#if summary.schedule}<span>A run of <a href="/schedules">{summary.schedule.name}</a></span>{/if}
+          {#if summary.schedule}<span>A run of <a href={scheduleHref(summary.schedule.name, summary.tenant)}>{summary.schedule.name}</a></span>{/if}
           {#if summary.reused}<span>{counted(summary.reused, 'result')} reused from earlier jobs</span>{/if}
+          {#if summary.reused !== undefined}<span>With cache, input files have the time 2020-01-01</span>{/if}
           {#if summary.inherited}<span>{counted(summary.inherited.shards, 'result')} inherited from <a href={jobHref(summary.inherited.job)}>the earlier run</a>{summary.inherited.beforeChange ? ', from before a change of files or limits' : ''}</span>{/if}
         </p>
       {/if}

@@ -20,7 +20,7 @@
       <tbody>
         {#each polled.value as notice (notice.id)}
           <tr>
-            <th scope="row" class="wrap"><a href={notice.job === null ? '/schedules' : jobHref(notice.job)}>{notice.name}</a> {notice.type.split('.')[1]}</th>
+            <th scope="row" class="wrap"><a href={notice.job === null ? '/schedules' : jobHref(notice.job)}>{notice.name}</a> {notice.type.split('.')[1]}{notice.warning ? ', with warnings' : ''}</th>
             <td data-label="Time">{clock(notice.at, now.current, 'seconds')}</td>
             <td data-label="To" class="wrap">{notice.to}</td>
             <td data-label="Delivery" class="wrap">

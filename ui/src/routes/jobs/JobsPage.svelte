@@ -50,7 +50,7 @@
   const hasMore = $derived(device === '' && list.current.hasMore);
   const hasTenants = $derived(new Set(list.current.rows.map(({ tenant }) => tenant)).size > 1);
   const known = $derived(list.current.phase === 'live' || list.current.phase === 'stale');
-  const found = $derived(jobRows(rows ?? []).filter((row) => matchesSearch(find, [row.name, row.submittedBy, row.tenant, jobStatus(row), ...row.steps.flatMap((step) => [step.id, step.commandLine])])));
+  const found = $derived(jobRows(rows ?? []).filter((row) => matchesSearch(find, [row.name, row.submittedBy, row.schedule?.name ?? '', row.tenant, jobStatus(row), ...row.steps.flatMap((step) => [step.id, step.commandLine])])));
   const shown = $derived(jobsIn(filter, found).sort(jobOrder(sort, reverse, now.current)));
   const maySelect = $derived(may('POST /api/jobs/:id/cancel'));
   /** The ids of jobs. Only those that are shown count. */
@@ -149,7 +149,7 @@
               </td>
               <td class="n accepted">{count(acceptedOf(job.counts))} <span>of {count(job.shards)}{isGrowing(job) ? '+' : ''}<i>&nbsp;{job.shards === 1 ? 'shard' : 'shards'}</i></span></td>
               <td class="n took">{duration((job.finishedAt ?? now.current) - job.submittedAt)}</td>
-              <td class="who">{job.submittedBy}{#if hasTenants}{' '}<span class="id">{job.tenant}</span>{/if}</td>
+              <td class="who">{job.schedule ? `schedule ${job.schedule.name}` : job.submittedBy}{#if hasTenants}{' '}<span class="id">{job.tenant}</span>{/if}</td>
               <td class="n when">{ago(job.submittedAt, now.current)}</td>
             </tr>
           {/each}

@@ -3,7 +3,7 @@
   import { dueText, type ScheduleSummary } from '#contract/schedules/schedules.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
-  import { jobHref } from '../../app/links.ts';
+  import { jobHref, scheduleHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
@@ -30,7 +30,7 @@
         {#each polled.value as schedule (`${schedule.name} ${schedule.tenant}`)}
           {@const { name, tenant, cron, timeZone, state, reason, nextAt, lastRun, key } = schedule}
           <tr>
-            <th scope="row" class="wrap">{name}{#if reason}<p class="quiet">{reason}</p>{/if}</th>
+            <th scope="row" class="wrap"><a href={scheduleHref(name, tenant)}>{name}</a>{#if reason}<p class="quiet">{reason}</p>{/if}{#each schedule.warnings as text, n (n)}<p class="quiet">Warning: {text}</p>{/each}</th>
             <td data-label="Times" class="wrap"><span><code>{cron}</code> {timeZone}</span></td>
             <td data-label="Next run" title="Missed times: {schedule.missed}. Overlap: {schedule.overlap}.">{state === 'active' ? dueText(nextAt, timeZone) : state}</td>
             <td data-label="Last run" class="wrap">{#if lastRun?.status}<a href={jobHref(lastRun.jobs[0] ?? '')}>{lastRun.status}, {dueText(lastRun.dueAt, timeZone)}</a>{:else}{DASH}{/if}</td>

@@ -1,4 +1,5 @@
 <script lang="ts">
+  import CheckField from '../../../parts/CheckField.svelte';
   import Fold from '../../../parts/Fold.svelte';
   import SelectField from '../../../parts/SelectField.svelte';
   import TextField from '../../../parts/TextField.svelte';
@@ -60,6 +61,7 @@
   <div class="code"><TextField label="Output files" name="--output" rows={1} placeholder="e.g. *.gz" hint="One pattern per line. Without one, the result is the standard output." bind:value={form.output} /></div>
   <TextField label="Name" name="--name" placeholder="default: {defaultName(form.script)}" bind:value={form.name} />
 </div>
+<CheckField label="Reuse the results of unchanged shards" bind:checked={form.cache} />
 <Fold title="Environment" hint="packages, image, variables" open={hasAny('conda', 'pip', 'npm', 'image', 'env')}>
   <div class="row narrow">
     <TextField label="conda packages" name="--conda" placeholder="e.g. python=3.12, numpy" bind:value={form.conda} />
@@ -87,6 +89,7 @@
     <TextField label="Inputs for every shard" name="--input" rows={1} placeholder="e.g. s3://research/reference/" hint="One object or prefix per line, placed at its key’s path." bind:value={form.input} />
     <TextField label="Write the results to" name="--out" placeholder="e.g. s3://research/run-1/" hint="The keys are your tenant’s secret s3:BUCKET." bind:value={form.out} />
   </div>
+  <CheckField label="Delete what only earlier jobs wrote to this prefix" hint="Objects that CorpGrid did not write always stay." bind:checked={form.prune} />
 </Fold>
 <Fold title="Access" hint="hosts, secrets, shared folders" open={hasAny('allowHost', 'secret', 'mount')}>
   <div class="row thirds">

@@ -88,7 +88,7 @@
         const source = { text: formText, files };
         const wanted = earlier === null || 'jobFile' in request ? request : requestAgain(earlier.spec, form, { areAdded: files.length > 0, areKept: keepsFiles });
         packed = null;
-        const { warnings, leftOut } = await submission.pack(wanted, files);
+        const { warnings, leftOut } = await submission.pack(wanted, files, query.current.schedule);
         packed = { ...source, notes: [...warnings, ...leftOut.map(({ path, reason }) => `${path} ${reason}, so it is left out`)] };
         if (packed.notes.length > 0) return;
       }

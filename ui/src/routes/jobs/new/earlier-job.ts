@@ -18,6 +18,7 @@ const GROUPS: readonly (readonly (keyof JobForm)[])[] = [
   ['source', 'each', 'csv', 'jsonl', 'array'],
   ['conda', 'pip', 'npm', 'image'],
   ['script', 'os'],
+  ['out', 'prune'],
 ];
 
 export function formOf(spec: JobSpec): JobForm {
@@ -33,6 +34,8 @@ export function formOf(spec: JobSpec): JobForm {
     output: spec.outputs?.join('\n') ?? '',
     input: spec.buckets?.inputs?.join('\n') ?? '',
     out: spec.buckets?.out ?? '',
+    prune: spec.buckets?.prune === true,
+    cache: spec.cache === true,
     env: Object.entries(spec.env ?? {})
       .map(([name, value]) => `${name}=${value}`)
       .join('\n'),
@@ -87,6 +90,8 @@ export function withEarlier({ spec, changed, keepsFiles }: Earlier, packed: Part
     source: (now) => ({ shards: packed.shards, ...inBuckets(now, 'each') }),
     input: (now) => inBuckets(now, 'inputs'),
     out: (now) => inBuckets(now, 'out'),
+    prune: (now) => inBuckets(now, 'prune'),
+    cache: () => ({ cache: packed.cache }),
     output: () => ({ outputs: packed.outputs }),
     env: () => ({ env: packed.env }),
     conda: (now) => ({

@@ -36,6 +36,8 @@ export interface JobForm {
   mount: string;
   /** A prefix in a bucket. */
   out: string;
+  prune: boolean;
+  cache: boolean;
   /** One target per line. */
   notify: string;
   notifyOn: string;
@@ -55,6 +57,8 @@ export function emptyForm(): JobForm {
     output: '',
     input: '',
     out: '',
+    prune: false,
+    cache: false,
     env: '',
     ...environment,
     ...resources,
@@ -101,6 +105,8 @@ export function requestOf(form: Readonly<JobForm>, hasFiles: boolean): CommandRe
     ...(input.length > 0 && { input }),
     ...(output.length > 0 && { output }),
     ...(env.length > 0 && { env }),
+    ...(form.prune && form.out.trim() !== '' && { prune: true }),
+    ...(form.cache && { cache: true }),
     ...(form.notify.trim() !== '' && { notify: linesOf(form.notify), notifyOn: form.notifyOn }),
     ...Object.fromEntries(LISTS.filter((name) => form[name].trim() !== '').map((name) => [name, [form[name].trim()]])),
     ...Object.fromEntries(SINGLE_VALUES.map((name) => [name, form[name].trim()]).filter(([, value]) => value !== '')),

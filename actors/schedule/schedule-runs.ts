@@ -1,0 +1,56 @@
+import type { JobService } from '#actors/job/jobs.protocol.ts';
+import { buildJobId } from '#actors/services/environments/build-job.ts';
+import { MAX_JOBS } from '#contract/jobs/job-file.ts';
+import { isFinal } from '#contract/jobs/job-states.ts';
+import { SKIPPED } from '#contract/jobs/needs.ts';
+import { statusOf } from '#runtime/errors.ts';
+import type { ListedJob } from '#store/job-list.ts';
+import type { ScheduleRow } from '#store/schedules/schedules.ts';
+import type { Store } from '#store/store.ts';
+
+/** Finds the runs of a schedule among its tenant's jobs, and deletes those beyond `keep`. */
+
+/** `jobs` must have the admission checks of a client's submission. */
+export type Advancing = Readonly<{ store: Store; jobs: Pick<JobService, 'submit' | 'control' | 'remove'>; now: number }>;
+
+const PAGE = 200;
+/** The runs that one trim deletes at most, so that it does not delay other schedules. */
+const TRIM_BATCH = 50;
+const STEPS = Array.from({ length: MAX_JOBS }, (_, n) => n);
+
+export function jobIdOf({ id }: ScheduleRow, dueAt: number, step: number): string {
+  return buildJobId(`${id} ${dueAt} ${step}`);
+}
+
+/** Newest first. The ids exclude the jobs of a deleted schedule that had the same name. */
+export async function latestRuns(
+  { store, now }: Advancing,
+  row: ScheduleRow,
+  count: number,
+): Promise<[dueAt: number, jobs: ListedJob[]][]> {
+  const runs = new Map<number, ListedJob[]>();
+  for (let before: ListedJob | undefined; runs.size <= count;) {
+    const page = await store.listJobs({ tenant: row.tenant, schedule: row.name, limit: PAGE, before }, now);
+    const dueOf = (job: ListedJob): number => job.outline.schedule?.dueAt ?? 0;
+    const own = page.filter((job) => STEPS.some((n) => jobIdOf(row, dueOf(job), n) === job.id));
+    for (const job of own) runs.set(dueOf(job), [...(runs.get(dueOf(job)) ?? []), job]);
+    if (own.length < PAGE) break;
+    before = page.at(-1);
+  }
+  return [...runs].sort(([a], [b]) => b - a).slice(0, count);
+}
+
+/** The last successful run always stays, and so does a job that another one needs. Returns whether another trim may find more. */
+export async function trimRuns(parts: Advancing, row: ScheduleRow): Promise<boolean> {
+  if (row.keep === undefined) return false;
+  const runs = (await latestRuns(parts, row, row.keep + TRIM_BATCH)).map(([, jobs]) => jobs);
+  const ended = runs.filter((jobs) => jobs.every(({ state }) => isFinal(state)));
+  const successful = ended.find((jobs) => jobs.every(({ state, reason }) => state === 'done' || reason === SKIPPED));
+  let deleted = 0;
+  for (const { id } of ended.slice(row.keep).flatMap((jobs) => (jobs === successful ? [] : jobs)))
+    deleted += await parts.jobs.remove(id, row.tenant).then(
+      () => 1,
+      (error: unknown) => (statusOf(error) < 429 ? 0 : Promise.reject(error)),
+    );
+  return ended.length < runs.length || (deleted > 0 && runs.length === row.keep + TRIM_BATCH);
+}

@@ -1,0 +1,73 @@
+<script lang="ts">
+  import { dueText } from '#contract/schedules/schedules.ts';
+
+  import { useMay, useSession } from '../../app/context.ts';
+  import { jobHref } from '../../app/links.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
+  import { param } from '../../app/query-params.ts';
+  import { useQuery } from '../../app/query.svelte.ts';
+  import { createAction } from '../../parts/action.svelte.ts';
+  import Button from '../../parts/Button.svelte';
+  import { DASH } from '../../parts/format.ts';
+  import Notice from '../../parts/Notice.svelte';
+  import Problem from '../../parts/Problem.svelte';
+  import Section from '../../parts/Section.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
+
+  const { schedule: name }: { schedule: string } = $props();
+  const [{ http }, may, action, query] = [useSession(), useMay(), createAction(), useQuery({ tenant: param.text() })];
+  const tenant = $derived(query.current.tenant || undefined);
+  const polled = usePolled(http.schedule, () => [name, tenant], 5_000);
+  const control = (verb: 'run' | 'pause' | 'resume'): Promise<boolean> => action.run(() => http.controlSchedule(name, verb, tenant).finally(() => polled.refresh()));
+</script>
+
+<div class="page">
+  <header class="toolbar">
+    <h1 tabindex="-1">Schedule {name}</h1>
+    {#if polled.value && polled.value.state !== 'stopped' && may('POST /api/schedules/:name/run')}
+      {@const isPaused = polled.value.state === 'paused'}
+      <div class="end">
+        <Button busy={action.busy} onclick={() => control(isPaused ? 'resume' : 'pause')}>{isPaused ? 'Resume' : 'Pause'}</Button>
+        <Button look="solid" busy={action.busy} onclick={() => control('run')}>Run now</Button>
+      </div>
+    {/if}
+  </header>
+  {#if polled.problem}<Problem problem={polled.problem} title="The schedule could not be read." again />{/if}
+  {#if action.problem}<Problem problem={action.problem} title="The request failed." />{/if}
+  {#if polled.value}
+    {@const { cron, timeZone, state, nextAt, missed, overlap, keep, reason, warnings, steps, runs } = polled.value}
+    <p><code>{cron}</code> in {timeZone}. {state === 'active' ? `Next run: ${dueText(nextAt, timeZone)}` : `It is ${state}`}. Missed times: {missed}. Overlap: {overlap}. Runs kept: {keep ?? 'all'}.</p>
+    {#each [reason ?? [], warnings].flat() as text, n (n)}<Notice tone="warn"><p><Sentence {text} /></p></Notice>{/each}
+    <Section title="Steps">
+      <table class="data-table stacked">
+        <thead><tr>{#each ['Name', 'Command', 'Reads', 'Writes'] as title (title)}<th scope="col">{title}</th>{/each}</tr></thead>
+        <tbody>
+          {#each steps as step, n (n)}
+            <tr>
+              <th scope="row" class="wrap">{step.name}</th>
+              <td data-label="Command" class="wrap"><code>{step.commandLine}</code></td>
+              <td data-label="Reads" class="wrap">{step.reads.join(', ') || DASH}</td>
+              <td data-label="Writes" class="wrap">{step.out ?? DASH}</td>
+            </tr>
+          {/each}
+        </tbody>
+      </table>
+    </Section>
+    <Section title="Latest runs">
+      <table class="data-table stacked">
+        <thead><tr><th scope="col">Due</th><th scope="col">Status</th><th scope="col" style:width="50%">Warnings</th></tr></thead>
+        <tbody>
+          {#each runs as run (run.dueAt)}
+            <tr>
+              <th scope="row"><a href={jobHref(run.jobs[0] ?? '')}>{dueText(run.dueAt, timeZone)}</a></th>
+              <td data-label="Status">{run.status}</td>
+              <td data-label="Warnings" class="wrap">{run.warnings.join('; ') || DASH}</td>
+            </tr>
+          {:else}
+            <tr><td colspan="3">It has no runs.</td></tr>
+          {/each}
+        </tbody>
+      </table>
+    </Section>
+  {/if}
+</div>
