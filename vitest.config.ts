@@ -1,4 +1,5 @@
 import { availableParallelism } from 'node:os';
+import path from 'node:path';
 
 import { defineConfig } from 'vitest/config';
 
@@ -9,7 +10,13 @@ const common = {
   // An S3 client without keys must never ask the machine's metadata service.
   // No test reads or writes the credentials in the real home directory.
   // Hints name the command in one way, however a test starts it.
-  env: { AWS_EC2_METADATA_DISABLED: 'true', CORPGRID_CREDENTIALS: 'none', CORPGRID_COMMAND: 'corpgrid' },
+  // Agents read the sensors of a machine that has mains power, and no battery, heat or user.
+  env: {
+    AWS_EC2_METADATA_DISABLED: 'true',
+    CORPGRID_CREDENTIALS: 'none',
+    CORPGRID_COMMAND: 'corpgrid',
+    CORPGRID_SYSTEM_ROOT: path.join(import.meta.dirname, 'tests/support/system-root'),
+  },
 };
 // Vitest's default leaves one core unused, which is half of a two-core machine.
 const parallel = { ...common, maxWorkers: availableParallelism() };

@@ -76,6 +76,8 @@ export interface AgentOptions {
   readonly adminLimits?: MachineLimits | undefined;
   /** The machine serves only the grid. This implies `whileInUse`, and models run at normal priority. */
   readonly dedicated?: boolean;
+  /** It is the agent of `up --with-agent`, which also works on battery. */
+  readonly isLocal?: boolean | undefined;
   readonly log: Log;
   /** The clock and scheduler; default: the real ones. */
   readonly host?: Host;

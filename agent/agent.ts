@@ -57,7 +57,7 @@ const DEFAULT_ENVIRONMENTS_DISK_BYTES = 20 * 1024 ** 3;
 
 /** The composition root of the agent. */
 export async function startAgent(options: AgentOptions): Promise<Agent> {
-  const { log, host = realHost(), sequences = DEFAULT_SEQUENCES } = options;
+  const { log, isLocal, host = realHost(), sequences = DEFAULT_SEQUENCES } = options;
   const folder = await openStateFolder(options.stateFolder);
   const searching = findGpus({ platform: process.platform, root: options.systemRoot });
   const confining = searchSandbox(options);
@@ -104,7 +104,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       checkOnly: options.checkOnly,
     });
     printGpus(capabilities.gpus, found.problems, log);
-    const sensors = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, log });
+    const sensors = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log });
     const { caches } = control;
     const shared = { now: () => host.clock.wall(), admit: caches.admit };
     const { bundles, environments, jobData } = await openCaches(options, { folder, journal, cool: () => runner.cool() }, shared);

@@ -89,7 +89,7 @@ export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
 /** A device as the API shows it. Unknown values are null, never 0. */
 export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): DeviceSummary {
   const c = row.capabilities;
-  const { owner, power, celsius, paused, outsideHours, limits } = session.vitals;
+  const { owner, power, worksOnBattery, celsius, paused, outsideHours, limits } = session.vitals;
   return {
     id: row.id,
     name: row.name,
@@ -117,6 +117,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...((owner === 'present' || owner === 'unknown') && outsideHours !== true && { inUse: true }),
     ...(session.tooHot && { tooHot: true }),
     ...(power !== 'unknown' && { power }),
+    ...(worksOnBattery && { worksOnBattery }),
     ...(celsius !== null && { celsius }),
     ...(session.completions > 0 && { completions: session.completions }),
     ...(c?.site === undefined ? {} : { site: c.site }),

@@ -21,7 +21,7 @@ export interface Reputation {
 
 /**
  * Why this machine may not run this job, permanently or for now; null if it may. The result does not depend on other attempts. Mains power
- * is required unless the job allows battery, and an unknown power source does not count as mains.
+ * is required unless the job or the machine allows battery, and an unknown power source does not count as mains.
  */
 export function reputationBlock(node: FleetNode, demand: Demand, reputation: Reputation | undefined, at: number): DeviceReason | null {
   const { constraints: c } = demand;
@@ -74,7 +74,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   if (node.ceilings.cores < demand.cores) return 'coresLimit';
   if (node.ceilings.memoryMiB < demand.memoryMiB) return 'memoryLimit';
   if (node.ceilings.diskMiB < Math.max(demand.diskMiB, (demand.cachedMiB ?? 0) + (demand.inputMiB ?? 0))) return 'diskLimit';
-  if (c.power === 'mains' && vitals.power !== 'mains') return 'power';
+  if (c.power === 'mains' && vitals.power !== 'mains' && vitals.worksOnBattery !== true) return 'power';
   if (vitals.owner === 'present' || vitals.owner === 'unknown') {
     if (c.owner === 'away') return 'owner';
     if (forbidsOwnerAny(vitals.limits)) return 'ownerAny';

@@ -45,7 +45,8 @@ export function isWorking({ shards }: Pick<SessionActivity, 'shards'>, models: r
 export function stateOf(activity: SessionActivity, models: readonly LoadedModel[]): Pick<AgentStatus, 'state' | 'reason' | 'until'> {
   const { vitals, isConnected, isDraining, isTooHot } = activity;
   const is = (state: AgentState, reason: string, until: number | null = null): ReturnType<typeof stateOf> => ({ state, reason, until });
-  const { paused, outsideHours, owner, power } = vitals;
+  const { paused, outsideHours, owner } = vitals;
+  const power = vitals.worksOnBattery === true ? undefined : vitals.power;
   if (paused !== undefined && outsideHours !== true) return is('paused', 'its user has paused it', paused.until);
   if (!isConnected) return is('offline', 'the agent has no connection to the grid, and keeps trying');
   if (isWorking(activity, models)) {

@@ -23,6 +23,7 @@ interface SensorOptions {
   readonly gpus: GpuWatch;
   /** The agent does not watch for the machine's user. */
   readonly whileInUse: boolean;
+  readonly isLocal?: boolean | undefined;
   readonly log: Log;
 }
 
@@ -47,15 +48,17 @@ export function busyCoresMeter(read: () => readonly Pick<CpuInfo, 'times'>[] = c
   };
 }
 
-export function openSensors({ clock, folder, root, gpus, whileInUse, log }: SensorOptions): Sensors {
+export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, log }: SensorOptions): Sensors {
   const { platform } = process;
   const windows = platform === 'win32' ? { ...openWindowsSensors(), ...(IS_SYSTEM_PACKAGE && watchSessions(clock)) } : undefined;
   const owner = whileInUse ? undefined : watchOwner({ clock, platform, root, windows });
   const busyCores = platform === 'win32' ? busyCoresMeter() : undefined;
   let memoryFreeBytes = 0;
   const readMachine = async (): Promise<Omit<Vitals, 'owner'>> => {
-    memoryFreeBytes = await readFreeMemory({ platform, root });
-    return readVitals({ folder: folder.work, platform, root: root ?? '/', readGpus: () => gpus.read(), windows });
+    // The counters are the real machine's under any root, so its cgroup must be too.
+    memoryFreeBytes = await readFreeMemory({ platform });
+    const vitals = await readVitals({ folder: folder.work, platform, root: root ?? '/', readGpus: () => gpus.read(), windows });
+    return isLocal === true ? { ...vitals, worksOnBattery: true } : vitals;
   };
   // On a Mac these readings start two programs, so they are cached while it runs on battery.
   const machine = holdReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));

@@ -19,7 +19,8 @@ export function sensorsOfMachine(root: string | undefined): Sensors {
 
 export async function checkPower({ platform, root = '/', windows }: Sensors): Promise<Verdict> {
   const { power } = await readVitals({ folder: tmpdir(), platform, root, windows });
-  if (power !== 'unknown') return ok(power === 'mains' ? 'on mains power' : 'on battery: jobs wait for mains power');
+  if (power !== 'unknown')
+    return ok(power === 'mains' ? 'on mains power' : 'on battery: jobs need `--power any`, except on the agent of `up --with-agent`');
   return warn('the power source is unknown, which counts as battery', 'give jobs `constraints: { power: any }`');
 }
 

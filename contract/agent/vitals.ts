@@ -12,6 +12,8 @@ export const MAX_REPORTED_ENVIRONMENTS = 64;
 export const Vitals = z.object({
   /** A machine without any battery is on mains. One whose power state cannot be read is not: it is `unknown`. */
   power: z.enum(['mains', 'battery', 'unknown']),
+  /** The power source holds back no work. Only the agent of `up --with-agent` reports this, because its user waits for that work. */
+  worksOnBattery: z.literal(true).optional(),
   /** `unwatched`: the machine has no user, so its agent does not check for one. `unknown` counts as present. */
   owner: z.enum(['away', 'present', 'unwatched', 'unknown']),
   /** The hottest sensor, in degrees Celsius; null when there is none that can be read. */
@@ -50,8 +52,8 @@ export const Disturbance = z.enum(['owner', 'battery']);
 export type Disturbance = z.infer<typeof Disturbance>;
 
 /** Whether work must yield, because of a pause, the machine's user or its battery. Unknown readings do not count. */
-export function isWantedBack({ power, owner, paused, limits }: Vitals, through: readonly Disturbance[] = []): boolean {
-  if (paused !== undefined || (power === 'battery' && !through.includes('battery'))) return true;
+export function isWantedBack({ power, worksOnBattery, owner, paused, limits }: Vitals, through: readonly Disturbance[] = []): boolean {
+  if (paused !== undefined || (power === 'battery' && worksOnBattery !== true && !through.includes('battery'))) return true;
   return owner === 'present' && (!through.includes('owner') || forbidsOwnerAny(limits));
 }
 

@@ -23,7 +23,7 @@ export type DeviceStatus = (typeof DEVICE_STATUSES)[number];
 
 type StatusFields = Pick<
   DeviceSummary,
-  'state' | 'running' | 'completions' | 'drained' | 'paused' | 'outsideHours' | 'diskFull' | 'inUse' | 'power' | 'tooHot'
+  'state' | 'running' | 'completions' | 'drained' | 'paused' | 'outsideHours' | 'diskFull' | 'inUse' | 'power' | 'worksOnBattery' | 'tooHot'
 >;
 
 export function statusOf(device: StatusFields): DeviceStatus {
@@ -32,7 +32,7 @@ export function statusOf(device: StatusFields): DeviceStatus {
   if (device.paused !== undefined) return 'paused';
   if (device.outsideHours !== undefined) return 'outside hours';
   if (device.tooHot === true) return 'too hot';
-  if (device.power === 'battery') return 'on battery';
+  if (device.power === 'battery' && device.worksOnBattery !== true) return 'on battery';
   if (device.inUse === true) return 'in use';
   if (device.diskFull === true) return 'disk full';
   return device.running + (device.completions ?? 0) > 0 ? 'busy' : 'idle';

@@ -208,6 +208,8 @@ export const DeviceSummary = z.strictObject({
   tooHot: z.literal(true).optional(),
   /** The device's power source; absent if unknown. */
   power: z.enum(['mains', 'battery']).optional(),
+  /** It takes all work on battery too. */
+  worksOnBattery: z.literal(true).optional(),
   /** The temperature of its hottest sensor; absent if unknown. */
   celsius: z.number().optional(),
   /** The completions that it computes now; absent if there are none. */

@@ -87,7 +87,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   coresLimit: 'are limited to fewer cores than the job needs, by their user or their pool',
   memoryLimit: 'are limited to less memory than the job needs, by their user or their pool',
   diskLimit: 'are limited to less disk space than the job needs, by their user or their pool',
-  power: 'are not known to be on mains power',
+  power: 'are not known to be on mains power: `--power any` allows battery (in Python, `power="any"`; elsewhere, `constraints.power`)',
   owner: 'are in use by their owner',
   ownerAny: 'are in use, and their user or their pool forbids `constraints.owner: any`',
   temperature: 'are too hot',

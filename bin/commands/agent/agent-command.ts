@@ -54,6 +54,7 @@ export function agentCommand(program: Command): void {
     .option('--dedicated', 'this machine is a server for the grid: as --while-in-use, and models run at normal instead of low priority')
     .option('--check', 'enrol if necessary, connect once without accepting work, and exit')
     .option('--tied', 'stop when standard input closes, that is, when the parent process exits')
+    .addOption(new Option('--local-agent', '`up` has started this agent').hideHelp())
     .addOption(new Option('--sandbox-reported', '`up` has told the user that commands are off').hideHelp())
     .option('--log <level>', 'debug, info, warn, error or silent', 'info')
     // Imported on demand, so that other commands do not load an inference engine.

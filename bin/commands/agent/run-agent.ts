@@ -53,6 +53,7 @@ export interface AgentOptions extends AccessOptions {
   readonly dedicated?: boolean;
   readonly tied?: boolean;
   readonly check?: boolean;
+  readonly localAgent?: boolean;
   readonly sandboxReported?: boolean;
   readonly log: string;
 }
@@ -161,6 +162,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     ownerAny: options.ownerAny === undefined ? undefined : parseChoice(options.ownerAny, '--owner-any'),
     adminLimits: IS_SYSTEM_PACKAGE ? adminLimitsOf(process.env) : undefined,
     dedicated: options.dedicated === true,
+    isLocal: options.localAgent,
     log,
     onRefused(reason) {
       process.stderr.write(`corpgrid: the grid refuses this machine: ${REFUSED[reason] ?? reason}\n  fix: ${ENROL_AGAIN}\n`);

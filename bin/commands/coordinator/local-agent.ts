@@ -66,6 +66,7 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
       '--tied',
       // The user who started this agent is the one who waits for its work.
       '--dedicated',
+      '--local-agent',
       '--url',
       url,
       '--state',

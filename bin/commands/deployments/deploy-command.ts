@@ -91,6 +91,7 @@ export function deployCommand(program: Command): void {
     .option('--gpus <n>', 'GPUs to reserve for a worker')
     .option('--max-parallel <n>', 'the most workers; a further one starts when messages wait (default: 4)')
     .option('--os <system>', 'the systems that may run it: linux (default), windows, macos or any; repeatable', repeated)
+    .option('--power <source>', '`any` also uses machines that run on battery (default: mains)')
     .option('--pool <name>', 'run only on devices of this pool, also in later versions; repeatable', repeated)
     .option('--any-pool', 'drop the pools of the earlier version')
     .option('--trusted', 'run only on trusted devices, also in later versions')

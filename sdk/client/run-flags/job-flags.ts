@@ -42,6 +42,7 @@ export interface JobFlags {
   readonly checkpoint?: string;
   readonly checkpointSignal?: string;
   readonly os?: readonly string[];
+  readonly power?: string;
   readonly pool?: readonly string[];
   readonly quorum?: string;
   readonly priority?: string;

@@ -128,7 +128,11 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
       cores: given(options.cpus, coresOf),
       gpu: given(options.gpus, (text) => pruned({ count: parseWhole(text, '--gpus', 0, 64) || undefined })),
     }),
-    constraints: pruned({ os: given(options.os, systemsOfFlag), pools: given(options.pool, itemsOf) }),
+    constraints: pruned({
+      os: given(options.os, systemsOfFlag),
+      power: given(options.power, powerOfFlag),
+      pools: given(options.pool, itemsOf),
+    }),
     maxParallel: given(options.maxParallel, (text) => parseWhole(text, '--max-parallel', 1, MAX_SHARDS)),
     maxFailures: given(options.retries, (text) => parseWhole(text, '--retries', 0, 99) + 1),
     onFailure: options.failFast === true ? 'stop' : undefined,
@@ -180,6 +184,11 @@ function systemsOfFlag(values: readonly string[]): System[] {
   const { data } = Systems.safeParse(itemsOf(values));
   if (data !== undefined) return data;
   throw badFlag('--os', `${JSON.stringify(values.join(','))} names no operating system`, 'give linux, windows, macos or any');
+}
+
+function powerOfFlag(value: string): string {
+  if (value === 'mains' || value === 'any') return value;
+  throw badFlag('--power', `${JSON.stringify(value)} is not a power constraint`, 'give mains, or any to run on battery too');
 }
 
 /** The object without its undefined members, or undefined if none is left. */

@@ -111,6 +111,7 @@ async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
   const owner = createGridClient({ url, key: keys.owner });
 
   const agent = await startAgent({
+systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
     url, token: await coordinator.enrolmentToken('worker'), name: 'worker', stateFolder: path.join(folder, 'agent'), slots: 1, jobs: ['wasm'],
     models: [], gpu: 'off', modelsDiskBytes: 0, contextSize: 4_096, sequences: 1, version: 'test', whileInUse: true, log: quiet,
     onRefused: (reason) => void errors.push(reason), onState() {}, onFailed: (error) => void errors.push(error),

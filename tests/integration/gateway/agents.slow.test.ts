@@ -41,6 +41,7 @@ describe('the agent endpoints', () => {
   it('are left by an agent whose actors fail permanently, and it reports the failure', async () => {
     const { promise, resolve } = Promise.withResolvers<unknown>();
     const agent = await startAgent({
+      systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
       stateFolder: await temporaryFolder('broken-agent'),
       url: grid.url,
       token: await newToken(grid),

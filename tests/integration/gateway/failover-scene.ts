@@ -94,6 +94,7 @@ export async function startScene(acts: readonly Act[]): Promise<Scene> {
       const server = await scriptedHttp({ '/v1/models': json({ data: [{ id: MODEL }] }), '/v1/chat/completions': chat });
       const connected = Promise.withResolvers<void>();
       const agent = await startAgent({
+systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
         url, host, token: await grid.newToken(), name: 'upstream', stateFolder: await temporaryFolder('upstream'),
         upstreams: [`${server.url}/v1`], slots: 0, models: [], gpu: 'off', modelsDiskBytes: 0, contextSize: 4_096, sequences: 4,
         version: 'in time', whileInUse: true, log: grid.agentLog, onRefused: connected.reject, onState: () => connected.resolve(), onFailed: connected.reject,

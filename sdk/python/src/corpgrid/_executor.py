@@ -52,6 +52,7 @@ class Executor(concurrent.futures.Executor):
         retries: how often a call that raises an Exception is tried again, at once and in the same worker.
         durable: store each result, with a receipt, before it is delivered. False makes a single call about three times as fast.
         os: the systems that may run calls: "linux" (the default), "windows", "macos", several of them, or "any".
+        power: "any" also uses machines that run on battery. By default "mains".
         pool: run only in this device pool, or in these.
         initializer, initargs: called once in each worker. The globals that it sets keep their values there.
         pickle_results: accept results of any class. Loading a pickle runs code, so the calls then run on trusted devices only.
@@ -90,6 +91,7 @@ class Executor(concurrent.futures.Executor):
         retries: int = 0,
         durable: bool = True,
         os: str | Iterable[str] | None = None,
+        power: str | None = None,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
@@ -100,6 +102,7 @@ class Executor(concurrent.futures.Executor):
             **reservations(cpus, memory, job or {}),
             gpus=gpus,
             systems=systems_of((job or {}).get("constraints", {}).get("os") if os is None else os),
+            power=power,
             pools=(pool,) if isinstance(pool, str) else tuple(pool or ()),
             initializer=None if initializer is None else pickle_whole((initializer, tuple(initargs)), "the initializer or its arguments"),
             pickle_results=pickle_results,

@@ -72,6 +72,7 @@ class Options:
     memory_mib: int = 2048
     gpus: int = 0
     systems: tuple[str, ...] = ()
+    power: str | None = None
     pools: tuple[str, ...] = ()
     initializer: bytes | None = None
     """The pickled function and its arguments."""
@@ -96,6 +97,8 @@ class Options:
             raise ValueError("cpus must be greater than 0")
         if not isinstance(self.gpus, int) or self.gpus < 0:
             raise ValueError("gpus must be a whole number, and not negative")
+        if self.power not in (None, "mains", "any"):
+            raise ValueError(f'power must be "mains" or "any"; it is {self.power!r}')
         check_control(self.retries, self.time_limit)
         for name, value in self.env.items():
             if not (isinstance(name, str) and isinstance(value, str)):
@@ -123,7 +126,12 @@ class Options:
                 "timeoutSeconds": self.time_limit and math.ceil(self.time_limit),
             },
             "resources": {"cores": self.cpus, "gpu": {"count": self.gpus} if self.gpus else None},
-            "constraints": {"os": list(self.systems) or None, "pools": list(self.pools) or None, "trusted": self.pickle_results or None},
+            "constraints": {
+                "os": list(self.systems) or None,
+                "power": self.power,
+                "pools": list(self.pools) or None,
+                "trusted": self.pickle_results or None,
+            },
         }
         return merged(spec, fields)
 

@@ -28,6 +28,7 @@ export interface JobForm {
   retries: string;
   quorum: string;
   maxParallel: string;
+  power: string;
   /** Names, separated by commas. */
   os: string;
   pool: string;
@@ -44,7 +45,7 @@ export interface JobForm {
 }
 
 export function emptyForm(): JobForm {
-  const resources = { cpus: '', memory: '', gpus: '', time: '', retries: '', quorum: '', maxParallel: '', os: '', pool: '' };
+  const resources = { cpus: '', memory: '', gpus: '', time: '', retries: '', quorum: '', maxParallel: '', power: '', os: '', pool: '' };
   const environment = { conda: '', pip: '', npm: '', image: '' };
   return {
     script: '',
@@ -76,7 +77,7 @@ export interface CommandRequest {
 }
 
 const LISTS = ['conda', 'pip', 'npm', 'os', 'pool', 'allowHost', 'secret', 'mount'] as const;
-const SINGLE_VALUES = ['image', 'cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'out'] as const;
+const SINGLE_VALUES = ['image', 'cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'power', 'out'] as const;
 
 function linesOf(text: string): string[] {
   return text.split('\n').flatMap((line) => line.trim() || []);
