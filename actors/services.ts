@@ -1,3 +1,4 @@
+import type { System } from '#contract/jobs/requirements.ts';
 import type { Ledger } from '#runtime/database/ledger.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
@@ -7,6 +8,15 @@ import type { Change, Outcome } from '#store/changes.ts';
 import type { Store } from '#store/store.ts';
 
 import type { SecretVault } from './services/secrets/secret-vault.ts';
+
+/** The agent that `up --with-agent` starts beside this coordinator. */
+export interface LocalAgent {
+  readonly system: System;
+  /** The coordinator listens only on loopback, and trusts no proxy. */
+  readonly isPrivate: boolean;
+  /** Whether it has the sandbox grade `own`. Its self-test runs while the coordinator starts. */
+  readonly hasOwnSandbox: Promise<boolean>;
+}
 
 /** The external services that the composition root gives to the actors. `Methods` are the store methods that an actor may call. */
 export interface Services<Methods extends keyof Store = keyof Store> {
@@ -22,6 +32,7 @@ export interface Services<Methods extends keyof Store = keyof Store> {
   readonly bucketHosts?: readonly string[] | undefined;
   /** The server that takes the mail of notices. */
   readonly smtp?: { readonly url: URL; readonly from: string } | undefined;
+  readonly localAgent?: LocalAgent | undefined;
   readonly log: Log;
   /** Retries idempotent work while the database or the object store is unavailable. */
   readonly retrying: <T>(work: () => Promise<T>) => Promise<T>;

@@ -1,6 +1,6 @@
 import type { PeerPort } from '#agent/peers/peer-service.ts';
 import type { InstallForSandbox } from '#agent/sandbox/bubblewrap/find-bubblewrap.ts';
-import type { SandboxProblem } from '#agent/sandbox/sandbox-problem.ts';
+import type { FoundSandbox, Machine } from '#agent/sandbox/find-sandbox.ts';
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { OwnerAccess } from '#agent/access/job-access.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -76,14 +76,16 @@ export interface AgentOptions {
   readonly adminLimits?: MachineLimits | undefined;
   /** The machine serves only the grid. This implies `whileInUse`, and models run at normal priority. */
   readonly dedicated?: boolean;
-  /** It is the agent of `up --with-agent`, which also works on battery. */
+  /** It is the agent of `up --with-agent`, which also works on battery, and in the grade `own` serves only admins. */
   readonly isLocal?: boolean | undefined;
   readonly log: Log;
   /** The clock and scheduler; default: the real ones. */
   readonly host?: Host;
+  /** When commands may run in the grade `own`; undefined for never. */
+  readonly own?: Machine['own'];
   readonly installForSandbox?: InstallForSandbox;
-  /** Called in place of the log's warning if the machine has no sandbox for commands. */
-  readonly onCommandsOff?: ((problem: SandboxProblem | undefined) => void) | undefined;
+  /** Called in place of the log's warning if the machine lacks the full sandbox for commands. */
+  readonly onNoFullSandbox?: ((found: FoundSandbox) => void) | undefined;
   /** The root of /sys; tests pass a fake tree. */
   readonly systemRoot?: string | undefined;
   /** `onRefused`: the grid refused this device permanently. `onState`: the link opened or was lost. */

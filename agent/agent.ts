@@ -98,6 +98,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       kinds: runner.kinds,
       driverFeatures: runner.features,
       sandbox: compute.confinement?.sandbox.grade,
+      ownSandbox: compute.ownSandbox,
       withoutCommands: compute.confinement && obstacleOf(compute.confinement),
       access: access.offer,
       installation: options.updates?.installation,

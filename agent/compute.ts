@@ -21,11 +21,12 @@ export interface Compute {
   readonly usableGpus: Capabilities['gpus'];
   /** Undefined for an agent without slots. */
   readonly confinement: FoundSandbox | undefined;
+  readonly ownSandbox: Capabilities['ownSandbox'];
 }
 
 /** An agent without slots only serves models, and needs a sandbox only for its first stage of a split model. */
-export function searchSandbox({ slots, installForSandbox }: AgentOptions): Promise<FoundSandbox> | undefined {
-  return slots === 0 ? undefined : findSandbox({ installForSandbox });
+export function searchSandbox({ slots, installForSandbox, own }: AgentOptions): Promise<FoundSandbox> | undefined {
+  return slots === 0 ? undefined : findSandbox({ installForSandbox, own });
 }
 
 export async function planCompute(options: AgentOptions, found: GpusFound, confining: Promise<FoundSandbox> | undefined): Promise<Compute> {
@@ -36,9 +37,10 @@ export async function planCompute(options: AgentOptions, found: GpusFound, confi
   });
   const usableGpus = gpuCapabilities(plan, memoryBytes());
   const confinement = await confining;
-  if (confinement?.sandbox.takesPrograms === false && options.onCommandsOff !== undefined) options.onCommandsOff(confinement.problem);
+  const { own, takesPrograms } = confinement?.sandbox ?? {};
+  if (confinement && (own || !takesPrograms) && options.onNoFullSandbox) options.onNoFullSandbox(confinement);
   else if (confinement !== undefined) logSandbox(confinement, options.log);
-  return { found, plan, usableGpus, confinement };
+  return { found, plan, usableGpus, confinement, ownSandbox: own && { ...own, serves: options.isLocal === true ? 'admins' : 'tenant' } };
 }
 
 /** Selects the drivers that run jobs. */

@@ -4,6 +4,7 @@ import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { createSignInLink, type SignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import { keyState } from '#contract/api/key-state.ts';
+import { OPERATOR_TENANT } from '#contract/pools/own-sandbox.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';
@@ -22,7 +23,7 @@ export interface Operator {
 
 export function createOperator({ tenants, store, clock }: { tenants: TenantRef; store: Store; clock: Clock }): Operator {
   async function createAdminKey(name: string): Promise<string> {
-    const { key, row } = await tenants.createKey({ tenant: 'default', name, role: 'admin' }, SLOW_ASK);
+    const { key, row } = await tenants.createKey({ tenant: OPERATOR_TENANT, name, role: 'admin' }, SLOW_ASK);
     await store.recordAuditEvents([localKeyEvent('corpgrid up', row)]);
     return key;
   }
@@ -41,7 +42,8 @@ export function createOperator({ tenants, store, clock }: { tenants: TenantRef; 
         throw error;
       }
     },
-    signInLink: (name) => createSignInLink(store, { tenant: 'default', name, role: 'admin' }, { random: randomBytes, now: clock.wall() }),
+    signInLink: (name) =>
+      createSignInLink(store, { tenant: OPERATOR_TENANT, name, role: 'admin' }, { random: randomBytes, now: clock.wall() }),
   };
 }
 

@@ -82,6 +82,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     secrets,
     bucketHosts: startup.bucketHosts,
     smtp: startup.smtp,
+    localAgent: startup.localAgent,
     epochs: cluster.epochs,
     unstoredOutputs: new Map(),
   };

@@ -38,6 +38,7 @@ export interface CoordinatorOptions {
   /** The endpoints of tenants' buckets that may have an address of this machine. */
   readonly bucketHosts?: readonly string[] | undefined;
   readonly smtp?: Services['smtp'];
+  readonly localAgent?: Services['localAgent'];
   /** The grid's URL in the links of notices; undefined: this coordinator's address. */
   readonly publicUrl?: string | undefined;
   /** How long the audit log keeps an entry; undefined: a year. */

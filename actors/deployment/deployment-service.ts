@@ -90,7 +90,10 @@ export class DeploymentService {
 
   /** Resolves when the version is stored. It loads afterwards. */
   async deploy(of: DeploymentName, version: NewVersion, by: Submitter, copyOf?: number): Promise<DeploymentSummary> {
-    const { id, spec: given, anyPool, retryForSeconds, skipTrial } = version;
+    const { id, anyPool, retryForSeconds, skipTrial } = version;
+    const { byAdmin: wasByAdmin, ...unmarked }: JobSpec = version.spec;
+    const byAdmin = by.role === 'admin' && (copyOf === undefined || wasByAdmin);
+    const given = { ...unmarked, ...(byAdmin && { byAdmin }) };
     const services = this.#services;
     const { tenant, name } = of;
     checkSpec(given);

@@ -1,3 +1,4 @@
+import { NOTE } from '#actors/job/views/job-view.ts';
 import type { Services } from '#actors/services.ts';
 import type { DeploymentDetail, DeploymentLogs, EntityDetail, EntitySummary, SetAsideMessage } from '#contract/api/deployments.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -41,7 +42,7 @@ export async function readDeployment(
   const waiting = (stuck && (await whyWaiting(stuck.job))) ?? problem;
   const shown = workers.map(({ job, version, device }) => ({ job, version, device }));
   const newest = workers.at(-1);
-  const warning = newest && (await store.findJob(newest.job))?.warning;
+  const warning = newest && (await store.findJob(newest.job))?.warning?.replaceAll(NOTE, '');
   const { entities, stateBytes, limits } = row;
   const notes = { ...(waiting !== null && { waiting }), ...(warning !== undefined && { warning }) };
   return { ...summaryOf(row), entities, stateBytes, limits, timers, queued, workers: shown, ...notes };

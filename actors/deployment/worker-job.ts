@@ -69,7 +69,8 @@ export class WorkerJob {
     this.id = jobIdIn(partitionOf(args.id), () => context.random());
     this.#parts = parts;
     this.#spec = { ...rest, name: changes.row.name, limits, maxFailures: 1, open: { idleSeconds, calls: CALLS }, deployment: args.id };
-    this.#by = { tenant: changes.row.tenant, name: createdBy, role: 'submitter', ...(keyId !== undefined && { keyId }) };
+    const role = spec.byAdmin === true ? 'admin' : 'submitter';
+    this.#by = { tenant: changes.row.tenant, name: createdBy, role, ...(keyId !== undefined && { keyId }) };
   }
 
   /** Runs the batch in the job's worker. The first call submits the job. Never rejects. */

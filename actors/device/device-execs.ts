@@ -17,6 +17,7 @@ export function deviceExecs({ context, args, status, downlink }: Omit<InferenceP
 
   function ask(order: ExecOrder, reply: Reply<ExecAnswer>): void {
     if (!status.features.has(EXEC)) return reply.resolve({ refusal: args.hello.capabilities.os === 'linux' ? 'too-old' : 'not-linux' });
+    if (status.gate.ownSandbox !== undefined) return reply.resolve({ refusal: 'own-sandbox' });
     if (pending.size >= MAX_PENDING) return reply.resolve({ refusal: 'busy' });
     // With the epoch, a late answer from an earlier session matches no request of this one.
     const request = `${args.session.sessionEpoch}.${(requests += 1)}`;

@@ -1,4 +1,5 @@
 import type { JobScope } from '#contract/pools/job-scope.ts';
+import { type OwnSandbox, ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { haveSamePools, mayHave, type Membership, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { DeviceSettings } from '#store/pools.ts';
 
@@ -12,13 +13,16 @@ export const NOT_ALLOWED = 'the pools or the trust of the device no longer allow
 export class DeviceGate {
   readonly membership: Membership;
   readonly trusted: boolean;
+  readonly ownSandbox: OwnSandbox | undefined;
 
-  constructor({ pools = [], trusted }: DeviceSettings, rules: Membership['rules']) {
+  constructor({ pools = [], trusted }: DeviceSettings, rules: Membership['rules'], ownSandbox?: OwnSandbox) {
     this.membership = { pools, rules };
     this.trusted = trusted;
+    this.ownSandbox = ownSandbox;
   }
 
   allows(work: WorkScope | JobScope): boolean {
+    if (ownSandboxBar(this.ownSandbox, this.membership, work) !== null) return false;
     return mayHave(this.membership, work) && (this.trusted || !('needsTrust' in work) || !work.needsTrust);
   }
 

@@ -31,7 +31,7 @@ export class DeviceStatus {
     this.#self = self;
     this.#isCheckOnly = capabilities.checkOnly === true;
     this.#row = withSettings(session.device, assignment);
-    this.#gate = new DeviceGate(this.#row, assignment.rules);
+    this.#gate = new DeviceGate(this.#row, assignment.rules, capabilities.ownSandbox);
     this.features = featuresOf(capabilities);
     this.slots = capabilities.kinds.some((kind) => kind !== 'inference') ? capabilities.slots : 0;
     this.limits = new PoolLimits(this.features.has(MACHINE_LIMITS), vitals, this.#gate.membership, this.features.has(EXEC));
@@ -54,7 +54,7 @@ export class DeviceStatus {
 
   assign(assignment: Assignment): void {
     this.#row = withSettings(this.#row, assignment);
-    this.#gate = new DeviceGate(this.#row, assignment.rules);
+    this.#gate = new DeviceGate(this.#row, assignment.rules, this.#gate.ownSandbox);
     this.limits.assign(this.#gate.membership);
   }
 

@@ -123,6 +123,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(c?.site === undefined ? {} : { site: c.site }),
     ...(row.pools === undefined ? {} : { pools: [...row.pools] }),
     ...(c?.sandbox === undefined ? {} : { sandbox: c.sandbox }),
+    ...(c?.ownSandbox && { sandboxGrade: 'own', ownSandbox: c.ownSandbox }),
     ...(session.peerAddresses?.length ? { peerAddresses: [...session.peerAddresses] } : {}),
     ...installationOf(c, session),
   };

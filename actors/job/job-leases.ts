@@ -1,8 +1,10 @@
+import { FULL_SANDBOX_HINT } from '#contract/pools/own-sandbox.ts';
 import type { AttemptRow } from '#store/rows.ts';
 
 import type { JobParts } from './job-parts.ts';
 import { isClosed } from './job.state.ts';
 import type { AttemptReport, PlacedLease } from './jobs.protocol.ts';
+import { NOTE } from './views/job-view.ts';
 
 /** After a coordinator was lost, devices get this long to reconnect with the attempts that they hold. */
 const GRACE_MS = 10_000;
@@ -45,6 +47,8 @@ export class JobLeases {
       if (before !== undefined && before.length > 0) device.recall(before.map(({ fence }) => fence));
       if (job.shards.get(lease.index) === 'pending') job.shards.set(lease.index, 'leased');
     }
+    if (job.row.spec.kind === 'process' && !job.hasWarning('sandbox') && placed.some(({ hasOwnSandbox }) => hasOwnSandbox))
+      job.warn('sandbox', `${NOTE}sandbox grade own, without namespaces: ${FULL_SANDBOX_HINT}`);
     shards.leased(placed);
     // Other votes may have decided these shards while their leases were in transit.
     const settled = placed.flatMap(({ lease: { index } }) => (isClosed(job.shards.get(index)) ? index : []));

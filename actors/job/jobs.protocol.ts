@@ -32,6 +32,8 @@ import type { LogRequest } from './views/read-logs.ts';
 export interface PlacedLease {
   readonly lease: Lease;
   readonly device: DeviceRef;
+  /** The device runs programs in the sandbox grade `own`. */
+  readonly hasOwnSandbox?: boolean;
 }
 
 /** A vote from a device, with the key that authenticated its session. */

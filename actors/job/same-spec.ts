@@ -25,6 +25,7 @@ function asKept(spec: JobSpec): unknown {
     environmentForms: undefined,
     reusedShards: undefined,
     regularInputs: undefined,
+    byAdmin: undefined,
     env: ownVariables(spec),
   };
   return JSON.parse(JSON.stringify({ ...spec, ...added }));

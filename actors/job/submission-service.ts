@@ -19,12 +19,13 @@ import type { InheritedShard, JobRow } from '#store/rows.ts';
 import { checkEnvironment } from '#actors/services/environments/check-environment.ts';
 import { provideEnvironment } from '#actors/services/environments/provide-environment.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
+import { systemName } from '#contract/jobs/requirements.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
 import { outputCount, specAgain } from './job-needs.ts';
 import { checkPools, withPoolsOf } from './job-pools.ts';
-import { jobSummary } from './views/job-view.ts';
+import { jobSummary, NOTE } from './views/job-view.ts';
 import { isFinal } from './job.state.ts';
 import type { JobService, JobRoutes, Submitter } from './jobs.protocol.ts';
 import { checkRepeatable, withChanges, withInheritance } from './retry-spec.ts';
@@ -34,8 +35,16 @@ import { withJoinedTimes } from './sources/source-times.ts';
 import { TableRows } from './attempts/table-rows.ts';
 import { withUsableFileTimes } from './usable-file-times.ts';
 import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
+import { checkLocalSandbox, withAuthor, withDefaultSystem } from './local-agent-work.ts';
 
 const digestsOf = (targets: JobRow['notify'] = []): string => targets.map(({ on, digest }) => on + digest).join();
+
+/** What the coordinator has decided about a submission. */
+interface Decided {
+  readonly isByAdmin: boolean;
+  readonly inherited?: readonly InheritedShard[] | undefined;
+  readonly warning?: string | undefined;
+}
 
 /** A spec may name another tenant when an administrator submits it. */
 function tenantOf({ tenant }: JobSpec, by: Submitter): string {
@@ -129,12 +138,11 @@ export function createSubmissionService(
   async function submit(
     submission: Parameters<JobService['submit']>[0],
     by: Submitter,
-    inherited?: readonly InheritedShard[],
-    warning?: string,
+    { isByAdmin, inherited, warning }: Decided,
   ): Promise<JobSummary> {
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
-    const sent = await counted(store, submission.spec, tenant);
+    const sent = await counted(store, await withAuthor(services, submission.spec, tenant, isByAdmin), tenant);
     const checked = await admitSpec(services, sent, { tenant, uploader: by.tenant }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has decided before it inherited results.
@@ -155,14 +163,19 @@ export function createSubmissionService(
     if (!isFinal(job.state)) jobs.created(id);
     const provisional = inherited?.length ?? 0;
     const counts = { ...emptyTally().counts, pending: mapShardCount(spec) - provisional, provisional, blocked: spec.merge ? 1 : 0 };
-    return jobSummary(job, { counts, votes: 0 });
+    return jobSummary({ ...(warning !== undefined && { warning }), ...job }, { counts, votes: 0 });
   }
 
   return {
     async submit(submission, by) {
       // Not for a retry, which keeps its pools even if some have been closed to it since.
       await checkPools(store, tenantOf(submission.spec, by), submission.spec.constraints?.pools);
-      return submit(submission, by);
+      await checkLocalSandbox(services, submission.spec);
+      const spec = await withDefaultSystem(services, submission.spec);
+      const [system] = spec === submission.spec ? [] : (spec.constraints?.os ?? []);
+      const warning =
+        system && `${NOTE}it runs on ${systemName(system)}, like the grid’s only machine; once another joins, the default is Linux`;
+      return submit({ ...submission, spec }, by, { isByAdmin: by.role === 'admin', warning });
     },
     async retry(job, id, by, failedOnly = false, changes = {}) {
       const row = await requireJob(store, job, by.role === 'admin' ? null : by.tenant);
@@ -182,19 +195,18 @@ export function createSubmissionService(
       const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
       const isSuspect = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
       const { spec, inherited } = failedOnly && !isSuspect ? await withInheritance(services, row, changed) : { spec: changed };
-      return submit(
-        { id, spec, targets: row.notify },
-        by,
+      return submit({ id, spec, targets: row.notify }, by, {
+        isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
         inherited,
-        isSuspect ? `no result of job ${job} is kept, because ${LINKED_INPUTS}` : undefined,
-      );
+        warning: isSuspect ? `no result of job ${job} is kept, because ${LINKED_INPUTS}` : undefined,
+      });
     },
     async environment(wanted, id, by) {
       await checkPools(store, by.tenant, wanted.pools);
       // The id of a new build is a hash of `id` and of this number, which only has to differ between claims.
       let claims = 0;
       const resolver = { services, at: clock.wall(), random: () => (claims += 1), created: (build: string) => void jobs.created(build) };
-      return provideEnvironment(resolver, { id, tenant: by.tenant, submittedBy: by.name }, wanted);
+      return provideEnvironment(resolver, { id, tenant: by.tenant, submittedBy: by.name }, wanted, by.role === 'admin');
     },
   };
 }

@@ -243,7 +243,8 @@ export class ClaimLoop {
       );
       // The session ended while the claim was under way: the stopped ref makes its ShardActor release the attempt.
       const ref = live ?? departed.get(device);
-      if (ref !== undefined) for (const lease of ofDevice) placed.push({ lease, device: ref });
+      const hasOwnSandbox = this.#placement.nodes.get(device)?.ownSandbox !== undefined;
+      if (ref !== undefined) for (const lease of ofDevice) placed.push({ lease, device: ref, hasOwnSandbox });
     }
     if (placed.length > 0) this.#args.jobs().leased(placed);
   }

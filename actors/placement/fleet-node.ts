@@ -96,6 +96,7 @@ export interface FleetNode {
   readonly models: NodeModels;
   readonly site: string | null;
   readonly sandboxRank: number;
+  readonly ownSandbox?: Capabilities['ownSandbox'];
   readonly classes: MachineClasses;
   /** The cores that the machine has. */
   readonly machineCores: number;
@@ -178,6 +179,7 @@ export function fleetNode({
     },
     site: c.site ?? null,
     sandboxRank: rankOf(c.sandbox),
+    ownSandbox: c.ownSandbox,
     classes: machineClasses(c),
     machineCores: c.cores,
     cores: Math.max(c.cores, c.slots),

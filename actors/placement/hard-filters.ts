@@ -5,6 +5,7 @@ import { holdsInputs, inputsBlock } from '#contract/data/job-sizes.ts';
 import { kernelBlock } from '#contract/jobs/kernels/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { mayHave } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 
@@ -31,6 +32,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   if (vitals.paused !== undefined) return vitals.outsideHours === true ? 'hours' : 'paused';
   if (node.suspended) return 'suspended';
   if (!node.kinds.includes(demand.kind)) return 'kind';
+  if (ownSandboxBar(node.ownSandbox, node.membership, demand.scope) !== null) return 'sandbox';
   if (demand.isBuild && !node.isBuilder) return 'builder';
   if (demand.isBuild && !node.canBuild) return 'agentVersion';
   if (demand.isCrossBuild && !node.buildsAcross) return 'agentVersion';

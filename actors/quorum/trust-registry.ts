@@ -5,6 +5,8 @@ import type { JobSystems } from '#contract/jobs/job-systems.ts';
 import { kernelBlock, type KernelNeeds, kernelSupportOf } from '#contract/jobs/kernels/kernel-needs.ts';
 import { machineClasses } from '#contract/jobs/machine-class.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
+import type { JobScope } from '#contract/pools/job-scope.ts';
+import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { deviceMayHave, type WorkScope } from '#contract/pools/pool-rules.ts';
 import { insideText } from '#contract/pools/pool-words.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -28,7 +30,7 @@ interface VoterNeeds {
   readonly systems?: JobSystems;
   readonly environments?: readonly EnvironmentNeeds[];
   readonly access?: AccessNeeds | undefined;
-  readonly scope?: WorkScope;
+  readonly scope?: WorkScope | JobScope;
 }
 
 /**
@@ -224,9 +226,10 @@ class Page implements AppTrust {
   }
 
   #takesShards(member: Member): boolean {
-    const { id, state, capabilities, trusted } = member;
+    const { id, state, capabilities, trusted, pools = [] } = member;
     const { needsProcessTree = false, kernel = null, systems, environments = [], access, scope } = this.#needs;
     if (scope !== undefined && !deviceMayHave(this.#roster.rules, member, scope)) return false;
+    if (scope !== undefined && ownSandboxBar(capabilities?.ownSandbox, { pools, rules: this.#roster.rules }, scope) !== null) return false;
     if (capabilities !== null && access !== undefined && accessBlock(access, capabilities.access, trusted) !== null) return false;
     if (capabilities !== null && systems?.some((os) => os === capabilities.os) === false) return false;
     if (capabilities !== null && environments.length > 0 && !environments.some((each) => canMount(capabilities, each))) return false;

@@ -1,11 +1,14 @@
+import { ownSandboxText } from '#contract/pools/own-sandbox.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { areOrphansReaped, NOT_REAPED } from './bubblewrap/orphans.ts';
 import type { FoundSandbox } from './find-sandbox.ts';
 
 /** Logs the grade of this machine's sandbox, and what prevents a better one. */
-export function logSandbox({ sandbox: { grade, takesPrograms }, problem, imageProblem }: FoundSandbox, log: Log): void {
-  if (problem === undefined) log.info({ grade }, 'jobs run in the operating system’s sandbox');
+export function logSandbox({ sandbox: { grade, takesPrograms, own }, problem, imageProblem }: FoundSandbox, log: Log): void {
+  if (own !== undefined)
+    log.warn({ grade: 'own', ...problem }, `the sandbox has the grade ${ownSandboxText({ ...own, serves: 'tenant' })}`);
+  else if (problem === undefined) log.info({ grade }, 'jobs run in the operating system’s sandbox');
   else if (grade === 'weak') log.warn({ grade, ...problem }, 'jobs are confined only by WebAssembly and Node’s permission model');
   else if (takesPrograms) log.warn({ grade, ...problem }, 'jobs run in the operating system’s sandbox, but without a cgroup');
   else log.warn({ grade, ...problem }, 'jobs run in the operating system’s sandbox, but native programs cannot run');

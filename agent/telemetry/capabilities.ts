@@ -119,6 +119,7 @@ export function readCapabilities(options: {
   driverFeatures?: readonly string[];
   /** The grade of the agent's sandbox; undefined if the agent runs no jobs. */
   sandbox?: SandboxGrade | undefined;
+  ownSandbox?: Capabilities['ownSandbox'];
   withoutCommands?: Capabilities['withoutCommands'];
   access?: Capabilities['access'];
   installation?: Capabilities['installation'];
@@ -126,6 +127,9 @@ export function readCapabilities(options: {
 }): Capabilities {
   const cores = availableParallelism();
   const slots = options.slots ?? cores;
+  const ownSandbox = options.kinds.includes('process') ? options.ownSandbox : undefined;
+  // Only a coordinator that knows the rules of `ownSandbox` adds the kind again.
+  const kinds = options.kinds.filter((kind) => kind !== 'process' || ownSandbox === undefined);
   const parsed = Capabilities.safeParse({
     agentVersion: options.version,
     hostname: hostname().slice(0, 120),
@@ -135,7 +139,7 @@ export function readCapabilities(options: {
     cores,
     memoryBytes: Math.min(memoryBytes(), options.maxMemoryBytes ?? Infinity),
     slots,
-    kinds: [...(slots > 0 ? options.kinds : []), ...(options.takesModels || options.models.length > 0 ? ['inference'] : [])],
+    kinds: [...(slots > 0 ? kinds : []), ...(options.takesModels || options.models.length > 0 ? ['inference'] : [])],
     gpus: options.gpus,
     models: options.models.map((model) => ({
       name: model.name,
@@ -158,6 +162,7 @@ export function readCapabilities(options: {
     ],
     site: options.site,
     sandbox: options.sandbox,
+    ...(ownSandbox && { ownSandbox }),
     ...(options.withoutCommands && { withoutCommands: options.withoutCommands }),
     ...(options.access && { access: options.access }),
     ...(!options.takesModels && options.models.length > 0 && { downloadsModels: false }),

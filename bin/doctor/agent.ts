@@ -14,10 +14,10 @@ import { checkIdleDetection, checkPower, sensorsOfMachine } from './sensors.ts';
 
 /** Checks what an agent finds out at its start. */
 
-export const findOwnSandbox = (): Promise<FoundSandbox> => findSandbox({ installForSandbox });
+export const findMachineSandbox = (): Promise<FoundSandbox> => findSandbox({ installForSandbox, own: 'fallback' });
 export const systemRoot = (): string | undefined => process.env['CORPGRID_SYSTEM_ROOT'];
 
-export async function checkAgent(sandbox: Promise<FoundSandbox> = findOwnSandbox()): Promise<Finding[]> {
+export async function checkAgent(sandbox: Promise<FoundSandbox> = findMachineSandbox()): Promise<Finding[]> {
   const sensors = sensorsOfMachine(systemRoot());
   const gpus = checkGpus(systemRoot());
   const findings = await Promise.all([
@@ -42,6 +42,10 @@ export async function checkModelEngine(): Promise<Verdict> {
 
 /** Rates the result of the sandbox's self-test. */
 export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSandbox, platform = process.platform): Promise<Verdict> {
+  if (sandbox.own !== undefined) {
+    const users = '`up --with-agent` runs admins’ commands under Landlock, and other agents need `--sandbox own`';
+    return warn(`own: ${users}. The full sandbox does not work: ${problem?.reason}`, problem?.fix ?? 'see docs/operate/troubleshooting.md');
+  }
   if (platform === 'linux' && sandbox.grade !== 'weak' && !(await areOrphansReaped())) return warn(NOT_REAPED.reason, NOT_REAPED.fix);
   const limits =
     sandbox.grade === 'strong'
@@ -55,7 +59,8 @@ export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSand
   }
   if (problem === undefined) return ok(`${sandbox.grade}: jobs and native programs run in the operating system’s sandbox; ${limits}`);
   const without = sandbox.grade === 'weak' || sandbox.takesPrograms ? '' : ' without native programs';
-  return warn(`${sandbox.grade}${without}: ${problem.reason}`, problem.fix ?? 'run only trusted jobs on this machine');
+  const offer = problem.obstacle === 'forbidden' ? '; `--sandbox own` would run commands without protecting your files' : '';
+  return warn(`${sandbox.grade}${without}: ${problem.reason}${offer}`, problem.fix ?? 'run only trusted jobs on this machine');
 }
 
 /** One verdict for each GPU, as an agent without options would use it, and numbered as for `--gpu`. */

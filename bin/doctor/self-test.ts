@@ -12,7 +12,7 @@ import { loadKoffi } from '#runtime/os/koffi.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import { version } from '#runtime/programs/locations.js';
 
-import { checkAgent, findOwnSandbox, systemRoot } from './agent.ts';
+import { checkAgent, findMachineSandbox, systemRoot } from './agent.ts';
 import { type Finding, ok, REPORT, runCheck, type Verdict, warn } from './finding.ts';
 import { runTrialCommand, runTrialModule } from './trial-jobs.ts';
 import { runTrialModel, writeTrialModel } from './trial-model.ts';
@@ -25,7 +25,7 @@ import { checkWindows } from './windows/self-test.ts';
 export async function runSelfTest(): Promise<Finding[]> {
   const trialFolder = await realpath(await mkdtemp(path.join(tmpdir(), 'corpgrid-doctor-')));
   try {
-    const found = findOwnSandbox();
+    const found = findMachineSandbox();
     const context = { host: realHost(), sandbox: (await found).sandbox, gpus: null, trialFolder };
     const findings = [
       await runCheck('system', describeSystem),

@@ -48,6 +48,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     job.reused === undefined ? [] : 'with --cache, every input file has the time 2020-01-01',
     environmentLine(job),
     restsOnTrusted(job) ? 'where fewer devices than the quorum agreed, a trusted device decided' : [],
+    (job.notes ?? []).map((line) => onOneLine(line)),
     warningLines(job),
     job.waiting === undefined || waiting?.startsWith(job.waiting.text) === true ? [] : onOneLine(job.waiting.text),
     waiting ?? reasons,

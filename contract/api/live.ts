@@ -11,6 +11,7 @@ import { When } from '../jobs/needs.ts';
 import { JobKind, SandboxGrade } from '../jobs/requirements.ts';
 import { View } from '../jobs/view.ts';
 import { JobWait } from '../jobs/why-pending.ts';
+import { OwnSandbox } from '../pools/own-sandbox.ts';
 import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
 import { JobEnvironment } from './environments.ts';
 
@@ -85,6 +86,8 @@ export const JobSummary = z.strictObject({
   waiting: JobWait.optional(),
   /** Something that its submitter should know, such as results that differ between machines. Each line is one warning. */
   warning: z.string().optional(),
+  /** Facts that need no action, such as the sandbox grade `own` of a device that ran it. */
+  notes: z.array(z.string()).optional(),
   /** The shards in whose sandboxes users have run commands. `warning` has a line on them. */
   entered: z.array(z.number().int()).optional(),
   /** Why the job failed or waits as a whole. The `why` query explains single shards. */
@@ -224,6 +227,11 @@ export const DeviceSummary = z.strictObject({
   trusted: z.boolean().optional(),
   /** Absent if it runs no jobs, or its agent is too old to report a grade. */
   sandbox: SandboxGrade.optional(),
+  /** The name of a grade that the closed list of `sandbox` lacks, and reports as `weak`. So far that is only `own`. */
+  sandboxGrade: z.string().optional(),
+  ownSandbox: OwnSandbox.optional(),
+  /** In the list of a grid whose only device has another system than Linux: the system of commands that name none. */
+  defaultSystem: z.string().optional(),
   /** The `IP:PORT` at which it serves chunks to other devices; absent unless it does so now. */
   peerAddresses: z.array(z.string()).optional(),
   /** The SHA-256 of its agent package; absent unless the join line installed it. */

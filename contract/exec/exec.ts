@@ -46,7 +46,18 @@ export const ExecResult = z.strictObject({
   pending: z.literal(true).optional(),
 });
 
-const Refusal = z.enum(['forbidden', 'not-running', 'suspended', 'busy', 'unknown', 'out-of-order', 'ended', 'not-linux', 'too-old']);
+const Refusal = z.enum([
+  'forbidden',
+  'not-running',
+  'suspended',
+  'busy',
+  'unknown',
+  'out-of-order',
+  'ended',
+  'not-linux',
+  'own-sandbox',
+  'too-old',
+]);
 export type ExecRefusal = z.infer<typeof Refusal>;
 const ExecAnswer = ExecResult.extend({ refusal: Refusal.optional() });
 export type ExecAnswer = z.infer<typeof ExecAnswer>;

@@ -7,6 +7,7 @@ import { reputationBlock } from '#actors/placement/hard-filters.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
+import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { insideText } from '#contract/pools/pool-words.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
@@ -41,7 +42,7 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   untrusted: () => 'is trusted, as the job demands (corpgrid devices set DEVICE --trusted on)',
   site: ({ constraints }) => `is at the site ${constraints.sites?.slice(0, 3).join(' or ')}`,
   excluded: () => 'is left after constraints.excludeDevices',
-  sandbox: ({ sandboxRank }) => `has a ${SANDBOX_GRADES[sandboxRank]} sandbox`,
+  sandbox: ({ sandboxRank }) => (sandboxRank > 0 ? `has a ${SANDBOX_GRADES[sandboxRank]} sandbox` : 'has a sandbox that may run this job'),
   coresTotal: ({ cores }) => `has ${cores} cores`,
   memoryTotal: ({ memoryMiB }) => `has ${size(memoryMiB)} of memory`,
   driver: ({ minDriver }) => `has an NVIDIA driver of version ${minDriver} or newer`,
@@ -75,7 +76,8 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
     const reason = unmet ?? barred.get(id);
     if (reason === undefined) return null;
     reasons.add(reason);
-    if (reason in REQUIREMENTS) unsuitable.push({ name: device.name, capabilities, reason });
+    const ownBar = reason === 'sandbox' ? ownSandboxBar(node.ownSandbox, node.membership, demand.scope) : null;
+    if (reason in REQUIREMENTS) unsuitable.push({ name: device.name, capabilities, reason, ownBar });
   }
   const { scope } = demand;
   const hasOutsiders = reasons.delete('pool');

@@ -3,6 +3,7 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import { type DeviceLack, type DeviceReason, REASON_TEXT } from '#contract/jobs/why-pending.ts';
+import { FULL_SANDBOX_HINT, OWN_SANDBOX_BARS, type OwnSandboxBar } from '#contract/pools/own-sandbox.ts';
 
 /** Says what each device lacks for a job that none of them can take, and how to supply it. Each text continues "N devices". */
 
@@ -32,6 +33,12 @@ const FIXES: Readonly<Partial<Record<DeviceReason, string>>> = {
   vramTotal: LARGER,
 };
 
+const OWN_SANDBOX_FIXES: Readonly<Record<OwnSandboxBar, string>> = {
+  needs: 'add a machine with the full sandbox',
+  admins: 'submit it as a new job with such a key',
+  tenant: 'an admin makes one with `corpgrid pools create POOL --tenants TENANT` and `corpgrid devices set DEVICE --pools POOL`',
+};
+
 function withoutKind({ slots, withoutCommands, sandbox }: Capabilities, kind: JobKind): string {
   if (slots === 0) return 'accept no jobs: start the agent without `--slots 0`';
   if (kind === 'process' && withoutCommands !== undefined) return OBSTACLES[withoutCommands];
@@ -44,11 +51,13 @@ export interface UnsuitableDevice {
   readonly name: string;
   readonly capabilities: Capabilities;
   readonly reason: DeviceReason;
+  readonly ownBar?: OwnSandboxBar | null;
 }
 
 /** One entry for the devices that lack the same; most first. */
 export function lacksOf(devices: readonly UnsuitableDevice[], kind: JobKind): DeviceLack[] {
-  const groups = Map.groupBy(devices, ({ reason, capabilities }) => {
+  const groups = Map.groupBy(devices, ({ reason, capabilities, ownBar }) => {
+    if (ownBar) return `have the sandbox grade own, which ${OWN_SANDBOX_BARS[ownBar]}: ${OWN_SANDBOX_FIXES[ownBar]}. ${FULL_SANDBOX_HINT}`;
     if (reason === 'kind') return withoutKind(capabilities, kind);
     return FIXES[reason] === undefined ? REASON_TEXT[reason] : `${REASON_TEXT[reason]}: ${FIXES[reason]}`;
   });

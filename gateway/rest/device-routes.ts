@@ -2,6 +2,7 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import { GRACE_SECONDS } from '#actors/device/draining.ts';
+import { defaultSystem } from '#actors/job/local-agent-work.ts';
 import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { CONNECT_SECONDS, MAX_AGENT_PACKAGE_BYTES } from '#contract/agent/agent-update.ts';
@@ -24,7 +25,8 @@ export const OfApp = z.strictObject({ app: Sha256 });
 export function deviceRoutes(app: FastifyInstance, { tenants, deviceService, pools, services, host, randomId }: GatewayArgs): void {
   app.get('/api/devices', async (request) => {
     await authenticate(tenants, bearerOf(request));
-    return deviceService.list();
+    const [devices, system] = await Promise.all([deviceService.list(), defaultSystem(services)]);
+    return system === undefined ? devices : devices.map((device) => ({ ...device, defaultSystem: system }));
   });
 
   app.get('/api/devices/:id', async (request) => {

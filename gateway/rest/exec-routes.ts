@@ -6,6 +6,7 @@ import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { runsAgainIfEntered } from '#contract/exec/entered.ts';
 import { type ExecRefusal, ExecRequest, type ExecStarted, ExecStep } from '#contract/exec/exec.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
+import { FULL_SANDBOX_HINT } from '#contract/pools/own-sandbox.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { AttemptRow, JobRow } from '#store/rows.ts';
@@ -25,6 +26,7 @@ const LOCALLY = '`corpgrid run --local --shell` runs the shard on your machine, 
 const REFUSALS: Readonly<Record<ExecRefusal | 'offline', readonly [ErrorCode, message: string, fix: string]>> = {
   forbidden: ['FORBIDDEN', 'the owner or an admin of the shard’s machine forbids exec', LOCALLY],
   'not-linux': ['CONFLICT', 'exec needs Linux, and the shard’s machine runs another system', '`corpgrid logs ID -f` follows its output'],
+  'own-sandbox': ['FORBIDDEN', 'the shard’s machine has the sandbox grade own, which allows no exec', FULL_SANDBOX_HINT],
   'too-old': ['CONFLICT', 'the agent of the shard’s machine is too old for exec', 'ask an admin to update it'],
   'not-running': ['CONFLICT', 'the shard’s program is not running: it waits for a machine or its files, or has ended', 'see `corpgrid logs ID`'],
   suspended: ['CONFLICT', 'the shard is suspended: its machine is in use, on battery or too hot', 'try again when it has resumed or moved'],

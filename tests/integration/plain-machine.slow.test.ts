@@ -4,6 +4,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { ROOT } from '#runtime/programs/locations.js';
+import { laptop } from '#tests/support/laptop.ts';
 import { createPlainMachine } from '#tests/support/plain-machine.ts';
 import type { Shell } from '#tests/support/shell.ts';
 import { missingLines, stepsOf } from '#tests/support/transcript.ts';
@@ -11,6 +12,8 @@ import { missingLines, stepsOf } from '#tests/support/transcript.ts';
 /** The README on a minimal Debian, with the real package sources and the port 7070. The tests continue one another. */
 
 const READY = 'Ctrl-C stops it.';
+const FILTER = 'perl tests/support/without-namespaces.pl';
+const TOOLS = '.programs/{bubblewrap,micromamba,uv}-* .programs/mamba';
 let machine: ReturnType<typeof createPlainMachine>;
 beforeAll(() => void (machine = createPlainMachine()));
 afterAll(() => machine.end());
@@ -30,24 +33,31 @@ async function start(shell: Shell, command = 'npm start'): Promise<string> {
   return printed;
 }
 
-it('an ordinary user types the README, with nothing installed by hand', { timeout: 1_800_000 }, async () => {
-  const shell = machine.login('user');
-  expect(await output(shell, 'node --version; ! command -v bwrap micromamba mamba conda pip gcc curl')).toMatch(/^v20\.17\.\d+\n$/);
+/** Returns the commands that it has typed. */
+async function typeReadme(shell: Shell, startLine?: string, withModel = true): Promise<string> {
+  const clone = (await output(shell, 'pwd')).trim();
   const host = (await output(shell, 'uname -n')).trim();
   const typed: string[] = [];
   for (const step of stepsOf(readFileSync(path.join(ROOT, 'README.md'), 'utf8'))) {
     if ('file' in step) {
-      writeFileSync(path.join(machine.clone, step.file), step.text);
+      writeFileSync(path.join(machine.root, clone, step.file), step.text);
       continue;
     }
+    if (!withModel && step.command.startsWith('corpgrid models')) break;
     // The manual's own test runs those of the model's HTTP API.
     if (step.command.startsWith('curl ')) continue;
-    const printed = step.command === 'npm start' ? await start(shell) : await output(shell, step.command);
+    const printed = step.command === 'npm start' ? await start(shell, startLine) : await output(shell, step.command);
     const shown = step.shown.map((line) => line.replaceAll('desk-1', host));
     expect.soft(missingLines(shown, printed), `$ ${step.command}\n${printed}`).toEqual([]);
     typed.push(step.command);
   }
-  expect(typed.join('\n')).toMatch(/^npm start$[^]*^corpgrid run [^]*^python [^]*^corpgrid chat /m);
+  return typed.join('\n');
+}
+
+it('an ordinary user types the README, with nothing installed by hand', { timeout: 1_800_000 }, async () => {
+  const shell = machine.login('user');
+  expect(await output(shell, 'node --version; ! command -v bwrap micromamba mamba conda pip gcc curl')).toMatch(/^v20\.17\.\d+\n$/);
+  expect(await typeReadme(shell)).toMatch(/^npm start$[^]*^corpgrid run [^]*^python [^]*^corpgrid chat /m);
   expect(await output(shell, 'cat ~/up.log')).not.toMatch(/^\{|warn|migrat/im);
   expect(await output(shell, 'ls -A ~'), 'what the set-up leaves in the home folder').not.toMatch(/conda|mamba/);
 });
@@ -67,8 +77,8 @@ const forbidding = (command: string): string =>
 
 it('where the system forbids a sandbox, the start, a command, a function and `npm test` say so', async () => {
   const shell = machine.login('user');
-  expect(await start(shell, forbidding('npm start'))).toMatch(
-    /^Commands and functions are off .*\n +fix: allow user namespaces: `printf .*user\.max_user_namespaces=15000 .*sudo sysctl[^]*^CorpGrid runs/m,
+  expect(await start(shell, forbidding(`${FILTER} --no-landlock npm start`))).toMatch(
+    /^Commands and functions are off .*\n +fix: allow user namespaces: `printf .*user\.max_user_namespaces=15000 .*sudo sysctl[^]*`npm start -- --sandbox own`.* not protected[^]*^CorpGrid runs/m,
   );
   const LACK = 'has a system that forbids the sandbox of commands';
   for (const command of [
@@ -82,12 +92,34 @@ it('where the system forbids a sandbox, the start, a command, a function and `np
   expect(tested).toMatchObject({ code: 1, output: expect.stringMatching(/^FAILED: the tests of commands cannot run here.*\n +fix: /m) });
 });
 
-it('root runs a command with its own packages, also without Perl and without `venv`', async () => {
-  const copy =
-    'cp -a /home/user/corpgrid/{.[!.]*,*} . && chown -R root: . && rm -rf data .programs/{bubblewrap,micromamba,uv}-* .programs/mamba';
-  mkdirSync(path.join(machine.root, 'root/corpgrid'));
+/** Root gets a copy of the user's clone, with its packages and without the programs of the sandbox and the builder. */
+async function loginAsRoot(): Promise<Shell> {
+  const isNew = mkdirSync(path.join(machine.root, 'root/corpgrid'), { recursive: true }) !== undefined;
   const shell = machine.login('root');
-  await output(shell, `${copy} && rm -r /usr/bin/perl /usr/lib/python3.*/{ensurepip,distutils/cmd.py}`);
+  if (isNew) await output(shell, `cp -a /home/user/corpgrid/{.[!.]*,*} . && chown -R root: . && rm -rf ${TOOLS}`);
+  return shell;
+}
+
+// Each run has a new grid, and shares the downloads of the earlier ones. The model needs no sandbox, so only one run serves it.
+it.each([
+  { user: 'user', hasLandlock: true, withModel: true },
+  { user: 'user', hasLandlock: false, withModel: false },
+  { user: 'root', hasLandlock: true, withModel: false },
+  { user: 'root', hasLandlock: false, withModel: false },
+])('$user types the README on battery and without namespaces; Landlock: $hasLandlock', async ({ user, hasLandlock, withModel }) => {
+  await (await laptop(path.join(machine.root, 'laptop'))).plug(0);
+  const shell = user === 'root' ? await loginAsRoot() : machine.login('user');
+  await output(shell, 'chmod -Rf u+w data; rm -rf data numbers results .venv squares.py ~/.config/corpgrid');
+  const command = hasLandlock ? 'npm start' : '--no-landlock npm start -- --sandbox own';
+  expect(await typeReadme(shell, `CORPGRID_SYSTEM_ROOT=/laptop ${FILTER} ${command}`, withModel)).toMatch(/^corpgrid run [^]*^python /m);
+  const devices: unknown = JSON.parse(await output(shell, 'corpgrid devices --json'));
+  expect(devices).toMatchObject([{ power: 'battery', ownSandbox: { serves: 'admins', protectsFiles: hasLandlock } }]);
+  expect(await output(shell, 'cat ~/up.log')).not.toMatch(/^\{|warn/im);
+});
+
+it('root runs a command with its own packages, also without Perl and without `venv`', async () => {
+  const shell = await loginAsRoot();
+  await output(shell, `rm -rf data ${TOOLS} && rm -r /usr/bin/perl /usr/lib/python3.*/{ensurepip,distutils/cmd.py}`);
   expect(await start(shell)).toMatch(/Installing bubblewrap with apt-get[^]*Installing Perl 5 with apt-get/);
   expect(await output(shell, 'bin/corpgrid run --no-workdir --conda jq -- jq -n 6*7')).toMatch(/^42$/m);
 });

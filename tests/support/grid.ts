@@ -14,6 +14,8 @@ const READY_MS = 60_000;
 /** The timeout for a graceful stop. It fails with the process's output, which is more useful than a test timeout. */
 const END_MS = 120_000;
 
+export const WITHOUT_NAMESPACES = ['perl', path.join(import.meta.dirname, 'without-namespaces.pl')];
+
 /** One process of a real grid. */
 export interface GridProcess {
   readonly pid: number;
@@ -67,6 +69,8 @@ export interface AgentStart {
   /** The context size of each generation, and the number of concurrent generations. */
   readonly contextSize?: number;
   readonly sequences?: number;
+  /** Starts it without namespaces, and with `--sandbox own`. It joins the pool `own`, which admits only the tenant `default`. */
+  readonly own?: boolean;
   /** Runs its models at normal priority. */
   readonly dedicated?: boolean;
   /** The CPU threads for each model. */
@@ -92,12 +96,13 @@ interface Ready {
 
 /** `onSpawned` receives the process before it is ready, so that a caller that gives up meanwhile can still stop it. */
 function start(
-  { program = CORPGRID, args }: { readonly program: string | undefined; readonly args: string[] },
+  { program = CORPGRID, args, wrapper = [] }: { program: string | undefined; args: string[]; wrapper: readonly string[] | undefined },
   env: Record<string, string>,
   isReady: (stdout: string) => boolean,
   onSpawned: (process: GridProcess) => void,
 ): Promise<GridProcess & { stdout(): string }> {
-  const child: ChildProcess = spawn(process.execPath, [...nodeFlags(args), program, ...args], {
+  const [file = '', ...rest] = [...wrapper, process.execPath, ...nodeFlags(args), program, ...args];
+  const child: ChildProcess = spawn(file, rest, {
     stdio: ['ignore', 'pipe', 'pipe'],
     env: { ...process.env, CORPGRID_CREDENTIALS: 'none', ...env },
   });
@@ -149,12 +154,19 @@ function start(
   });
 }
 
+async function createOwnToken(client: GridClient): Promise<string> {
+  await client.post('/api/pools', { name: 'own', tenants: ['default'] });
+  return ((await client.post('/api/tokens', { name: 'own machines', uses: 100, pools: ['own'] })) as { token: string }).token;
+}
+
 export interface GridOptions {
   readonly ui?: boolean;
   /** Default: a free one. */
   readonly port?: number;
   readonly logLevel?: string;
   readonly withAgent?: boolean;
+  /** The command that starts the coordinator, such as `WITHOUT_NAMESPACES`. */
+  readonly wrapper?: readonly string[];
   /** Further options of `corpgrid up`. */
   readonly more?: readonly string[];
   /** Added to the coordinator's environment, for example to use external servers instead of the embedded ones. */
@@ -174,6 +186,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
   const agents: AgentProcess[] = [];
   let port = String(options.port ?? 0);
   let token: string | null = null;
+  let ownToken: Promise<string> | undefined;
   let over = false;
 
   function keep(process: GridProcess): void {
@@ -190,7 +203,12 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
   ): Promise<{ ready: Ready; process: GridProcess }> {
     const flags = [...(options.ui === true ? [] : ['--no-ui']), ...(options.withAgent === true ? ['--with-agent'] : [])];
     const args = ['up', '--json', '--data', path.join(folder, data), '--port', at, '--log', logLevel, ...flags, ...more];
-    const started = await start({ program, args }, options.environment ?? {}, (out) => out.trimEnd().endsWith('}'), keep);
+    const started = await start(
+      { program, args, wrapper: options.wrapper },
+      options.environment ?? {},
+      (out) => out.trimEnd().endsWith('}'),
+      keep,
+    );
     const ready = JSON.parse(started.stdout()) as Ready;
     if (port === '0') port = new URL(ready.url).port;
     return { ready, process: started };
@@ -236,6 +254,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         contextSize,
         sequences,
         dedicated,
+        own = false,
         threads,
         systemRoot,
         environment,
@@ -259,18 +278,19 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         logLevel,
       ];
       args.push(...more);
+      if (own) args.push('--sandbox', 'own');
       if (contextSize !== undefined) args.push('--context-size', String(contextSize));
       if (dedicated === true) args.push('--dedicated');
       if (sequences !== undefined) args.push('--sequences', String(sequences));
       if (threads !== undefined) args.push('--threads', String(threads));
       if (models.length > 0) args.push('--models', ...models);
       const env = {
-        CORPGRID_TOKEN: token,
+        CORPGRID_TOKEN: own ? await (ownToken ??= createOwnToken(client)) : token,
         ...pinned,
         ...environment,
         ...(systemRoot === undefined ? {} : { CORPGRID_SYSTEM_ROOT: systemRoot }),
       };
-      const started = await start({ program, args }, env, (out) => out.includes(' runs; '), keep);
+      const started = await start({ program, args, wrapper: own ? WITHOUT_NAMESPACES : [] }, env, (out) => out.includes(' runs; '), keep);
       const device = /\((dev-[0-9a-z]+)\)/.exec(started.stdout())?.[1] ?? '';
       const agent: AgentProcess = { ...started, name, device };
       agents.push(agent);

@@ -64,10 +64,10 @@ export function objectAccess(
     if ('model' in use) return ofModel(object, use.model);
     const scope = verify(use.grant, grantBytes(use.job, object, use.list), key.publicKey) ? await scopeOf(use.job) : null;
     if (scope === null) return null;
-    const { needsTrust, ...data } = scope;
+    const { needsTrust, program: _program, ...data } = scope;
     return {
       key: `${keyOfScope(scope)} ${needsTrust}`,
-      allows: (gate) => gate.allows(scope),
+      allows: (gate) => gate.allows({ ...data, needsTrust }),
       async seedOrder(device) {
         const order = await orderOf(object, use.list, use, readerOf(device, use.job));
         const cacheSeconds = (await store.tenantPolicies()).get(scope.tenant)?.cacheSeconds ?? DEFAULT_CACHE_SECONDS;

@@ -19,7 +19,7 @@ export interface PendingFacts {
   readonly pending: number;
   /** The number of leased shards. */
   readonly running?: number;
-  readonly devices: readonly (Pick<DeviceRow, 'id'> & PoolFacts['devices'][number])[];
+  readonly devices: readonly (Pick<DeviceRow, 'id'> & Partial<Pick<DeviceRow, 'capabilities'>> & PoolFacts['devices'][number])[];
   readonly rules?: PoolRules;
   /** Null: placement knows nothing of the job. */
   readonly blocks: Blocks | null;
@@ -37,7 +37,11 @@ export function explainPending({ job, shard, pending, running = 0, devices, rule
       counts.set(reason, (counts.get(reason) ?? 0) + 1);
     }
   }
-  const textOf = (reason: DeviceReason): string => (reason === 'pool' ? outsideText(pools) : REASON_TEXT[reason]);
+  function textOf(reason: DeviceReason): string {
+    if (reason === 'sandbox' && devices.some(({ capabilities }) => capabilities?.ownSandbox))
+      return 'have a sandbox that may not run this job';
+    return reason === 'pool' ? outsideText(pools) : REASON_TEXT[reason];
+  }
   const reasons = [...counts].sort(([, a], [, b]) => b - a).map(([reason, n]) => ({ reason, devices: n, text: textOf(reason) }));
   const eligible = blocks?.eligible ?? 0;
   const { hold, text } = holdOf({ job, shard, running, blocks, at }) ?? {

@@ -11,7 +11,7 @@ import type { JobParts } from '../job-parts.ts';
 import type { AppendOrder, CloseOrder, FinishedQuery, FinishedShards } from '../job.protocol.ts';
 import { isFinal } from '../job.state.ts';
 import { undelivered } from './cursor.ts';
-import { checkCount, closedRefusal, requireOpenJob } from './refusals.ts';
+import { checkAuthor, checkCount, closedRefusal, requireOpenJob } from './refusals.ts';
 
 interface Waiter extends Pick<FinishedQuery, 'delivered' | 'takesOutcomes'> {
   readonly answer: (found: FinishedShards) => void;
@@ -47,6 +47,7 @@ export class OpenJob {
   async append({ tenant, shards }: AppendOrder): Promise<Appended> {
     const { job } = this.#parts;
     this.hear(tenant);
+    checkAuthor(job.row, tenant);
     if (job.row.spec.open?.calls !== undefined)
       throw new GridError('CONFLICT', `job ${job.row.id} takes calls, not shards`, { fix: 'submit an open job without `open.calls`' });
     const fresh = shards.filter(({ index }) => index >= job.shards.states.length);

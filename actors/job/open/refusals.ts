@@ -13,6 +13,14 @@ export function requireOpenJob(id: string, job: JobRow | null, tenant: string | 
   throw new GridError('CONFLICT', `job ${id} is not an open job`, { fix: 'submit a job with `open` in place of `shards`' });
 }
 
+/** The input of a shard may be code. `tenant` is null for an admin's key. @throws GridError FORBIDDEN */
+export function checkAuthor({ id, spec }: JobRow, tenant: string | null): void {
+  if (spec.byAdmin !== true || tenant === null) return;
+  throw new GridError('FORBIDDEN', `only an admin’s key may add work to job ${id}, because it may run in the sandbox grade own`, {
+    fix: 'submit an open job with your own key',
+  });
+}
+
 /** Why the job takes no more shards, or null if it does. */
 export function closedRefusal({ id, spec, state, reason }: JobRow): GridError | null {
   if (takesShards(spec) && !isFinal(state)) return null;

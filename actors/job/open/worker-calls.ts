@@ -11,7 +11,7 @@ import { isFinal } from '../job.state.ts';
 import type { LeaseEvent, PlacedLease } from '../jobs.protocol.ts';
 import { appendedShardOf } from './appended-inputs.ts';
 import type { OpenJob } from './open-job.ts';
-import { closedRefusal } from './refusals.ts';
+import { checkAuthor, closedRefusal } from './refusals.ts';
 
 /** A call, or its end, is kept this long for the next request of its client. */
 const KEPT_MS = 60_000;
@@ -89,6 +89,7 @@ export class WorkerCalls {
   call({ tenant, id, shard, waitMs }: CallOrder): CallState | null {
     const { context, job } = this.#parts;
     this.#open.hear(tenant);
+    checkAuthor(job.row, tenant);
     if (isFinal(job.state)) return null;
     const call = this.#calls.get(id) ?? this.#add({ id, shard, request: null });
     if (call.shard.digest !== shard.digest) throw new GridError('CONFLICT', `the call ${id} has another input`, { path: 'id' });

@@ -4,7 +4,7 @@ import { awaitedSources, awaitedUrls } from '#contract/jobs/job-sources.ts';
 import { type JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
 import { environmentsOf, systemsOf } from '#contract/jobs/job-systems.ts';
 import { kernelNeedsOf } from '#contract/jobs/kernels/kernel-needs.ts';
-import { scopeOfJob } from '#contract/pools/pool-rules.ts';
+import { jobScopeOf } from '#contract/pools/job-scope.ts';
 import { programOf } from '#store/program.ts';
 
 /** The reputation page of a job's program. */
@@ -23,7 +23,7 @@ export async function openJobTrust(registry: TrustRegistry, spec: JobSpec, tenan
       systems: systemsOf(of),
       environments: environmentsOf(of).map(({ platform, layout }) => ({ platform, layout })),
       access: accessNeedsOf(of, tenant),
-      scope: scopeOfJob({ tenant, spec: of }),
+      scope: jobScopeOf({ tenant, spec: of }),
     });
   let current = await pageOf(spec);
   const hasEnvironment = spec.environment === undefined || spec.builtEnvironment !== undefined;

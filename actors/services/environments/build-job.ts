@@ -35,6 +35,7 @@ export function environmentId({ tenant, pools }: WorkScope, { request, platform 
 /** Whether the job could start at a time when the build, which another job has started, has to wait. */
 export function delays(build: JobSpec, job: JobSpec): boolean {
   const isStricter = (name: 'power' | 'owner'): boolean => job.constraints?.[name] === 'any' && build.constraints?.[name] !== 'any';
+  if (job.byAdmin === true && build.byAdmin !== true) return true;
   return build.priority < job.priority || isStricter('power') || isStricter('owner');
 }
 
@@ -43,10 +44,14 @@ const buildersOf = (devices: readonly DeviceRow[]): DeviceRow[] =>
 const isOf = ({ capabilities }: DeviceRow, platform: string): boolean => capabilities !== null && platformOf(capabilities) === platform;
 const buildsAcross = ({ capabilities }: DeviceRow): boolean => capabilities?.features?.includes(CROSS_BUILDS) === true;
 
-/** A builder of the platform itself is preferred, because it can also compile packages and run their scripts. */
+const isLinux = ({ capabilities }: DeviceRow): boolean => capabilities?.os === 'linux';
+
+/** On Linux a builder of the platform is preferred, because it can compile packages. A Mac builds only in a grid without a Linux builder. */
 function needsCrossBuild(platform: EnvironmentPlatform, devices: readonly DeviceRow[]): boolean {
   const builders = buildersOf(devices);
-  return systemOf(platform) !== 'linux' || (!builders.some((device) => isOf(device, platform)) && builders.some(buildsAcross));
+  const hasNative = builders.some((device) => isOf(device, platform));
+  if (systemOf(platform) === 'darwin') return !hasNative || builders.some(isLinux);
+  return systemOf(platform) !== 'linux' || (!hasNative && builders.some(buildsAcross));
 }
 
 /** More than the default if a job has more, but never so much that it fits no builder. */
@@ -60,6 +65,8 @@ function buildMemoryMiB(jobs: readonly JobSpec[], devices: readonly DeviceRow[])
 export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: readonly DeviceRow[]): JobSpec {
   const laxest = (name: 'power' | 'owner') => (jobs.some(({ constraints }) => constraints?.[name] === 'any') ? 'any' : undefined);
   const pools = jobs[0]?.constraints?.pools;
+  // Packages run code while they are installed. An image is only unpacked, and so are the packages of a cross build.
+  const isNative = imageOf(build.request) === undefined && !needsCrossBuild(build.platform, devices);
   const spec = JobSpec.parse({
     version: 1,
     name: `build ${environmentName(build.request)}`,
@@ -71,11 +78,11 @@ export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: 
       power: laxest('power'),
       owner: laxest('owner'),
       ...(pools !== undefined && { pools }),
-      // Packages run code while they are installed. An image is only unpacked, and so are the packages of a cross build.
-      ...(imageOf(build.request) === undefined && !needsCrossBuild(build.platform, devices) && { arch: [archOf(build.platform)] }),
+      ...(isNative && { arch: [archOf(build.platform)] }),
+      ...(isNative && systemOf(build.platform) === 'darwin' && { os: 'darwin' }),
     },
   });
-  return { ...spec, build };
+  return { ...spec, build, ...(jobs[0]?.byAdmin && { byAdmin: true }) };
 }
 
 /** Whether the job's demands, other than its environment, allow the device. */
@@ -130,7 +137,7 @@ export function platformsOf(
   const allowed = EnvironmentPlatform.options.filter((platform) => usable.includes(systemOf(platform)) && arch.includes(archOf(platform)));
   const [linux, ...moreLinux] = allowed.filter((platform) => systemOf(platform) === 'linux');
   const builders = buildersOf(devices);
-  const areBuildersOld = builders.length > 0 && !builders.some(buildsAcross);
+  const areBuildersOld = builders.some(isLinux) && !builders.some(buildsAcross);
   if (linux !== undefined && (os.length === 1 || needsLinux(job.spec) || areBuildersOld)) {
     return [moreLinux.length === 0 ? linux : commonestPlatform(request, job, devices)];
   }

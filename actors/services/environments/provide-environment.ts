@@ -13,13 +13,15 @@ export async function provideEnvironment(
   resolver: Resolver,
   asker: Omit<Asker, 'spec'>,
   { environment, platform, pools }: WantedEnvironment,
+  byAdmin = false,
 ): Promise<ProvidedEnvironment> {
   const constraints = { os: [systemOf(platform)], arch: [archOf(platform)], ...(pools && { pools }) };
   const job = { version: 1, name: 'local', run: ['true'], shards: { count: 1 }, environment, constraints };
   const parsed = JobSpec.safeParse(job);
   if (!parsed.success) throw new GridError('BAD_SPEC', explainIssues(parsed.error).message, { path: 'environment' });
-  const { builtEnvironment: built, environmentBuild } = (await resolveEnvironment(resolver, { ...asker, spec: parsed.data })).spec;
-  if (environmentBuild === undefined) throw new Error('an environment was resolved without its build');
+  const spec = { ...parsed.data, ...(byAdmin && { byAdmin }) };
+  const { builtEnvironment: built, environmentBuild } = (await resolveEnvironment(resolver, { ...asker, spec })).spec;
+  if (environmentBuild === undefined) throw new GridError('UNREACHABLE', 'the local agent has not connected yet', { fix: 'try again' });
   if (built === undefined) return { build: environmentBuild.job };
   const archive = { ...built.archive, get: await resolver.services.objects.presignGet(built.archive, URL_TTL_SECONDS) };
   return { build: environmentBuild.job, order: { id: built.id, archive, tenant: asker.tenant } };

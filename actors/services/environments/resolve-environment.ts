@@ -42,7 +42,7 @@ export type EnvironmentStoreMethods =
 export type Asker = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec'>;
 
 export interface Resolver {
-  readonly services: Pick<Services<EnvironmentStoreMethods>, 'store' | 'objects' | 'epochs'>;
+  readonly services: Pick<Services<EnvironmentStoreMethods>, 'store' | 'objects' | 'epochs' | 'localAgent'>;
   /** The wall clock, ms. */
   readonly at: number;
   readonly random: () => number;
@@ -74,6 +74,10 @@ export async function resolveEnvironment(resolver: Resolver, job: Asker): Promis
   if (request === undefined || spec.builtEnvironment !== undefined) return { type: 'ready', spec };
   if (environmentForms !== undefined) return resolveForms(resolver, job, request, environmentForms);
   if (environmentBuild !== undefined) return resolveForm(resolver, job, request);
+  const { localAgent, store } = resolver.services;
+  // Until a Mac's first hello, its build would be planned for a Linux builder.
+  if (localAgent?.system === 'darwin' && !(await store.listDevices()).some(({ capabilities }) => capabilities !== null))
+    return { type: 'waiting', spec, reason: 'waits for the local agent to connect' };
   const forms = platformsOf(request, job, await devicesOf(resolver, job)).map((platform) => ({ platform }));
   return forms.length > 1 ? resolveForms(resolver, job, request, forms) : resolveForm(resolver, job, request, forms[0]?.platform);
 }

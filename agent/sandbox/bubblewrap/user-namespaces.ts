@@ -12,6 +12,22 @@ const SWITCHES = { 'user.max_user_namespaces': 15_000, 'kernel.unprivileged_user
 
 const readSetting = (name: string): string => readKernelFile(`/proc/sys/${name.replace('.', '/')}`).trim();
 
+const APPARMOR_SWITCH = 'kernel.apparmor_restrict_unprivileged_userns';
+
+/** Each lifts the engine's seccomp filter and its masks over /proc. Docker also has an AppArmor profile that forbids mounts. */
+const CONTAINER_OPTIONS = {
+  Docker: '--init --security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined',
+  Podman: "--init --security-opt seccomp=unconfined --security-opt 'unmask=/proc/*'",
+};
+type Engine = keyof typeof CONTAINER_OPTIONS;
+
+/** The engines whose options to name: both in a container of another kind, and none outside a container. */
+export function containerEngines(exists: (file: string) => boolean = existsSync, env = process.env): Engine[] {
+  if (exists('/run/.containerenv')) return ['Podman'];
+  if (exists('/.dockerenv')) return ['Docker'];
+  return (env['container'] ?? env['KUBERNETES_SERVICE_HOST']) === undefined ? [] : ['Docker', 'Podman'];
+}
+
 /**
  * Why nothing may run in bubblewrap on this machine, and the command that allows it.
  *
@@ -19,13 +35,24 @@ const readSetting = (name: string): string => readKernelFile(`/proc/sys/${name.r
  * /usr/bin/bwrap, which belongs to root, and passes no right on to the programs in a sandbox. A profile for the copy in CorpGrid's cache
  * would give the right to whatever the user puts there.
  */
-export function userNamespaceFix(read = readSetting, hasProfile = existsSync(PROFILE)): Required<Omit<SandboxProblem, 'reason'>> {
+export function userNamespaceFix(
+  read = readSetting,
+  hasProfile = existsSync(PROFILE),
+  engines = containerEngines(),
+): Required<Omit<SandboxProblem, 'reason'>> {
   const off = Object.entries(SWITCHES).flatMap(([name, value]) => (read(name) === '0' ? [`${name}=${value}`] : []));
+  if (engines.length > 0) {
+    // A container reads the switches of its host, and cannot change them.
+    const ofHost = read(APPARMOR_SWITCH) === '1' ? [...off, `${APPARMOR_SWITCH}=0`] : off;
+    const host = ofHost.length === 0 ? '' : `, and allow user namespaces on its whole host: \`sudo sysctl ${ofHost.join(' ')}\``;
+    const options = engines.map((engine) => `${engine}’s options \`${CONTAINER_OPTIONS[engine]}\``).join(' or ');
+    return { obstacle: 'forbidden', fix: `start this container with ${options}${host}` };
+  }
   if (off.length > 0) {
     const command = `printf '%s\\n' ${off.join(' ')} | sudo tee ${SETTINGS_FILE} && sudo sysctl -p ${SETTINGS_FILE}`;
     return { obstacle: 'forbidden', fix: `allow user namespaces: \`${command}\`` };
   }
-  if (read('kernel.apparmor_restrict_unprivileged_userns') !== '1')
+  if (read(APPARMOR_SWITCH) !== '1')
     return { obstacle: 'selfTest', fix: 'allow bubblewrap to create user namespaces, as docs/operate/troubleshooting.md describes' };
   const install = hasProfile
     ? 'sudo apt-get install -y bubblewrap'

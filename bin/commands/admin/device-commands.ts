@@ -13,6 +13,7 @@ import { statusOf } from '#contract/api/device-status.ts';
 import { gpusInSum } from '#contract/api/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
 import { gib } from '#contract/gib.ts';
+import { FULL_SANDBOX_HINT, ownSandboxText } from '#contract/pools/own-sandbox.ts';
 import { GridError } from '#runtime/errors.ts';
 import { listCoordinators } from '#sdk/client/list-coordinators.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
@@ -45,6 +46,10 @@ function printDevices(devices: readonly DeviceSummary[]): void {
       d.trusted === undefined ? null : d.trusted ? 'yes' : 'no',
     ]),
   );
+  for (const [text, alike] of Map.groupBy(devices, (d) => d.state !== 'revoked' && d.ownSandbox && ownSandboxText(d.ownSandbox))) {
+    const subject = alike.length === 1 ? `${alike[0]?.name} has` : `${alike.length} devices have`;
+    if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
+  }
 }
 
 function stateWords(device: DeviceSummary): string {
@@ -81,9 +86,9 @@ function printGpus({ gpus, models }: DeviceSummary): void {
 }
 
 /** As job files name them; `inference` is for models. */
-function printKinds({ kinds, sandbox, peerAddresses }: DeviceSummary): void {
+function printKinds({ kinds, sandbox, sandboxGrade = sandbox, peerAddresses }: DeviceSummary): void {
   if (peerAddresses !== undefined) print(`serves peers at ${peerAddresses.join(', ')}`);
-  if (kinds !== null) print(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${sandbox}`}`);
+  if (kinds !== null) print(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${sandboxGrade}`}`);
 }
 
 function printRelease({ release, releaseKey, update }: DeviceSummary): void {

@@ -5,6 +5,7 @@ import { RUNNABLE_KINDS } from '#contract/jobs/requirements.ts';
 import { localCommands } from './local-commands.ts';
 import type { AgentOptions } from './run-agent.ts';
 import { STATE_FOLDER } from '../settings.ts';
+import { sandboxOption } from './sandbox-option.ts';
 
 export function agentCommand(program: Command): void {
   const agent = program
@@ -18,6 +19,7 @@ export function agentCommand(program: Command): void {
     .option('--state <dir>', 'folder for the device key, votes and cache', STATE_FOLDER)
     .option('--slots <n>', 'concurrent attempts; 0 serves models only (default: number of cores)')
     .option('--jobs <kinds>', `comma-separated job kinds to accept: ${RUNNABLE_KINDS.join(', ')} (default: all that this machine supports)`)
+    .addOption(sandboxOption('`own` runs commands without namespaces, in a pool of a single tenant; for disposable Linux containers'))
     .option('--site <name>', 'site of this machine (or CORPGRID_SITE), for jobs with site constraints')
     .option('--allow-host <host...>', 'hosts that jobs may ask for, as HOST[:PORT], *.DOMAIN or * for any (default: none); Linux only')
     .option('--share <folder...>', 'folders that jobs may mount read-only, as NAME=/PATH[:TENANT,…] (default tenant: default); Linux only')
@@ -55,7 +57,8 @@ export function agentCommand(program: Command): void {
     .option('--check', 'enrol if necessary, connect once without accepting work, and exit')
     .option('--tied', 'stop when standard input closes, that is, when the parent process exits')
     .addOption(new Option('--local-agent', '`up` has started this agent').hideHelp())
-    .addOption(new Option('--sandbox-reported', '`up` has told the user that commands are off').hideHelp())
+    .addOption(new Option('--sandbox-fallback', '`up` allows the grade own if Landlock works').hideHelp())
+    .addOption(new Option('--sandbox-reported', '`up` has told the user about the sandbox').hideHelp())
     .option('--log <level>', 'debug, info, warn, error or silent', 'info')
     // Imported on demand, so that other commands do not load an inference engine.
     .action(async (options: AgentOptions) => (await import('./run-agent.ts')).runAgent(options));

@@ -5,8 +5,8 @@ import { z } from 'zod';
 import { startAgent } from '#agent/agent.ts';
 import type { GpuSelection } from '#agent/inference/gpu-plan.ts';
 import { CHECK_PASSED } from '#bin/service/check-agent.ts';
-import { commandsOffText } from '#bin/terminal/commands-off.ts';
 import { EXIT, print } from '#bin/terminal/print.ts';
+import { sandboxNotice } from '#bin/terminal/sandbox-notice.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
 import { RUNNABLE_KINDS, RunnableKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -54,6 +54,8 @@ export interface AgentOptions extends AccessOptions {
   readonly tied?: boolean;
   readonly check?: boolean;
   readonly localAgent?: boolean;
+  readonly sandbox?: 'own';
+  readonly sandboxFallback?: boolean;
   readonly sandboxReported?: boolean;
   readonly log: string;
 }
@@ -154,7 +156,8 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     sequences: options.sequences === undefined ? undefined : parseWhole(options.sequences, '--sequences', 1, 64),
     threads: options.threads === undefined ? undefined : parseWhole(options.threads, '--threads', 1, 1_024),
     installForSandbox,
-    onCommandsOff: checkOnly ? (problem) => print(commandsOffText(problem, 'the agent')) : options.sandboxReported ? () => {} : undefined,
+    own: options.sandbox === 'own' ? 'always' : options.sandboxFallback ? 'fallback' : undefined,
+    onNoFullSandbox: checkOnly ? (found) => print(sandboxNotice(found, 'tenant')) : options.sandboxReported ? () => {} : undefined,
     systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
     version: version(),
     newKey: options.newKey === true,

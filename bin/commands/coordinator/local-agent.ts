@@ -3,8 +3,8 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
-import { commandsOffText } from '#bin/terminal/commands-off.ts';
-import { note } from '#bin/terminal/print.ts';
+import { CLI } from '#bin/terminal/cli-name.ts';
+import { sandboxNotice } from '#bin/terminal/sandbox-notice.ts';
 import type { Coordinator } from '#coordinator/coordinator.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -22,10 +22,8 @@ export interface LocalAgentOptions {
   readonly url: string;
   readonly dataFolder: string;
   readonly level: string;
-  /** The result of `accessArguments`. */
-  readonly access: readonly string[];
-  /** The result of `warnIfCommandsAreOff`. */
-  readonly hasWarned: boolean;
+  /** The result of `accessArguments`, and the arguments of `findLocalSandbox`. */
+  readonly args: readonly string[];
 }
 
 /** The agent's options for hosts and folders. Its owner is the admin, so by default it adds no limit to theirs. @throws GridError */
@@ -39,13 +37,31 @@ export function accessArguments(options: AccessOptions & { readonly withAgent?: 
   return [...allowHost.map((host) => `--allow-host=${host}`), ...share.map((folder) => `--share=${folder}`)];
 }
 
-/** Installs the sandbox that the agent will use, and tells the user if it runs no commands. Returns whether it did; never rejects. */
-export async function warnIfCommandsAreOff(): Promise<boolean> {
+export interface LocalSandbox {
+  readonly isOwn: boolean;
+  /** For the agent. */
+  readonly args: readonly string[];
+  /** For the start banner, unless commands have the full sandbox. */
+  readonly notice?: string;
+}
+
+/** Installs and tests the sandbox that the agent will use. Never rejects. */
+export async function findLocalSandbox(isOwnAsked: boolean, isPrivate: boolean): Promise<LocalSandbox> {
   // Elsewhere the agent's log reports it: a self-test on Windows changes access lists.
-  if (process.platform !== 'linux') return false;
-  const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true });
-  if (!sandbox.takesPrograms) note(commandsOffText(problem, 'CorpGrid'));
-  return !sandbox.takesPrograms;
+  if (process.platform !== 'linux') return { isOwn: false, args: [] };
+  const found = await findSandbox({
+    installForSandbox,
+    leavesCgroup: true,
+    own: isOwnAsked ? 'always' : isPrivate ? 'fallback' : undefined,
+  });
+  const isOwn = found.sandbox.own !== undefined;
+  if (found.sandbox.takesPrograms && !isOwn) return { isOwn, args: [] };
+  const args = ['--sandbox-reported', ...(isOwn ? [isOwnAsked ? '--sandbox=own' : '--sandbox-fallback'] : [])];
+  const start = process.env['npm_lifecycle_event'] === 'start' ? 'npm start --' : `${CLI} up --with-agent`;
+  const offer = isPrivate
+    ? `Or run your own work with \`${start} --sandbox own\`. Without Landlock, your files are then not protected from it.`
+    : 'Or add `--sandbox own`, which lets every admin of this grid run commands here with less protection.';
+  return { isOwn, args, notice: sandboxNotice(found, 'admins') + (isOwn || isOwnAsked ? '' : `\n  ${offer}`) };
 }
 
 /**
@@ -73,8 +89,7 @@ export function startLocalAgent(options: LocalAgentOptions): { stop(): Promise<v
       path.join(dataFolder, 'local-agent'),
       '--log',
       level,
-      ...options.access,
-      ...(options.hasWarned ? ['--sandbox-reported'] : []),
+      ...options.args,
     ];
     const started = spawn(process.execPath, [...nodeFlags(args), path.join(ROOT, 'bin', 'corpgrid.ts'), ...args], {
       stdio: ['pipe', 'ignore', 'inherit'],

@@ -4,11 +4,12 @@ import { modelConverter } from '#bin/conversion/converter.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { logFor } from '#bin/terminal/terminal-log.ts';
+import { SYSTEMS } from '#contract/jobs/requirements.ts';
 import { startCoordinator, type Coordinator } from '#coordinator/coordinator.ts';
 import { oidcSettingsOf } from '#gateway/access/oidc-settings.ts';
 import { parseTrustedProxies } from '#gateway/http/client-address.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
-import { listenUrl } from '#runtime/listen-url.ts';
+import { isExposed, listenUrl } from '#runtime/listen-url.ts';
 import { trustSystemAuthorities } from '#runtime/net/system-authorities.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { startFailure } from '#runtime/os/disk-space.ts';
@@ -19,7 +20,7 @@ import { checkGridUrl } from '#sdk/client/grid-client.ts';
 
 import { ensureUiBuilt } from '../../launcher/build-ui.ts';
 import { type AccessOptions, parseHosts } from '../access-options.ts';
-import { accessArguments, startLocalAgent, warnIfCommandsAreOff } from './local-agent.ts';
+import { accessArguments, findLocalSandbox, startLocalAgent } from './local-agent.ts';
 import { operatorName, storeOperatorKey } from './operator-credentials.ts';
 import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from '../settings.ts';
 import { beginIn } from './start-folder.ts';
@@ -37,6 +38,7 @@ export interface UpOptions extends TlsFlags, AccessOptions {
   readonly keepAnswers?: string;
   readonly allowOrigin?: readonly string[];
   readonly withAgent?: boolean;
+  readonly sandbox?: 'own';
   readonly hideKey?: boolean;
   readonly ui: boolean;
   readonly json?: boolean;
@@ -58,6 +60,8 @@ export async function runUp(options: UpOptions): Promise<void> {
   const keepEventsMs = msOf(EVENT_DAYS, options.keepEvents);
   const oidc = oidcSettingsOf(process.env);
   const access = accessArguments(options);
+  if (options.sandbox !== undefined && options.withAgent !== true)
+    throw new GridError('BAD_CONFIGURATION', '--sandbox is an option of the local agent', { fix: 'add --with-agent' });
   const bucketHosts = parseHosts([process.env['CORPGRID_BUCKET_HOSTS'] || 'none'], 'CORPGRID_BUCKET_HOSTS');
   const smtp = smtpOf(process.env);
   const publicUrl = process.env['CORPGRID_PUBLIC_URL'] ? originOf(process.env['CORPGRID_PUBLIC_URL'], 'CORPGRID_PUBLIC_URL') : undefined;
@@ -67,7 +71,9 @@ export async function runUp(options: UpOptions): Promise<void> {
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);
   });
-  const warning = options.withAgent === true && warnIfCommandsAreOff();
+  const isPrivate = URL.canParse(listenUrl(options.listen, 1)) && !isExposed(options.listen) && trustedProxies === undefined;
+  const searching = options.withAgent === true ? findLocalSandbox(options.sandbox === 'own', isPrivate) : undefined;
+  const system = SYSTEMS.find((name) => name === process.platform) ?? 'linux';
   const start = async (): Promise<Coordinator> => {
     // The installed package contains the built UI.
     if (options.ui && IS_CLONE) await ensureUiBuilt((line) => void process.stderr.write(`${line}\n`));
@@ -86,6 +92,7 @@ export async function runUp(options: UpOptions): Promise<void> {
       secretsKey: process.env['CORPGRID_SECRETS_KEY'],
       bucketHosts,
       smtp,
+      localAgent: searching && { system, isPrivate, hasOwnSandbox: searching.then(({ isOwn }) => isOwn) },
       publicUrl,
       s3,
       advertise: options.advertise === undefined ? undefined : checkGridUrl(options.advertise),
@@ -109,7 +116,8 @@ export async function runUp(options: UpOptions): Promise<void> {
       throw failure;
     });
   await folder.keep();
-  const hasWarned = await warning;
+  const sandbox = await searching;
+  if (sandbox?.notice !== undefined) note(sandbox.notice);
   const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
   const stored = await storeKey(coordinator, url, dataFolder);
   const firstKey = options.hideKey === true ? null : coordinator.firstKey;
@@ -121,8 +129,7 @@ export async function runUp(options: UpOptions): Promise<void> {
     const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
     announce(coordinator, { url, dataFolder, stored, firstKey, link: link?.path });
   }
-  const agent =
-    options.withAgent === true ? startLocalAgent({ coordinator, url, dataFolder, level: options.log, access, hasWarned }) : null;
+  const agent = sandbox && startLocalAgent({ coordinator, url, dataFolder, level: options.log, args: [...access, ...sandbox.args] });
 
   const signal = await stopping.stopped;
   const failed = signal === 'failed';

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 
+import { sandboxOption } from '../agent/sandbox-option.ts';
 import type { UpOptions } from './run-up.ts';
 import { DATA_FOLDER, DEFAULT_PORT } from '../settings.ts';
 
@@ -34,6 +35,7 @@ export function upCommand(program: Command): void {
     .option('--with-agent', 'also start an agent on this machine, as a separate process')
     .option('--allow-host <host...>', 'for --with-agent, as for `corpgrid agent` (default: *, so the tenant’s policy decides)')
     .option('--share <folder...>', 'for --with-agent, as for `corpgrid agent`')
+    .addOption(sandboxOption('for --with-agent: `own` runs admins’ commands without namespaces, also without Landlock or beyond loopback'))
     .option('--hide-key', 'do not print the first admin key, for output that goes to a log; it is still stored for your commands')
     .option('--json', 'print address, keys and folder as one JSON document')
     .option('--no-ui', 'do not build and serve the web UI')

@@ -8,7 +8,7 @@ import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
 import type { DriverResult, Environment, Layer, PreparedProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
-import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, printJson } from '#bin/terminal/print.ts';
@@ -16,11 +16,13 @@ import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
 import { equalTimesWarning, staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
+import { OWN_SANDBOX_BARS } from '#contract/pools/own-sandbox.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
@@ -57,6 +59,7 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
   const { out, table, json } = options;
   const count = mapShardCount(job.spec);
   const index = parseWhole(options.shard ?? '0', '--shard', 0, count - 1);
+  const found = await findSandboxFor(job, options);
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-local-'));
   try {
     await interruptible(async (signal) => {
@@ -65,7 +68,7 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       const place = { folder, outputPath: path.join(folder, 'output'), failedPath: path.join(folder, 'failed'), signal, grid };
       const result = await withLocalEnvironment(job, place, (environment) => {
         note(`running shard ${index} of ${count}${label === '' ? '' : ` (${label})`} on this machine`);
-        return runShard(job, shard, { ...place, environment, shell: options.shell?.(signal) });
+        return runShard(job, shard, { ...place, found, environment, shell: options.shell?.(signal) });
       });
       signal.throwIfAborted();
       const file = result.ok ? place.outputPath : place.failedPath;
@@ -92,6 +95,18 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
   } finally {
     await removeTree(folder);
   }
+}
+
+/** The user's own command may run in the grade `own`, if Landlock works. @throws GridError BAD_CONFIGURATION */
+async function findSandboxFor({ spec }: PackedJob, { shell }: LocalRun): Promise<FoundSandbox> {
+  const found = await findSandbox({ installForSandbox, own: 'fallback' });
+  if (found.sandbox.own === undefined) return found;
+  const [grade, fix] = ['this machine has the sandbox grade own', '`corpgrid doctor` says how to get the full sandbox'];
+  if (needsFullSandbox(spec))
+    throw new GridError('BAD_CONFIGURATION', `${grade}, which ${OWN_SANDBOX_BARS.needs}`, { path: '--local', fix });
+  if (shell !== undefined) throw new GridError('BAD_CONFIGURATION', `${grade}, which has no interactive shell`, { path: '--local', fix });
+  note(`${grade}: ${fix}`);
+  return found;
 }
 
 /** A shard that is run again must not replace the results of its job. */
@@ -160,13 +175,14 @@ interface LocalPlace extends EnvironmentPlace {
   readonly outputPath: string;
   readonly failedPath: string;
   readonly environment: Environment | undefined;
+  readonly found: FoundSandbox;
   readonly shell: PreparedProcess['shell'];
 }
 
 async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace): Promise<DriverResult> {
   const { folder, outputPath, failedPath, environment, shell, signal, grid } = place;
   const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
-  const { sandbox, problem } = await findSandbox({ installForSandbox });
+  const { sandbox, problem } = place.found;
   const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder }).find(
     ({ kind }) => kind === 'process',
   );

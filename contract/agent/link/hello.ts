@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { GenerationId } from '../../inference/generation.ts';
 import { MODEL_KINDS } from '../../inference/model-kind.ts';
 import { GpuBackend, JobKind, ModelEngine, SandboxGrade } from '../../jobs/requirements.ts';
+import { OwnSandbox } from '../../pools/own-sandbox.ts';
 import { Fence, Label, Sha256 } from '../../primitives.ts';
 import { AccessOffer } from '../access-order.ts';
 import { CommandObstacle } from '../command-obstacle.ts';
@@ -81,6 +82,8 @@ export const Capabilities = z.object({
   site: Label.optional(),
   /** The sandbox grade that its self-test found; absent if it was not tested. */
   sandbox: SandboxGrade.optional(),
+  /** The agent runs programs in the grade `own`. `sandbox` is then `weak`, because that list is closed for released coordinators. */
+  ownSandbox: OwnSandbox.optional(),
   /** Absent if commands can run, and for released agents. A code that a later version adds is read as absent. */
   withoutCommands: CommandObstacle.optional().catch(undefined),
   access: AccessOffer.optional(),
@@ -97,9 +100,15 @@ export function takesShards(capabilities: { readonly kinds: readonly JobKind[] }
   return capabilities === null || capabilities.kinds.includes(kind);
 }
 
+/** A released coordinator would give an agent of the grade `own` everyone's programs, so that agent leaves their kind out of its hello. */
+function withOwnPrograms(capabilities: Capabilities): Capabilities {
+  const { ownSandbox, kinds } = capabilities;
+  return ownSandbox === undefined ? capabilities : { ...capabilities, kinds: [...new Set([...kinds, 'process' as const])] };
+}
+
 /** The payload of the link's hello. `held` are the attempts that the agent is still running or has a vote for. */
 export const AgentHello = z.object({
-  capabilities: Capabilities,
+  capabilities: Capabilities.overwrite(withOwnPrograms),
   vitals: Vitals.default(UNKNOWN_VITALS),
   held: z.array(Fence).max(100_000),
   /** The GPUs that running attempts were granted, by the text of their fence, so that a new session charges the same ones. */

@@ -267,3 +267,21 @@ def test_a_failed_joblib_loop_stops_its_job_only_if_no_other_call_uses_it(grid: 
     assert unrelated.result() == 1
     backend.abort_everything()
     assert isinstance(own.exception(), CancelledError)
+
+
+@pytest.mark.parametrize(
+    ("options", "constraints"),
+    [
+        ({"power": "any"}, {"os": ["darwin"], "power": "any"}),
+        ({"os": "linux"}, {"os": ["linux"]}),
+        ({"pool": "lab"}, {"pools": ["lab"]}),
+        ({"job": {"secrets": ["TOKEN"]}}, {}),
+    ],
+)
+def test_the_system_of_a_lone_mac_is_the_default_and_is_named(
+    grid: Grid, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], options: dict[str, Any], constraints: object
+) -> None:
+    monkeypatch.setattr(grid, "request", lambda *_: [{"os": "darwin", "defaultSystem": "darwin"}])
+    with corpgrid.Executor(2, **options) as executor:
+        assert executor._dispatcher.session().spec["constraints"] == constraints
+    assert ("calls run on macOS" in capsys.readouterr().err) == ("power" in options)

@@ -94,7 +94,11 @@ class Dispatcher:
         """Prepares the session in the calling thread, so that a wrong key or environment is raised there. A later call tries again."""
         with self._preparing:
             self._check_open()
-            self._session = self._session or Session(self._connect, self._options)
+            if self._session is None:
+                self._session = Session(self._connect, self._options)
+                if system := self._session.default_system:
+                    name = "macOS" if system == "darwin" else "Windows"
+                    self._console.note(f"calls run on {name}, like the grid's only machine; once another joins, the default is Linux")
             return self._session
 
     def add(self, call: Call) -> None:

@@ -111,6 +111,12 @@ class Options:
         if own := [name for name in self.job or {} if name in _OWN_FIELDS]:
             raise ValueError(f"job cannot set {own[0]!r}, which the executor sets")
 
+    @property
+    def takes_default_system(self) -> bool:
+        """Only Linux offers a network, secrets and shared folders."""
+        job = self.job or {}
+        return not (self.systems or self.pools or "pools" in job.get("constraints", {}) or job.keys() & {"network", "secrets", "mounts"})
+
     def spec(self, environment: Mapping[str, Any], bundles: list[dict[str, Any]]) -> dict[str, Any]:
         """`environment` has the fields that start the worker program, and `bundles` are further files, which do not replace its own."""
         spec: dict[str, Any] = {"version": 1, "name": self.name, "open": {}, "worker": {}, **(self.job or {})}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import pickle
 import sys
 import threading
@@ -39,6 +40,8 @@ class Session:
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
+        self.default_system: str | None = None
+        """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
             self._inputs.find(must_exist=True)
             self.count_workers()
@@ -49,6 +52,9 @@ class Session:
 
     def count_workers(self) -> None:
         devices = self.connection.request("GET", "/api/devices")
+        if not self.spec and len(devices) == 1 and "defaultSystem" in devices[0] and self._options.takes_default_system:
+            self.default_system = system = devices[0]["defaultSystem"]
+            self._options = dataclasses.replace(self._options, systems=(system,))
         self.workers = self._options.max_workers or self._options.workers_on(devices)
 
     def describe(self) -> None:

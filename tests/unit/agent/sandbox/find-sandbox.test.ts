@@ -78,7 +78,7 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
   });
 
   it.each([false, true])('has a fix for AppArmor that names no program but the distribution’s (with its profile: %s)', (hasProfile) => {
-    const { obstacle, fix } = userNamespaceFix((name) => (name.includes('apparmor') ? '1' : '100'), hasProfile);
+    const { obstacle, fix } = userNamespaceFix((name) => (name.includes('apparmor') ? '1' : '100'), hasProfile, []);
     expect(obstacle).toBe('forbidden');
     expect(fix).toMatch(
       /`sudo apt-get update; sudo apt-get install -y bubblewrap.* && sudo apparmor_parser -r \/etc\/apparmor.d\/bwrap-userns-restrict`$/,
@@ -88,7 +88,7 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
   });
 
   it('has a fix that sets the kernel’s switches for user namespaces', () => {
-    const { fix } = userNamespaceFix((name) => (name === 'kernel.unprivileged_userns_clone' ? '0' : ''));
+    const { fix } = userNamespaceFix((name) => (name === 'kernel.unprivileged_userns_clone' ? '0' : ''), false, []);
     expect(fix).toContain("`printf '%s\\n' kernel.unprivileged_userns_clone=1 | sudo tee /etc/sysctl.d/90-corpgrid.conf && sudo sysctl -p");
   });
 

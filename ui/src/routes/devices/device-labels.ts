@@ -1,4 +1,5 @@
 import type { DeviceSummary } from '#contract/api/live.ts';
+import { FULL_SANDBOX_HINT, ownSandboxText } from '#contract/pools/own-sandbox.ts';
 
 import { DASH } from '../../parts/format.ts';
 
@@ -29,7 +30,8 @@ export function kindsLabel({ kinds }: Pick<DeviceSummary, 'kinds'>): string {
   return kinds?.map((kind) => KIND_LABELS[kind]).join(', ') || DASH;
 }
 
-export function sandboxLabel({ sandbox }: Pick<DeviceSummary, 'sandbox'>): string {
+export function sandboxLabel({ sandbox, ownSandbox }: Pick<DeviceSummary, 'sandbox' | 'ownSandbox'>): string {
+  if (ownSandbox !== undefined) return `${ownSandboxText(ownSandbox)}; ${FULL_SANDBOX_HINT.replaceAll('`', '')}`;
   return sandbox === undefined ? DASH : SANDBOX_LABELS[sandbox];
 }
 

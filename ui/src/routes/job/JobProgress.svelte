@@ -71,6 +71,7 @@
   {#if summary.warning}<Notice tone="warn">{#each summary.warning.split('\n') as line (line)}<p><Sentence text={line} /></p>{/each}</Notice>{/if}
   {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
   {#if isGrowing(summary)}<p class="quiet">This job is open: its client can add more shards.</p>{/if}
+  {#each summary.notes ?? [] as line (line)}<p class="quiet"><Sentence text={line} /></p>{/each}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}
   {#if waiting > 0 || summary.waiting}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
   <!-- For a queued job, WhyWaiting shows the same reasons, and for a failed one JobFailure does. -->
