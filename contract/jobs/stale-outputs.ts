@@ -87,3 +87,8 @@ export function staleOutputCheck(
     };
   };
 }
+
+/** Whether `equalTimesWarning` judges the command. */
+export function startsBuildTool({ run = [] }: Pick<JobSpec, 'run'>): boolean {
+  return BUILD_TOOL.test([run].flat().join(' '));
+}

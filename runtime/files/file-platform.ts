@@ -15,6 +15,7 @@ export interface FileStats {
   /** A browser knows none of these. */
   readonly uid?: number;
   readonly ino?: number;
+  readonly nlink?: number;
   readonly ctimeMs?: number;
   readonly mode: number;
   isFile(): boolean;
@@ -54,6 +55,7 @@ export interface FilePlatform {
   readonly matchesGlob: (file: string, pattern: string) => boolean;
   readonly existsSync: (location: string) => boolean;
   readonly statSync: (location: string) => FileStats;
+  readonly lstatSync: (location: string) => FileStats;
   /** Undefined if nothing is there. Other failures are thrown. */
   readonly statIfExists: (location: string) => FileStats | undefined;
   /** `stats` are the file's. */
@@ -87,6 +89,7 @@ const node: FilePlatform = {
   matchesGlob: (file, pattern) => nodePath.posix.matchesGlob(file, pattern),
   existsSync: (location) => fs.existsSync(location),
   statSync: (location) => fs.statSync(location),
+  lstatSync: (location) => fs.lstatSync(location),
   statIfExists: (location) => fs.statSync(location, { throwIfNoEntry: false }),
   checkReadable(location, { uid, mode }) {
     // The mode alone decides for the owner, which saves a system call for each file.
@@ -116,5 +119,5 @@ const node: FilePlatform = {
 // prettier-ignore
 export const {
   path, matchesGlob, existsSync, statSync, statIfExists, checkReadable, realpathSync, readlinkSync, listFolder, readText, readChunks, open,
-  openSync, system, createSha256, sha256Of, isAscii, isUtf8, nextTurn,
+  openSync, lstatSync, system, createSha256, sha256Of, isAscii, isUtf8, nextTurn,
 } = node;

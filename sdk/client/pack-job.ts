@@ -64,6 +64,8 @@ export interface PackedJob {
   readonly leftOut: readonly LeftOut[];
   /** Guesses that were made and likely mistakes, as sentences for the user. */
   readonly warnings: readonly string[];
+  /** A part of the command or its scripts that appears to depend on the times of files. */
+  readonly timeReader?: string | undefined;
   /** Frees the temporary storage. The operating system does so too when the process ends. */
   close(): void;
 }
@@ -274,6 +276,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
         ...(options.isScheduled ? fixedCopyWarnings(job) : []),
         ...doubts,
       ],
+      timeReader: packing.times.size > 0 ? packing.timeReader : undefined,
       close: () => packing.close(),
     };
   } catch (error) {

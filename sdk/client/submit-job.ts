@@ -1,5 +1,7 @@
 import type { JobSummary } from '#contract/api/live.ts';
-import { equalTimesWarning } from '#contract/jobs/stale-outputs.ts';
+import { takesFileTimes } from '#contract/jobs/file-times.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { equalTimesWarning, startsBuildTool } from '#contract/jobs/stale-outputs.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
@@ -56,18 +58,33 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
     const uploaded = await uploadJobs(client, jobs, listener);
     listener.onUploaded?.(uploaded);
     const submitted: JobSummary[] = [];
-    for (const { id, spec, step, notify } of jobs) {
+    for (const { id, spec, step, notify, timeReader } of jobs) {
       const sent = sendWithFileTimes(spec, (fields) => {
         const warning = fields === spec ? null : equalTimesWarning(fields);
         if (warning !== null) listener.onWarning?.(warning);
         return client.submit({ id, spec: fields, ...(notify && { notify }) });
       });
       submitted.push(await sent.catch((error: unknown) => Promise.reject(namingStep(error, step))));
+      if (timeReader !== undefined && (await lacksTimes(client, id, spec))) {
+        const why = takesFileTimes(spec) ? 'an agent or the coordinator is older' : 'it uses the cache or workers';
+        listener.onWarning?.(`all files of this job have the same time, because ${why}, so \`${timeReader}\` may act differently`);
+      }
     }
     return submitted;
   } finally {
     for (const job of jobs) job.close();
   }
+}
+
+/** Whether the job's files have equal times, and no other warning says so. The coordinator removes the times if it needs an older agent. */
+async function lacksTimes(client: GridApi, id: string, { fileTimes, ...spec }: JobSpec): Promise<boolean> {
+  if (startsBuildTool(spec)) return false;
+  if (fileTimes === undefined) return !takesFileTimes(spec);
+  // The job is submitted, so a failed request must not fail the submission.
+  return client.jobSpec(id).then(
+    (stored) => stored.fileTimes === undefined,
+    () => false,
+  );
 }
 
 /** The grid knows only the one job, so its error does not say which step of the file it refused. A released one refuses `notify`. */

@@ -62,6 +62,6 @@ export function describeThrown(thrown: unknown, depth = 0): Thrown {
   if (!(thrown instanceof Error)) return { value: isCloneable(thrown) ? thrown : 'the function threw a value that cannot be cloned' };
   const [name = '', message = '', stack = ''] = [thrown.name, thrown.message, thrown.stack ?? ''].map(String);
   const properties = Object.entries(thrown).filter(([key, value]) => key !== 'cause' && isCloneable(value));
-  const hasCause = thrown.cause !== undefined && depth < MAX_CAUSES;
-  return { name, message, stack, properties, ...(hasCause && { cause: describeThrown(thrown.cause, depth + 1) }) };
+  const cause = depth < MAX_CAUSES ? thrown.cause : 'further causes are left out';
+  return { name, message, stack, properties, ...(thrown.cause !== undefined && { cause: describeThrown(cause, depth + 1) }) };
 }

@@ -34,6 +34,8 @@ const OTHER_PLACEHOLDER = /(?<!\$)\{(\d?(\.|\/|\/\.|\/\/)?|#|(wildcards|params|i
 const SHARD_FOLDERS = /^\/(work|tmp|usr(\/.*)?)?$/;
 const USER_PATH = new RegExp(`^(?:${USER_FOLDERS})/`);
 
+const TIME_READER = /\b(g?make|ninja|snakemake|rsync|cp\s+-\w*u\w*|ls\s+-\w*t\w*|getmtime|st_mtime)\b|(?<=\s)-(newer|mtime|mmin|nt|ot)\b/;
+
 /** A job's command, and the local files that it is sent. */
 interface Reviewed {
   readonly packing: Packing;
@@ -52,6 +54,7 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const commands = isFolder(root) ? commandsOf(job.run) : [];
   const scripts = commands.flatMap((words) => scriptOf(reviewed, words) ?? []);
   const text = [...templatesOf(job).slice(0, MAX_WORDS), ...scripts.map(({ start }) => start)].join('\n');
+  packing.timeReader = TIME_READER.exec(text.replaceAll(/^\s*#.*/gm, ''))?.[0].replace(/\s+/, ' ');
   const isForLinux = job.constraints?.os?.includes('win32') !== true;
   return [
     ...values,

@@ -9,9 +9,16 @@ import type { Packing } from './packing.ts';
 /** A list of more files would hardly fit, so it is not built. */
 const MAX_FILES = 250_000;
 
-/** The object for a job's `fileTimes`. Undefined if it has no files, or too many; the grid then warns of targets that may be stale. */
-export function packTimes({ times }: Packing): PackedObject | undefined {
-  if (times.size === 0 || times.size > MAX_FILES) return undefined;
+/** The object for a job's `fileTimes`. Undefined if it has no files, or too many. */
+export function packTimes({ times, warnings }: Packing): PackedObject | undefined {
+  if (times.size === 0) return undefined;
+  const object = times.size > MAX_FILES ? undefined : listOf(times);
+  if (object === undefined)
+    warnings.push('the job has too many files to keep their modification times, so all have the time 2020-01-01. Split it to keep them');
+  return object;
+}
+
+function listOf(times: Packing['times']): PackedObject | undefined {
   const microseconds = (ms: number): number => Math.min(Math.max(0, Math.round(ms * 1000)), Number.MAX_SAFE_INTEGER);
   const pairs = [...times].sort(([a], [b]) => comparePaths(a, b)).map(([path, ms]) => [path, microseconds(ms)]);
   const list = Buffer.from(JSON.stringify(pairs));

@@ -22,6 +22,7 @@ interface FileSet extends ByteFile {
 export async function packTree(packing: Packing, label: string, tree: Tree): Promise<PackedObject> {
   packing.step = `reading ${label}`;
   for (const { location } of tree.files) packing.locations.push(location);
+  findHardLinks(packing, tree);
   const scan = new Scan(packing, tree.files, ['file set', 1, tree.others]);
   if (scan.known === null) {
     const set = await fileSetOf(packing, label, tree);
@@ -49,6 +50,17 @@ export async function packTree(packing: Packing, label: string, tree: Tree): Pro
       yield* (await describedSet()).read(start, end);
     },
   };
+}
+
+function findHardLinks(packing: Packing, { files }: Tree): void {
+  for (const file of files) {
+    if ((file.links ?? 1) < 2) continue;
+    // Another disk may have the same inode number.
+    const identity = `${file.inode} ${file.changedMs}`;
+    const first = packing.linked.get(identity) ?? file;
+    packing.linked.set(identity, first);
+    if (first.location !== file.location) packing.hardLinks ??= `${first.path} and ${file.path}`;
+  }
 }
 
 async function fileSetOf(packing: Packing, label: string, { files, others }: Tree): Promise<FileSet> {

@@ -18,7 +18,9 @@ const READERS: readonly (readonly [RegExp, RegExp])[] = [
 const LOCAL_TIME = /\b(localtime|(datetime|date)\.(now|today)\(\)|fromtimestamp|Sys\.(time|Date)|Time\.now)/;
 const HOME = /\$\{?(HOME|USER)\b|(^|\s)~\/|expanduser|Path\.home/;
 const USUAL_MODES = [0o644, 0o664, 0o755, 0o775];
-const MAX_CHECKED_FILES = 1000;
+/** It creates an archive without naming an owner, or selects or prints files by their owner. */
+const OWNER_READER =
+  /\b(?:tar(?![^;&|\n]*--owner)(?= +[a-z]*c[a-z]* |[^;&|\n]* (?:-[a-zA-Z]*c|--create))|cpio(?![^;&|\n]*(?: -R|--owner))(?=[^;&|\n]* -o)|find(?=[^;&|\n]* -(?:user|group|[ug]id) )|stat(?=[^;&|\n]*%[UuGg]))/;
 
 interface Command {
   /** The command and the scripts that it starts. */
@@ -29,7 +31,7 @@ interface Command {
   readonly sent: ReadonlySet<string>;
 }
 
-export function shellDifferences({ options }: Packing, job: FileWork, { source, programs, sent }: Command): string[] {
+export function shellDifferences({ options, hardLinks }: Packing, job: FileWork, { source, programs, sent }: Command): string[] {
   const { variables: local, fromFlags } = options;
   if (local === undefined) return [];
   const text = source.replaceAll(/^\s*#.*/gm, '');
@@ -47,7 +49,8 @@ export function shellDifferences({ options }: Packing, job: FileWork, { source, 
   const hasOffset = (): boolean => [0, 6].some((month) => new Date(new Date().getFullYear(), month).getTimezoneOffset() !== 0);
   const archiver = system === 'win32' ? undefined : started(/^(tar|zip|cpio|rsync)$/);
   const hasOtherMode = (file: string): boolean => !USUAL_MODES.includes((statIfExists(file)?.mode ?? 0o644) & 0o7777);
-  const otherModes = archiver === undefined ? [] : [...sent].slice(0, MAX_CHECKED_FILES).filter(hasOtherMode);
+  const otherModes = archiver === undefined ? [] : [...sent].filter(hasOtherMode);
+  const ownerReader = OWNER_READER.exec(`${[job.run].flat().join(' ')}\n${text}`)?.[0] ?? '';
   return [
     missing.length > 0 &&
       `the command reads ${listed(missing)}, which your shell has and a shard does not. Give ${setting(missing[0] ?? '', 'VALUE')}, or a secret`,
@@ -62,5 +65,9 @@ export function shellDifferences({ options }: Packing, job: FileWork, { source, 
       'a shard runs as the user job on the host job, and its home folder is an empty /tmp that is discarded',
     otherModes.length > 0 &&
       `files have the mode 644 or 755 in a shard, so ${archiver} does not see the mode of ${listed(otherModes, 2)}. Set it with chmod in the command`,
+    programs.includes(ownerReader) &&
+      `files belong to the user job in a shard, so ${ownerReader} does not see their owner${ownerReader === 'tar' ? '. Choose one with tar’s --owner and --group' : ''}`,
+    hardLinks !== undefined &&
+      `hard links, such as ${hardLinks}, are separate files in a shard, so a change of one does not reach the other. Symbolic links are kept`,
   ].filter((warning) => warning !== false);
 }

@@ -16,6 +16,8 @@ export interface FoundFile {
   /** The time of the last change of its contents or attributes, which no program can set. */
   readonly changedMs?: number | undefined;
   readonly inode?: number | undefined;
+  /** The number of its hard links. */
+  readonly links?: number | undefined;
   readonly executable: boolean;
   /** It is a folder, whose contents are not listed yet. */
   readonly isFolder?: true;
@@ -57,8 +59,8 @@ export function fileAt(location: string, name: string): FoundFile | null {
   const stats = statSync(location);
   if (!stats.isFile()) return null;
   checkReadable(location, stats);
-  const { size, mtimeMs: modifiedMs, ctimeMs: changedMs, ino: inode } = stats;
-  return { path: name, location, size, modifiedMs, changedMs, inode, executable: isExecutable(location, stats.mode) };
+  const { size, mtimeMs: modifiedMs, ctimeMs: changedMs, ino: inode, nlink: links } = stats;
+  return { path: name, location, size, modifiedMs, changedMs, inode, links, executable: isExecutable(location, stats.mode) };
 }
 
 export function folderAt(location: string, name: string): FoundFile {

@@ -2,7 +2,16 @@ import { JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { isClientRecord } from '#contract/jobs/results-layout.ts';
 import { OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { type FolderEntry, listFolder, path, readlinkSync, readText, realpathSync, statSync } from '#runtime/files/file-platform.ts';
+import {
+  type FolderEntry,
+  listFolder,
+  lstatSync,
+  path,
+  readlinkSync,
+  readText,
+  realpathSync,
+  statSync,
+} from '#runtime/files/file-platform.ts';
 import { type Entry, type FileEntry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 
@@ -66,19 +75,24 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
     return null;
   }
 
+  function keepTime(name: string, modifiedMs: number): void {
+    // Inputs are listed before the working directory, whose files they replace.
+    if (!isFiltered || !packing.times.has(name)) packing.times.set(name, modifiedMs);
+  }
+
   /** Returns the reason if the entry is not taken. */
   function takeFile(name: string, location: string, entry: FolderEntry): string | null {
     const isLink = entry.isSymbolicLink();
     const target = isLink ? targetInside(root, name, location) : null;
     if (target !== null) {
       tree.others.push({ type: 'link', path: prefix + name, target });
+      keepTime(prefix + name, lstatSync(location).mtimeMs);
       return null;
     }
     const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
     if (file === null) return isLink ? 'is a symbolic link that leads out of the folder' : REASONS.special;
     tree.files.push(file);
-    // Inputs are listed before the working directory, whose files they replace.
-    if (!isFiltered || !packing.times.has(file.path)) packing.times.set(file.path, file.modifiedMs);
+    keepTime(file.path, file.modifiedMs);
     bytes += file.size;
     return null;
   }

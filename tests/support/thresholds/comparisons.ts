@@ -54,15 +54,14 @@ export async function expectSameOutput(grid: Grid, files: Files, remote: string,
 }
 
 const EDIT = 'printf x >> ';
-const limits = { outputMiB: 1024 };
 /** Each step changes its inputs: as the user's files, as an earlier step's files and folders, and all together. */
 const PIPELINE = JSON.stringify({
   version: 1,
   jobs: {
-    own: { workdir: false, limits, shards: { each: 'in/*/f' }, run: `${EDIT}{file}`, outputs: ['in'] },
-    files: { workdir: false, limits, from: ['own'], shards: { each: 'in/*/f' }, run: `${EDIT}{file}`, outputs: ['in'] },
-    folders: { workdir: false, limits, from: ['files'], shards: { each: 'in/*/' }, run: `${EDIT}{file}/f`, outputs: ['in'] },
-    all: { workdir: false, limits, from: ['folders'], run: `for f in $(find in -type f); do ${EDIT}$f; done`, outputs: ['in'] },
+    own: { workdir: false, shards: { each: 'in/*/f' }, run: `${EDIT}{file}`, outputs: ['in'] },
+    files: { workdir: false, from: ['own'], shards: { each: 'in/*/f' }, run: `${EDIT}{file}`, outputs: ['in'] },
+    folders: { workdir: false, from: ['files'], shards: { each: 'in/*/' }, run: `${EDIT}{file}/f`, outputs: ['in'] },
+    all: { workdir: false, from: ['folders'], run: `for f in $(find in -type f); do ${EDIT}$f; done`, outputs: ['in'] },
   },
 });
 
@@ -94,18 +93,24 @@ export function compareAroundThresholds(gridOf: () => Grid, isLowered: boolean):
   );
 
   it('JSON lines of any length and number arrive unchanged, also as one standard input', () => {
-    const lengths = [10, ...near('lines'), ...numbers(Math.ceil(beyond('table') / 4000) + 2).map(() => 4000)];
-    const rows = lengths.map((length, n) => `${`"é${n}`.padEnd(length - 2, 'x')}"\n`).join('');
+    const lines = [20, ...near('lines')].map((length, n) => `${`{"v":${n},"é":"`.padEnd(length - 3, 'x')}"}\n`).join('');
+    // A field that the job names is in the shard table.
+    const wide = numbers(Math.ceil(beyond('table') / 100_000)).map((n) => `{"v":"${String(n).padEnd(100_000)}"}\n`);
+    const rows = `${lines}${wide.join('')}{"v":"short"}\n`;
     return same(
       { rows },
-      `corpgrid run --no-workdir --jsonl rows -- cat | cksum; IN=rows corpgrid run --no-workdir --stdin -- cksum`,
+      `corpgrid run --no-workdir --jsonl rows --env V={v} -- cat | cksum; IN=rows corpgrid run --no-workdir --stdin -- cksum`,
       'tr -d "\\n" < rows | cksum; cksum < rows',
     );
   });
 
   it('each row of a long CSV file is in the table, with a receipt', () =>
     same(
-      { 'rows.csv': `n;word\n${many.map((n) => `${n};w${n}\n`).join('')}` },
+      {
+        'rows.csv': `n;word\n${numbers(beyond('rows'))
+          .map((n) => `${n};w${n}\n`)
+          .join('')}`,
+      },
       `corpgrid run --csv rows.csv --table t.csv --out "$OUT" -- echo {word} >&2; corpgrid verify "$OUT" &> verified; tail -n +2 t.csv | cut -d, -f2,7`,
       'tail -n +2 rows.csv | tr ";" ,',
     ));
@@ -134,7 +139,10 @@ export function compareAroundThresholds(gridOf: () => Grid, isLowered: boolean):
       if (!bytes.equals((await workers.run(bytes)) as Buffer)) changed.push(size);
     }
     expect(changed).toEqual([]);
-    const values = [...numbers(beyond('calls')), ...numbers(Math.ceil(beyond('values') / 30_000)).map((n) => `${n}`.padEnd(60_000))];
+    const values = [
+      ...numbers(isLowered ? 5_000 : beyond('calls')),
+      ...numbers(Math.ceil(beyond('values') / 30_000)).map((n) => `${n}`.padEnd(60_000)),
+    ];
     expect(await Array.fromAsync(workers.map(values))).toEqual(values);
   });
 }

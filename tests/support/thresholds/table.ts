@@ -8,7 +8,7 @@ import { runInNewContext } from 'node:vm';
  */
 
 /** The comparisons in comparisons.ts. Each takes its sizes from the constants that name it. */
-export type Comparison = 'sizes' | 'total' | 'counts' | 'lines' | 'table' | 'values' | 'calls' | 'bucket';
+export type Comparison = 'sizes' | 'total' | 'counts' | 'rows' | 'lines' | 'table' | 'values' | 'calls' | 'bucket';
 
 /** `lowered` is the value in the quick tests. */
 type Compared = readonly [file: string, constant: string, beyond: string, comparison: Comparison, lowered?: number];
@@ -36,9 +36,9 @@ export const COMPARED: readonly Compared[] = [
   ['contract/jobs/process-fields.ts', 'SHORT_COMMAND_ARGUMENTS', 'a command needs a newer agent', 'counts', 8],
   ['contract/api/shard-reports.ts', 'MAX_SHARD_REPORTS', 'the client reads results in pages', 'counts', 8],
   ['actors/job/sources/source-files.ts', 'WINDOW', 'a step’s outputs are read in pages', 'counts', 8],
-  ['actors/job/evidence/read-evidence.ts', 'WINDOW', 'receipts are read in pages', 'counts', 8],
+  ['actors/job/evidence/read-evidence.ts', 'WINDOW', 'receipts are read in pages', 'rows', 8],
   ['agent/drivers/process/walk-folder.ts', 'BATCH', 'the agent lists a folder in batches', 'counts', 8],
-  ['sdk/client/pack/csv-table.ts', 'SAMPLE_LINES', 'rows do not decide the delimiter', 'counts', 8],
+  ['sdk/client/pack/csv-table.ts', 'SAMPLE_LINES', 'rows do not decide the delimiter', 'rows', 8],
   ['contract/primitives.ts', 'INLINE_LIMIT', 'a JSON line is in a pack, and not in its row', 'lines'],
   ['sdk/client/pack/jsonl-table.ts', 'PACK_BYTES', 'JSON lines fill several packs', 'lines', 64 * KIB],
   ['runtime/files/spool.ts', 'BUFFER_BYTES', 'tables and standard input wait on disk', 'lines', 64 * KIB],
@@ -60,6 +60,9 @@ export const COMPARED: readonly Compared[] = [
 
 const PYTHON = 'sdk/python/src/corpgrid';
 const TABLES = 'tests/unit/gateway/tables/table-builder.test.ts › reports a result with too many %s';
+const TIMES = 'tests/unit/sdk/client/pack/shell-differences.test.ts › keeps the times of %i files';
+const LOGS = 'tests/unit/agent/attempt/attempt-reporter.test.ts › keeps the head and the tail of a stream';
+const WASM = 'tests/unit/agent/drivers/wasm/warm-runner.slow.test.ts';
 const ARGUMENTS = 'sdk/python/tests/test_thresholds.py › test_arguments_of_any_size_arrive_unchanged';
 const FILES = 'sdk/python/tests/test_file_thresholds.py';
 const SIZES = 'sdk/python/tests/slow/test_file_sizes.py';
@@ -72,6 +75,15 @@ export const TESTED: readonly Tested[] = [
   ['gateway/tables/read-result.ts', 'MAX_DATA_FILES', 'a table says that it lacks the result', TABLES],
   ['gateway/tables/result-records.ts', 'MAX_VALUE_LENGTH', 'a table says that it lacks the result', TABLES],
   ['gateway/tables/result-records.ts', 'MAX_FIELDS', 'a table says that it lacks the result', TABLES],
+  ['sdk/client/pack/pack-times.ts', 'MAX_FILES', 'files have equal times, with a warning', TIMES],
+  ['contract/jobs/file-times.ts', 'MAX_FILE_TIMES_BYTES', 'files have equal times, with a warning', TIMES],
+  ['contract/agent/attempt-report.ts', 'LOG_HEAD_BYTES', 'a log keeps its end, and marks the gap', LOGS],
+  ['contract/agent/attempt-report.ts', 'LOG_TAIL_BYTES', 'a log keeps its end, and marks the gap', LOGS],
+  ['agent/drivers/wasm/wasm-driver.ts', 'MAX_PIPED_INPUT_BYTES', 'a module reads its input from a file', `${WASM} › leaves a large input to a runner`],
+  ['agent/drivers/wasm/outbox.ts', 'STDOUT_BYTES', 'a module’s output takes several frames', `${WASM} › is complete and in order`],
+  ['contract/jobs/comparator.ts', 'COMPARABLE_BYTES', 'results agree only if their bytes do', 'tests/unit/contract/jobs/comparator.test.ts › never for bytes'],
+  ['sdk/client/results/json-array-file.ts', 'SMALL_BYTES', 'receipts are read line by line', 'tests/support/thresholds/comparisons.ts › each row of a long CSV file'],
+  ['sdk/workers/values.ts', 'MAX_CAUSES', 'an error says that it lacks causes', 'tests/unit/sdk/workers/values.test.ts › ends a chain of %i errors'],
   [`${PYTHON}/_pickling.py`, '_SHARED_BYTES', 'a repeated argument is a file', ARGUMENTS],
   [`${PYTHON}/_pickling.py`, '_PAYLOAD_BYTES', 'a pickle is cut around the value', ARGUMENTS],
   [`${PYTHON}/_pickling.py`, '_LARGE_BYTES', 'an argument is a file', ARGUMENTS],

@@ -93,6 +93,7 @@ const browser: FilePlatform = {
   matchesGlob: (file, pattern) => matcherOf(pattern)(file),
   existsSync: (location) => mountedAt(resolve('/', location)) !== undefined,
   statSync: (location) => statsOf(nodeAt(location)),
+  lstatSync: (location) => statsOf(nodeAt(location)),
   statIfExists: (location) => (browser.existsSync(location) ? browser.statSync(location) : undefined),
   checkReadable: (location) => void nodeAt(location),
   realpathSync(location) {
@@ -146,5 +147,5 @@ const browser: FilePlatform = {
 // prettier-ignore
 export const {
   path, matchesGlob, existsSync, statSync, statIfExists, checkReadable, realpathSync, readlinkSync, listFolder, readText, readChunks, open,
-  openSync, system, createSha256, sha256Of, isAscii, isUtf8, nextTurn,
+  openSync, lstatSync, system, createSha256, sha256Of, isAscii, isUtf8, nextTurn,
 } = browser;
