@@ -65,6 +65,7 @@ async function describeOutputs(
   const finder = new OutputFinder(collection, leaveOut);
   const { files, missing } = await finder.find();
   const [links, privateFiles]: [string[], string[]] = [[], []];
+  const hardLinks: { readonly name: string; readonly ino: number }[] = [];
   for (const name of isPartial ? [] : missing) {
     throw new BadOutput(
       `the program did not write the declared output ${quoted(name)}: check its path, or use a wildcard if it is optional`,
@@ -78,7 +79,7 @@ async function describeOutputs(
     throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
   };
   for (const { name, location, original, time, isLinked, isOptional } of files) {
-    const { size, mtimeMs, mode } = await readable(name, lstat(location));
+    const { size, mtimeMs, mode, nlink, ino } = await readable(name, lstat(location));
     const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
     const listed = LISTING_BYTES + Buffer.byteLength(JSON.stringify(name));
     if ((isOptional || isPartial) && (bytes + size + listingBytes + listed > maxBytes || entries.length >= MAX_FILE_SET_ENTRIES)) {
@@ -96,10 +97,14 @@ async function describeOutputs(
     listingBytes += listed;
     entries.push(entry);
     if (isLinked) links.push(name);
+    else if (nlink > 1) hardLinks.push({ name, ino });
     if ((mode & 0o044) === 0) privateFiles.push(name);
   }
   const converted = Object.entries({
     'symbolic links arrive as copies': links,
+    'hard links arrive as separate files': [...Map.groupBy(hardLinks, ({ ino }) => ino).values()].flatMap((same) =>
+      same.length > 1 ? same.map(({ name }) => name) : [],
+    ),
     'private files arrive with the default mode': privateFiles,
     'empty folders are left out': finder.emptyFolders,
   }).flatMap(([what, names]) =>

@@ -44,10 +44,11 @@ export const MAX_WARNING_LENGTH = 2_000;
  * - `uncollected`: it wrote files that no output pattern matches.
  * - `deleted`: it deleted files of its working directory.
  * - `converted`: outputs lose a property, such as being a link.
+ * - `machine`: the machine lacks the job's locale, or its clock is behind the files.
  * - `logged`: a note that is also in the shard's stderr, or a code of a later release.
  */
 export const ShardWarning = z.object({
-  code: z.enum(['uncollected', 'deleted', 'converted', 'logged']).catch('logged'),
+  code: z.enum(['uncollected', 'deleted', 'converted', 'machine', 'logged']).catch('logged'),
   text: z.string().max(MAX_WARNING_LENGTH),
 });
 export type ShardWarning = z.infer<typeof ShardWarning>;

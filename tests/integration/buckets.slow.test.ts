@@ -14,6 +14,7 @@ import { type GarageServer, startGarage } from '#tests/support/garage-server.ts'
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { type S3Front, startS3Front } from '#tests/support/s3-front.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
+import { around, expectSameOutput, filesOf, LIST } from '#tests/support/thresholds/comparisons.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -67,6 +68,15 @@ it('reads and writes a bucket without the submitter’s machine, and its receipt
   expect(await corpgrid('verify', 'here')).toMatchObject({ code: 0, stdout: expect.stringContaining('objects read from buckets') });
   await writeFile(list, text.replace('a.txt', 'z.txt'));
   expect((await corpgrid('verify', 'here')).code).toBe(1);
+});
+
+it('writes and reads files on both sides of each threshold', async () => {
+  const sizes = around('bucket');
+  const [small, largest] = [Math.min(...sizes), Math.max(...sizes)];
+  const files = filesOf([0, ...sizes, ...Array.from({ length: largest / small + 1 }, () => small)]);
+  const remote = `corpgrid run --no-workdir --input in --output in --out s3://grid/sizes -- touch in/*/f
+    corpgrid run --no-workdir --input s3://grid/sizes/in -- sh -c 'cd sizes; ${LIST}'`;
+  await expectSameOutput(grid, files, remote, LIST);
 });
 
 it('gives a bucket’s keys to no job and no device', async () => {

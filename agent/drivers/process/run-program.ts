@@ -16,6 +16,7 @@ import type { CheckpointStore } from './checkpoint-set.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { type Cause, exitFailure, failureFor, reportFailure, startReason } from './failure-reasons.ts';
+import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import { createProgramOutput } from './program-output.ts';
@@ -50,6 +51,9 @@ interface Ran {
  * @throws for a fault of the machine
  */
 export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxNeeds, store?: CheckpointStore): Promise<Outcome | null> {
+  const { process } = needs.request;
+  const differences = process?.warn && (await machineDifferences(process, host.clock.wall()));
+  if (differences) warn(needs.request, 'machine', differences);
   const ran = await supervise(host, lease, needs, store);
   if (ran.cause === 'stopped') return { ok: false, reason: 'stopped', seconds: ran.seconds };
   if (!ran.hasStarted && lease.isWarm) return null;

@@ -63,6 +63,7 @@ const TABLES = 'tests/unit/gateway/tables/table-builder.test.ts › reports a re
 const TIMES = 'tests/unit/sdk/client/pack/shell-differences.test.ts › keeps the times of %i files';
 const LOGS = 'tests/unit/agent/attempt/attempt-reporter.test.ts › keeps the head and the tail of a stream';
 const WASM = 'tests/unit/agent/drivers/wasm/warm-runner.slow.test.ts';
+const OVERLAY = 'tests/unit/agent/drivers/process/regular-inputs.test.ts › give the local result of %s';
 const ARGUMENTS = 'sdk/python/tests/test_thresholds.py › test_arguments_of_any_size_arrive_unchanged';
 const FILES = 'sdk/python/tests/test_file_thresholds.py';
 const SIZES = 'sdk/python/tests/slow/test_file_sizes.py';
@@ -75,6 +76,9 @@ export const TESTED: readonly Tested[] = [
   ['gateway/tables/read-result.ts', 'MAX_DATA_FILES', 'a table says that it lacks the result', TABLES],
   ['gateway/tables/result-records.ts', 'MAX_VALUE_LENGTH', 'a table says that it lacks the result', TABLES],
   ['gateway/tables/result-records.ts', 'MAX_FIELDS', 'a table says that it lacks the result', TABLES],
+  ['agent/drivers/process/working-directory.ts', 'MAX_COPIED.entries', 'inputs are an overlay', OVERLAY],
+  ['agent/drivers/process/working-directory.ts', 'MAX_COPIED.bytes', 'inputs are an overlay', OVERLAY],
+  ['runtime/files/relative-path.ts', 'MAX_DEPTH', 'an output fails its shard', 'tests/unit/agent/attempt/collect-outputs.test.ts › fails for a match that is too deep'],
   ['sdk/client/pack/pack-times.ts', 'MAX_FILES', 'files have equal times, with a warning', TIMES],
   ['contract/jobs/file-times.ts', 'MAX_FILE_TIMES_BYTES', 'files have equal times, with a warning', TIMES],
   ['contract/agent/attempt-report.ts', 'LOG_HEAD_BYTES', 'a log keeps its end, and marks the gap', LOGS],
@@ -120,7 +124,9 @@ export function definitionOf(constant: string): RegExp {
 
 /** Reads a constant from the source, so that the product need not export it. */
 export function valueOf(file: string, constant: string): number {
-  const text = definitionOf(constant).exec(readFileSync(path.join(ROOT, file), 'utf8'))?.[0];
+  const [defined = '', field] = constant.split('.');
+  const text = definitionOf(defined).exec(readFileSync(path.join(ROOT, file), 'utf8'))?.[0];
   if (text === undefined) throw new Error(`${file} does not define ${constant}: update the table of thresholds`);
-  return Number(runInNewContext(text.replaceAll(/\b[A-Z_]+\b/g, (name) => String(name === 'MIB' ? KIB * KIB : valueOf(file, name)))));
+  const value = text.replaceAll(/\b[A-Z_]+\b/g, (name) => String(name === 'MIB' ? KIB * KIB : valueOf(file, name)));
+  return Number(runInNewContext(field === undefined ? value : `(${value}).${field}`));
 }

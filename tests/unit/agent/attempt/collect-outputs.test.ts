@@ -1,3 +1,4 @@
+import { linkSync } from 'node:fs';
 import { execFileSync } from 'node:child_process';
 import { readFile, symlink, truncate, utimes } from 'node:fs/promises';
 import path from 'node:path';
@@ -97,4 +98,14 @@ it('leaves out a link to a folder above it, and a copy that would exceed the lim
   const result = await collect(['out'], left, { prepare: linking({ 'out/best': 'model', 'out/self': '.' }), notes });
   expect(fileSetOf(left).equals(result as Buffer)).toBe(true);
   expect(notes).toEqual([expect.stringMatching(/"out\/self".*that contains it/), expect.stringMatching(/"out\/best".*--max-output/)]);
+});
+
+it('says that hard links among the outputs become separate files', async () => {
+  const [workdir, told] = [await temporaryFolder('work'), [] as string[]];
+  await writeFiles(workdir, { a: '1', c: '2' });
+  linkSync(path.join(workdir, 'a'), path.join(workdir, 'b'));
+  linkSync(path.join(workdir, 'c'), path.join(workdir, 'not-collected'));
+  const outputPath = path.join(workdir, 'output');
+  await collectOutputs({ workdir, layers: [], patterns: ['?'], maxBytes: 4096, outputPath, onConverted: (text) => told.push(text) });
+  expect(told).toEqual([expect.stringContaining('hard links arrive as separate files ("a", "b")')]);
 });

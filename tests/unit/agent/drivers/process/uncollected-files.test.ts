@@ -34,6 +34,17 @@ describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
     expect(await warningsOf(run)).toEqual([]);
   });
 
+  it('comes with a warning if the machine lacks its locale', async () => {
+    expect(await warningsOf('true', { env: { LANG: 'xx_XX.UTF-8' } })).toEqual([expect.stringContaining('lacks the locale xx_XX.UTF-8')]);
+    expect(await warningsOf('true', { env: { LANG: 'xx_XX.UTF-8', LC_ALL: 'C.UTF-8' } })).toEqual([]);
+  });
+
+  it('comes with a warning if an input is newer than the clock', async () => {
+    const at = (ms: number) => ({ layers: [{ ...writeLayer(folder, { a: '' }), timeOf: () => ms * 1000 }] });
+    expect(await warningsOf('true', at(Date.now()))).toEqual([]);
+    expect(await warningsOf('true', at(Date.now() + 3_600_000))).toEqual([expect.stringMatching(/^a is \d+ s newer than the clock/)]);
+  });
+
   it('is reported by a warm sandbox with many inputs', async () => {
     const many = [writeLayer(folder, Object.fromEntries(Array.from({ length: 500 }, (_, n) => [`in-${n}`, 'a'])))];
     expect(await warningsOf('true', { layers: many })).toEqual([]);
