@@ -50,7 +50,7 @@ export function shellDifferences({ options, hardLinks }: Packing, job: FileWork,
   const archiver = system === 'win32' ? undefined : started(/^(tar|zip|cpio|rsync)$/);
   const hasOtherMode = (file: string): boolean => !USUAL_MODES.includes((statIfExists(file)?.mode ?? 0o644) & 0o7777);
   const otherModes = archiver === undefined ? [] : [...sent].filter(hasOtherMode);
-  const ownerReader = OWNER_READER.exec(`${[job.run].flat().join(' ')}\n${text}`)?.[0] ?? '';
+  const ownerReader = OWNER_READER.exec(`${[job.run].flat().join(' ')}\n${text}`)?.[0];
   return [
     missing.length > 0 &&
       `the command reads ${listed(missing)}, which your shell has and a shard does not. Give ${setting(missing[0] ?? '', 'VALUE')}, or a secret`,
@@ -65,7 +65,8 @@ export function shellDifferences({ options, hardLinks }: Packing, job: FileWork,
       'a shard runs as the user job on the host job, and its home folder is an empty /tmp that is discarded',
     otherModes.length > 0 &&
       `files have the mode 644 or 755 in a shard, so ${archiver} does not see the mode of ${listed(otherModes, 2)}. Set it with chmod in the command`,
-    programs.includes(ownerReader) &&
+    ownerReader !== undefined &&
+      programs.includes(ownerReader) &&
       `files belong to the user job in a shard, so ${ownerReader} does not see their owner${ownerReader === 'tar' ? '. Choose one with tar’s --owner and --group' : ''}`,
     hardLinks !== undefined &&
       `hard links, such as ${hardLinks}, are separate files in a shard, so a change of one does not reach the other. Symbolic links are kept`,
