@@ -31,7 +31,7 @@ def test_arguments_of_any_size_arrive_unchanged(worker: Worker, threshold: str, 
         data = random.Random(size).randbytes(size)
         fixed = np.frombuffer(data, np.uint64)
         array = fixed.copy()
-        kinds = [
+        kinds: list[Any] = [
             data,
             data,
             bytearray(data),
@@ -42,7 +42,8 @@ def test_arguments_of_any_size_arrive_unchanged(worker: Worker, threshold: str, 
             array.copy(),
             array.view("u1").reshape(8, -1).T.copy("F"),
         ]
-        for values in (kinds, *([fixed + n % 3 for n in range(_pickling.MAX_FILES + more)] for more in (0, 1))):
+        arrays: list[Any] = [fixed + n % 3 for n in range(_pickling.MAX_FILES + 1)]
+        for values in (kinds, arrays[:-1], arrays):
             assert worker.run(*(worker.call(look, *values) for _ in range(2))) == 2 * [look(*values)]
 
 

@@ -94,3 +94,11 @@ def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
     connection.request.side_effect = [{"tenant": "t"}, [job], {"command": ["pickle"], "env": {"DETACHED_CALLS": "1 1 1 x"}}]
     with pytest.raises(corpgrid.ConflictError, match="not limited to trusted devices"):
         Collection(connection, Options(pickle_results=True), "n")
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("source", ["os.path.exists('a.cfg')", "pathlib.Path('a.cfg').is_file()"])
+def test_a_check_for_a_file_warns_if_only_the_client_has_it(tmp_path: Path, source: str) -> None:
+    assert Project(tmp_path).run(source) is None
+    (tmp_path / "a.cfg").touch()
+    assert 'files=["a.cfg"]' in str(Project(tmp_path).run(source))

@@ -16,6 +16,7 @@ from typing import Any
 from . import paths
 from .encode import OversizeError
 from .messages import Layout
+from .objects import is_own_module
 from .patterns import literal_start, matches
 from .system import remove_unless_open
 
@@ -78,6 +79,7 @@ class WorkFolder:
             sys.addaudithook(self._note_open)
         self._searches: dict[str, None] = {}
         self._watch_searches()
+        self._watch_checks()
 
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
         if event == "open":
@@ -152,3 +154,26 @@ class WorkFolder:
         for name, middle in (("glob", ""), ("rglob", "**")):
             search = getattr(pathlib.Path, name)
             setattr(pathlib.Path, name, watched(search, lambda path, pattern, middle=middle, **_: join(path, middle, pattern)))
+
+    def _watch_checks(self) -> None:
+        """Only the program's own checks count, because libraries look for many files that they do not need."""
+
+        def watch(owner: Any, name: str) -> None:
+            check = getattr(owner, name)
+
+            @functools.wraps(check)
+            def watched(path: Any, **options: Any) -> Any:
+                found = check(path, **options)
+                if not found and len(self._searches) <= MAX_SEARCHES:
+                    with contextlib.suppress(TypeError, ValueError):
+                        if is_own_module(str(sys._getframe(1).f_globals.get("__name__"))) and not os.path.lexists(path):
+                            self._searches.setdefault(paths.to_client(os.fsdecode(path)))
+                return found
+
+            if owner is os.path:
+                watched.__module__ = owner.__name__  # A pickle names the function by its module.
+            setattr(owner, name, watched)
+
+        for owner, names in ((os.path, ("exists", "isfile", "isdir")), (pathlib.Path, ("exists", "is_file", "is_dir"))):
+            for name in names:
+                watch(owner, name)

@@ -43,8 +43,12 @@ def is_own(kind: type) -> bool:
     if kind.__module__ == "types" and "__dataclass_fields__" in vars(kind):
         # Before Python 3.12, `make_dataclass` does not record its caller's module. The class counts if the program has sent it.
         return tracked_id(kind) is not None
-    top = str(kind.__module__).partition(".")[0]
-    file = getattr(sys.modules.get(kind.__module__), "__file__", None)
+    return is_own_module(str(kind.__module__))
+
+
+def is_own_module(name: str) -> bool:
+    top = name.partition(".")[0]
+    file = getattr(sys.modules.get(name), "__file__", None)
     return top in ("__main__", "__mp_main__") or (top != "corpgrid" and isinstance(file, str) and not _is_installed(file))
 
 
