@@ -15,7 +15,7 @@ import type { LeftOut } from './pack/packing.ts';
 /** Enough to hide the latency of the store's fsync, and few enough for a laptop. */
 const CONCURRENT_UPLOADS = 4;
 
-export interface SubmitClient extends Pick<GridApi, 'submit'> {
+export interface SubmitClient extends Pick<GridApi, 'submit'>, Partial<Pick<GridApi, 'jobSpec'>> {
   /** Resolves to the number of bytes that it has sent. */
   upload(
     ref: ObjectRef,
@@ -77,14 +77,12 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
 }
 
 /** Whether the job's files have equal times, and no other warning says so. The coordinator removes the times if it needs an older agent. */
-async function lacksTimes(client: GridApi, id: string, { fileTimes, ...spec }: JobSpec): Promise<boolean> {
+async function lacksTimes(client: SubmitClient, id: string, { fileTimes, ...spec }: JobSpec): Promise<boolean> {
   if (startsBuildTool(spec)) return false;
   if (fileTimes === undefined) return !takesFileTimes(spec);
   // The job is submitted, so a failed request must not fail the submission.
-  return client.jobSpec(id).then(
-    (stored) => stored.fileTimes === undefined,
-    () => false,
-  );
+  const stored = await client.jobSpec?.(id).catch(() => undefined);
+  return stored !== undefined && stored.fileTimes === undefined;
 }
 
 /** The grid knows only the one job, so its error does not say which step of the file it refused. A released one refuses `notify`. */

@@ -16,7 +16,8 @@ let installed: readonly string[] = [];
 /** The first locale that the job names and the machine lacks. An image has its own locales, and so has a job with LOCPATH. */
 async function missingLocale({ env, environment }: PreparedProcess): Promise<string | undefined> {
   if (environment?.layout === 'root' || 'LOCPATH' in env || process.platform === 'win32') return undefined;
-  const named = env['LC_ALL'] ? [env['LC_ALL']] : Object.entries(env).flatMap(([name, value]) => (/^(LANG$|LC_)/.test(name) ? value : []));
+  const { LC_ALL: all } = env;
+  const named = all ? [all] : Object.entries(env).flatMap(([name, value]) => (/^(LANG$|LC_)/.test(name) ? value : []));
   const isMissing = (name: string): boolean =>
     !/^(C|C\.utf8|POSIX|)$/.test(normalized(name)) && !installed.some((each) => [each, `${each}.utf8`].includes(normalized(name)));
   if (!named.some(isMissing)) return undefined;

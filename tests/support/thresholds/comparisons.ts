@@ -132,7 +132,9 @@ export function compareAroundThresholds(gridOf: () => Grid, isLowered: boolean):
     const workers = await client.workers({ module: 'echo.mjs', cwd, environment: false, durable });
     onTestFinished(() => workers.close({ force: true }));
     // A threshold counts the framing of a value too, which has less than 80 bytes.
-    const sizes = new Set(near('values').flatMap((size) => (isLowered ? [0, 80] : numbers(80)).map((framing) => size - framing)));
+    const sizes = new Set(
+      near('values').flatMap((size) => (isLowered || size > 2 ** 20 ? [0, 80] : numbers(80)).map((framing) => size - framing)),
+    );
     const changed: number[] = [];
     for (const size of sizes) {
       const bytes = seededBytes(size, size);

@@ -113,6 +113,7 @@ export const TESTED: readonly Tested[] = [
   [`${PYTHON}/_workflow.py`, '_SHARED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
   [`${PYTHON}/_workflow.py`, '_CHANGED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
   [`${PYTHON}/_workflow.py`, '_MENTIONED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
+  ['agent/drivers/process/working-directory.ts', 'MAX_COPIED.workerBytes', 'a worker’s files are an overlay', `${SIZES} › test_files_are_as_on_the_client`],
 ];
 
 export const ROOT = path.join(import.meta.dirname, '..', '..', '..');

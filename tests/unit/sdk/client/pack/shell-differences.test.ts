@@ -35,6 +35,7 @@ it.each<[string | string[], number]>([
   ['find . -user root', 1],
   [['tar', '-cf', 'a.tar', '--owner=0', 'job.py'], 0],
   ['tar xf archive.tar -C src; wc -c job.py', 0],
+  ['tar --owner=0 -cf docs.tar docs && true', 0],
   ['echo tar czf a', 0],
 ])('knows whether %j depends on the owners of files', async (run, count) => {
   expect(await warningsOf(run)).toHaveLength(count);
