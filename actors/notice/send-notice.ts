@@ -23,6 +23,8 @@ export interface Sender {
 /** The receiver's refusal. `waitMs` is the least time to the next attempt; infinity if there must be none. */
 export type Refused = { readonly error: string; readonly waitMs?: number };
 
+const NO_PASSWORDS = 'Microsoft 365 refuses this login with a password: set CORPGRID_SMTP_URL to a relay connector, without a user';
+
 /** Makes one attempt, and resolves to null if the receiver took the notice. No error has more of a URL than its host. */
 export function sendNotice(sender: Sender, notice: NoticeRow, at: number, signal: AbortSignal): Promise<Refused | null> {
   return notice.target.ciphertext === undefined ? sendMail(sender, notice, signal) : sendWebhook(sender, notice, at, signal);
@@ -66,6 +68,8 @@ async function sendMail({ services: { smtp }, gridUrl }: Sender, notice: NoticeR
     headers: { 'Auto-Submitted': 'auto-generated' },
   });
   const error = await sending.then(() => null).catch((thrown: Error & { command?: string; responseCode?: number }) => thrown);
+  if (error?.command?.startsWith('AUTH') === true && /\b5\.7\.(30|139)\b/.test(error.message))
+    return { error: `${NO_PASSWORDS} (${error.message})`, waitMs: 0 };
   // A refused recipient is final. The operator can repair anything else, such as a password.
   return error && { error: error.message, waitMs: error.command === 'RCPT TO' && (error.responseCode ?? 0) >= 550 ? Infinity : 0 };
 }

@@ -55,11 +55,20 @@ export async function refuseReadOnly(client: Pick<SqlClient, 'query'>, server: s
   });
 }
 
+const UNKNOWN_AUTHORITY =
+  'The server’s certificate is verified even with sslmode=require, and its authority is unknown here. Download the authority’s certificate (for Amazon RDS, global-bundle.pem), and end the URL with ?sslmode=verify-full&sslrootcert=/PATH/TO/FILE.';
+
 const FIXES: Record<string, string> = {
+  SELF_SIGNED_CERT_IN_CHAIN: UNKNOWN_AUTHORITY,
+  DEPTH_ZERO_SELF_SIGNED_CERT: UNKNOWN_AUTHORITY,
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNKNOWN_AUTHORITY,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNKNOWN_AUTHORITY,
+  ERR_TLS_CERT_ALTNAME_INVALID: 'The server’s certificate is for another name: use that host name.',
   ECONNREFUSED: 'Nothing listens there: start the server, or correct host and port.',
   ENOTFOUND: 'The host name is not known: correct it.',
   '28P01': 'The password is wrong: correct it.',
-  '28000': 'The server rejects this user from this host: check the user and pg_hba.conf.',
+  '28000':
+    'The server rejects this user from this host: check the user and pg_hba.conf. If the server demands encryption, add ?sslmode=verify-full.',
   '3D000': 'There is no such database on that server: create it, or correct its name.',
 };
 

@@ -38,7 +38,8 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
   },
   Coordinator: {
     DATABASE_URL: {
-      meaning: 'A PostgreSQL 15 or newer, instead of the embedded one. A self-signed certificate needs `?sslmode=no-verify`',
+      meaning:
+        'A PostgreSQL 15 or newer, instead of the embedded one. For a private certificate authority, such as that of Amazon RDS, add `?sslmode=verify-full&sslrootcert=FILE`. `sslmode=require` verifies too, and `no-verify` does not',
     },
     REDIS_URL: {
       meaning:

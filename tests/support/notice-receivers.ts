@@ -34,14 +34,14 @@ export async function startWebhook(respond: (response: ServerResponse, path: str
 }
 
 /** It takes the user `grid` with the password `p@ss`, and has no mailbox `nobody`. With `tls` it takes that password only after STARTTLS. */
-export async function startSmtp(tls?: Tls) {
+export async function startSmtp(tls?: Tls, refusal = 'wrong password') {
   const mails: { readonly to: string[]; readonly source: string }[] = [];
   const server = new SMTPServer({
     ...(tls ?? { disabledCommands: ['STARTTLS'], allowInsecureAuth: true }),
     disableReverseLookup: true,
     closeTimeout: 1,
     onAuth: ({ username, password }, _session, done) =>
-      username === 'grid' && password === 'p@ss' ? done(null, { user: username }) : done(new Error('wrong password')),
+      username === 'grid' && password === 'p@ss' ? done(null, { user: username }) : done(new Error(refusal)),
     onRcptTo: ({ address }, _session, done) =>
       done(address.startsWith('nobody@') ? Object.assign(new Error('no such user'), { responseCode: 550 }) : undefined),
     onData(stream, { envelope }, done) {

@@ -1,4 +1,4 @@
-import { closeSync, openSync, readSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readSync } from 'node:fs';
 import path from 'node:path';
 
 import { CRLF_PROBLEM, interpreterOf, SCRIPT_START_BYTES, startProblem, USER_FOLDERS } from '#contract/jobs/script-start.ts';
@@ -70,12 +70,13 @@ const NO_LOOKUP =
 const HOST =
   /(?:host='|translate host name "|resolve host(?:name| address)?:? ['‘]?|ENOTFOUND |EAI_AGAIN |UnknownHostException: |tcp: lookup |connect to 'https:\/\/)([a-z\d-]{1,63}(?:\.[a-z\d-]{1,63}){1,8})/i;
 const NO_PACKAGE = /ModuleNotFoundError: No module named|there is no package called/;
+const GHOSTSCRIPT_PROFILE = '/etc/apparmor.d/gs';
 const PRIVATE_PATH = new RegExp(`['" ](${USER_FOLDERS})/`);
 /** Only the last lines count, because a program may have recovered from an earlier error. */
 const LAST_LINES = 12;
 
 /** The cause that a program's exit code and stderr point to, or null. */
-export function causeOf(code: number | null, stderr: string, surroundings: Surroundings): string | null {
+export function causeOf(code: number | null, stderr: string, surroundings: Surroundings, exists = existsSync): string | null {
   const lines = stderr.trimEnd().split('\n').slice(-LAST_LINES);
   const [text, last] = [`${lines.join('\n')}${stderr.includes('\r\n') ? '\r' : ''}`, lines.slice(-3).join('\n')];
   if (CARRIAGE_RETURN.test(text)) return `a script ${CRLF_PROBLEM}`;
@@ -87,6 +88,9 @@ export function causeOf(code: number | null, stderr: string, surroundings: Surro
     return 'a job never runs as root: name the software that it needs with --conda, --pip or --image';
   if (/Read-only file system/i.test(last))
     return 'a job can write only to its working directory and /tmp, and not to the files of --mount or its environment';
+  // Ghostscript names the error on stdout, so only its last line is known here.
+  if (/Ghostscript [\d.]+: (Unrecoverable error|\*+ Could not open)/.test(text) && exists(GHOSTSCRIPT_PROFILE))
+    return 'AppArmor on this machine may keep /usr/bin/gs from opening files in the working directory: give the job its own with --conda ghostscript';
   if (NO_PACKAGE.test(last)) return 'the job lacks a package: name it with --pip or --conda, or with --pip . if it is your own project';
   const folder = /No such file|Permission denied/i.test(last) ? PRIVATE_PATH.exec(last)?.[1] : undefined;
   return folder === undefined ? null : `the sandbox does not have your ${folder}: send files with --input, and use relative paths`;

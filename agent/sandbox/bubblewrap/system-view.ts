@@ -20,8 +20,8 @@ const LOCAL_SOFTWARE = /^(bin|sbin|lib|lib64|libexec|include|share|cuda(-[\d.]+)
 /** What the dynamic loader needs. */
 const LOADER_SETTINGS = ['/etc/ld.so.cache', '/etc/alternatives'];
 /** Entries of /etc that belong to programs in /usr and say nothing about the machine's users or network. */
-const PROGRAM_SETTINGS =
-  /^(fonts|ghostscript|ImageMagick-\d+|java(-.+)?|libreoffice|magic|matplotlibrc|mime\.types|OpenCL|openmpi|os-release|papersize|perl|protocols|python3[\d.]*|R|services|texmf|vulkan)$/;
+export const PROGRAM_SETTINGS =
+  /^(crypto-policies|flexiblasrc(\.d)?|fonts|ghostscript|ImageMagick-\d+|java(-.+)?|libreoffice|magic|matplotlibrc|mime\.types|OpenCL|openmpi|os-release|papersize|paperspecs|perl|protocols|python3[\d.]*|R|services|texmf|vulkan)$/;
 const PROGRAM_DATA = ['/etc/ssl/openssl.cnf', '/var/cache/fontconfig', '/var/lib/ghostscript', '/var/lib/texmf'];
 const UTC = '/usr/share/zoneinfo/Etc/UTC';
 

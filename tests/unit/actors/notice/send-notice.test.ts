@@ -254,6 +254,12 @@ describe('mail', () => {
     expect(await bad.send(unknown)).toEqual({ error: expect.stringContaining('wrong password'), waitMs: 0 });
   });
 
+  it('names a relay connector when Microsoft 365 forbids passwords', async () => {
+    const { url } = await startSmtp(undefined, '5.7.139 Authentication unsuccessful, basic authentication is disabled');
+    const { noticeTo, send } = await senderOf([], { smtp: url.replace('p%40ss', 'x') });
+    expect(await send(await noticeTo('mailto:ana@corp.test'))).toEqual({ error: expect.stringContaining('relay connector'), waitMs: 0 });
+  });
+
   it('is refused at once without a server', async () => {
     await expect((await senderOf([])).noticeTo('mailto:ana@corp.test')).rejects.toThrow('CORPGRID_SMTP_URL');
   });

@@ -1,5 +1,13 @@
-import { expect, it } from 'vitest';
-import { refuseOld } from '#runtime/database/external-database.ts';
+import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
+import { type AddressInfo, createServer } from 'node:net';
+import { TLSSocket } from 'node:tls';
+
+import { expect, it, onTestFinished } from 'vitest';
+
+import { connectExternal, refuseOld } from '#runtime/database/external-database.ts';
+import { writeCompanyCertificate } from '#tests/support/company-certificate.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 function server(number: string, version: string): Parameters<typeof refuseOld>[0] {
   // Fakes the reply, because the package has no server that old.
@@ -20,4 +28,24 @@ it('PostgreSQL 14 is refused, with its version and the fix', async () => {
     path: 'DATABASE_URL',
     fix: expect.stringContaining('Upgrade'),
   });
+});
+
+it('names sslrootcert for a server of an unknown authority, and that advice completes the TLS handshake', async () => {
+  const { caFile, certFile, keyFile } = await writeCompanyCertificate(await temporaryFolder('authority'));
+  const identity = { cert: await readFile(certFile), key: await readFile(keyFile) };
+  let startUp = '';
+  const listener = createServer((socket) =>
+    socket.once('data', () => {
+      socket.write('S');
+      const secure = new TLSSocket(socket, { isServer: true, ...identity }).on('error', () => undefined);
+      secure.once('data', (bytes) => ((startUp = String(bytes)), secure.end()));
+    }),
+  ).listen(0, '127.0.0.1');
+  await once(listener, 'listening');
+  onTestFinished(() => void listener.close());
+  const url = `postgres://grid:secret@127.0.0.1:${(listener.address() as AddressInfo).port}/grid?sslmode=verify-full`;
+  await expect(connectExternal(url)).rejects.toMatchObject({ fix: expect.stringContaining('sslrootcert=') });
+  expect(startUp).toBe('');
+  await expect(connectExternal(`${url}&sslrootcert=${caFile}`)).rejects.toThrow('terminated');
+  expect(startUp).toContain('user\0grid');
 });

@@ -23,3 +23,9 @@ it.each(['10%\r20%\r\nValueError: bad\r\n', 'cat: a.txt: No such file or directo
   'guesses nothing from %j',
   (stderr) => expect(causeOf(1, stderr, {})).toBeNull(),
 );
+
+it('names AppArmor when Ghostscript fails on a machine that has a profile for it', () => {
+  const stderr = 'GPL Ghostscript 10.05.1: Unrecoverable error, exit code 1';
+  expect(causeOf(1, stderr, {}, (file) => file === '/etc/apparmor.d/gs')).toContain('--conda ghostscript');
+  expect(causeOf(1, stderr, {}, () => false)).toBeNull();
+});
