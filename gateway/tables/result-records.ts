@@ -75,11 +75,12 @@ function closingLines(lines: readonly string[]): Map<number, number> {
   return ends;
 }
 
-/** Whether a line among JSON records is a damaged record or other data, as opposed to a message. */
-function isData(line: string): boolean {
+/** Whether a line among JSON records is a damaged record or other data, as opposed to a message. A result often follows the last record. */
+function isData(line: string, isAfterRecords: boolean): boolean {
+  if (isAfterRecords && /[\d,;\t:=]/.test(line)) return true;
   return (
     /^\s*\{|\{\s*"|"\s*:.*[,}]\s*$/.test(line.slice(0, MAX_NAME_LENGTH)) ||
-    line.split(/[,;\t]/).some((cell) => isNumber(cell.trim().slice(0, 50)))
+    line.split(/[,;\t]|^\s*\[|\]$/).some((cell) => isNumber(cell.trim().slice(0, 50)))
   );
 }
 
@@ -91,13 +92,14 @@ function jsonRecords(text: string, isNamed: boolean, report: Report): ResultReco
   const ends = closingLines(lines);
   const records: ResultRecord[] = [];
   const others: { readonly number: number; readonly line: string }[] = [];
+  let lastRecord = 0;
   for (let [n, tried, damaged] = [0, -1, 0]; n < lines.length; n++) {
     const line = lines[n] ?? '';
     const isStart = /^\s*(\{|\[\s*([{\]]|$))/.test(line);
     // Inside a damaged value only single lines are tried, so that no text is parsed more than twice.
     const end = isStart && n > tried ? (tried = ends.get(n) ?? n) : n;
     const objects = isStart ? objectsOf(parseJson(lines.slice(n, end + 1).join('\n'))) : null;
-    if (objects !== null) n = end;
+    if (objects !== null) lastRecord = n = end;
     else if (isStart && ++damaged > MAX_DAMAGED_LINES) return null;
     else if (line.trim() !== '') others.push({ number: n + 1, line });
     for (const object of objects ?? []) records.push(flatten(object));
@@ -105,7 +107,7 @@ function jsonRecords(text: string, isNamed: boolean, report: Report): ResultReco
   const endsInText = others.at(-1)?.number === lines.length;
   if (endsInText && records.every(({ size }) => size === 0)) return null;
   const isMostlyText = endsInText && 2 * others.reduce((sum, { line }) => sum + line.length, 0) > text.length;
-  const [first, ...more] = others.filter(({ line }) => isNamed || isMostlyText || isData(line));
+  const [first, ...more] = others.filter(({ line, number }) => isNamed || isMostlyText || isData(line, number > lastRecord));
   if (first !== undefined)
     report(
       `line ${first.number}${more.length === 0 ? ' is not a JSON record, and is' : ` and ${more.length} more are not JSON records, and are`} left out`,
@@ -136,7 +138,8 @@ function isHeader(first: readonly string[], others: readonly (readonly string[])
   const isSeries = [1, 5, 10].includes(Math.abs(step)) && numbers.every((cell, n) => Number(cell) === Number(numbers[0]) + n * step);
   // pandas numbers unnamed columns from 0, after an empty cell for the index.
   if (isSeries && first[0] === '' && first[1] === '0') return true;
-  if (isSeries && numbers.every(isYear)) return first.some((cell, n) => isYear(cell) && !isAbove(n, isYear));
+  if (isSeries && numbers.every(isYear) && (Math.abs(step) === 1 || numbers.length > 2))
+    return first.some((cell, n) => isYear(cell) && !isAbove(n, isYear));
   return isSeries && /^(?!(n\/?a|nan|inf|null|none)$)\p{L}/iu.test(first[0] ?? '') && isAbove(0, isNumber);
 }
 

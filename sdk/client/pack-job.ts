@@ -114,8 +114,8 @@ export async function packJobs(
   const last = keys.flatMap((key) => (used.has(key) ? [] : { id: key, name: parsed.jobs[key]?.name ?? key }));
   const folders = lastStepFolders(last);
   const outs = separatePrefixes(
-    Object.entries(parsed.jobs).map(([id, { name = id, out }]) => {
-      return { id, name, out: overrides.out !== undefined && folders.has(id) ? prefixUrl(overrides.out) + folders.get(id) : out };
+    Object.entries(parsed.jobs).map(([id, { name = id, out, outputs = [''] }]) => {
+      return { id, name, outputs, out: overrides.out !== undefined && folders.has(id) ? prefixUrl(overrides.out) + folders.get(id) : out };
     }),
     warnings,
   );
@@ -140,16 +140,17 @@ export async function packJobs(
   return packed;
 }
 
-/** The prefix of each step that has one. Steps that name the same get a folder each, because a prefix holds the results of one job. */
+/** The prefix of each step that has one. Steps that would replace each other's files get a folder each. Others keep their keys. */
 function separatePrefixes(
-  steps: readonly { id: string; name: string; out: string | undefined }[],
+  steps: readonly { id: string; name: string; outputs: readonly string[]; out: string | undefined }[],
   warnings: string[],
 ): Map<string, string> {
   const prefixes = new Map<string, string>();
   for (const [prefix, sharing] of groupBy(steps, ({ out }) => out && prefixUrl(out))) {
     if (prefix === undefined) continue;
-    const folders = lastStepFolders(sharing);
-    for (const [id, folder] of folders) prefixes.set(id, prefix + folder);
+    const patterns = sharing.flatMap(({ outputs }) => [...new Set(outputs)]);
+    const folders = lastStepFolders(new Set(patterns).size < patterns.length ? sharing : []);
+    for (const { id } of sharing) prefixes.set(id, prefix + (folders.get(id) ?? ''));
     if (folders.size > 1) warnings.push(`several steps write to ${prefix}, so each gets a folder there: ${listed([...folders.values()])}`);
   }
   return prefixes;

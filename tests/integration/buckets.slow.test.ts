@@ -208,6 +208,22 @@ it('names the results of an earlier job, and deletes them only on request', asyn
   expect(await names()).toBe('c.html e.html shards.json');
 });
 
+it('prunes neither for a job with failed shards nor for an older job', async () => {
+  const [client, out] = [await sdk(), 's3://grid/kept'];
+  const job = { workdir: false, outputs: '*.txt', shards: { count: 2 }, out, prune: true } as const;
+  const first = await (await client.run({ ...job, run: 'echo > a{shard}.txt' })).wait();
+  await (await client.run({ ...job, run: 'echo > b{shard}.txt; exit {shard}' })).wait().catch(() => undefined);
+  await expect(grid.client.post(`/api/jobs/${first.id}/export`, { out, prune: true })).rejects.toThrow('would delete the newer results');
+  expect(Object.keys(await front.texts('kept/'))).toEqual(['a0.txt', 'a1.txt', 'b0.txt', 'shards.json']);
+});
+
+it('keeps the keys of steps that write different files to one prefix', async () => {
+  const step = (name: string) => ({ run: `echo > ${name}`, outputs: [name], out: 's3://grid/both' });
+  const { corpgrid } = await userFolder(grid, { 'job.json': JSON.stringify({ version: 1, jobs: { a: step('x'), b: step('y') } }) });
+  await corpgrid('submit', 'job.json');
+  expect(await front.texts('both/')).toMatchObject({ x: '\n', y: '\n' });
+});
+
 it('separates steps that name one prefix, and warns of other jobs that share one', async () => {
   const out = 's3://grid/shared';
   const jobs = { a: { run: 'echo north', out }, b: { run: 'echo south', out: `${out}/` } };

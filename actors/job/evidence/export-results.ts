@@ -18,6 +18,7 @@ import type { JobStoreMethods } from '../job.store.ts';
 import { ShardReports } from '../views/shard-reports.ts';
 
 const MAX_NAMED = 5;
+const CHECKED_AT_ONCE = 16;
 
 export interface Export extends BucketOptions, ExportOrder {
   /** The wall clock, ms. */
@@ -61,7 +62,13 @@ export function exportResults(
     );
     const names = await folder.plan('an export');
     await writer.check([...names, RECORDS.shards]);
-    const before = (await writer.writes()).find(isConcurrent);
+    const present = await writer.writes();
+    const later = prune ? present.find((row) => row.job !== job.id && (row.at ?? 0) > (job.finishedAt ?? Infinity))?.job : undefined;
+    if (later)
+      throw new BucketError('CONFLICT', `pruning ${out} would delete the newer results of job ${shortId(later)}`, {
+        fix: 'name that job instead',
+      });
+    const before = present.find(isConcurrent);
     await folder.addShards({ withFailed: false });
     await writer.flush();
 
@@ -83,7 +90,9 @@ export function exportResults(
     let advice = `\`corpgrid results ${shortId(job.id)} --out URL --prune\` deletes them, and \`prune\` in a job does so each time`;
     let pruned: number | undefined;
     if (names.length === 0) advice = 'A job without files deletes none';
-    else if (prune && !other) {
+    else if (folder.missing.length > 0) advice = 'A job with failed shards deletes none';
+    else if (other) advice = 'A job that shares its prefix deletes none';
+    else if (prune) {
       try {
         pruned = (await writer.unchanged(leftovers, { remove: true })).length;
       } catch (error) {
@@ -91,12 +100,22 @@ export function exportResults(
         advice = `They could not be deleted: ${reasonOf(error)}`;
       }
     }
-    const left = pruned === undefined ? (await writer.unchanged(leftovers)).map(({ key }) => key.slice(prefix.length)) : [];
-    const more = left.length > MAX_NAMED ? ` and ${left.length - MAX_NAMED} more` : '';
+    const left = pruned === undefined ? (await firstUnchanged(writer, leftovers)).map(({ key }) => key.slice(prefix.length)) : [];
+    const more = left.length > MAX_NAMED ? ' and more' : '';
     if (left.length > 0)
       warnings.push(`${out} still holds files of earlier jobs: ${left.slice(0, MAX_NAMED).join(', ')}${more}. ${advice}`);
     return { ...written, ...(pruned !== undefined && { pruned }), ...(warnings.length > 0 && { warnings }) };
   });
+}
+
+/** Enough leftovers for a warning. One that cannot be checked counts as present, because the job's own results are complete. */
+async function firstUnchanged(writer: PrefixWriter, rows: readonly BucketWrite[]): Promise<BucketWrite[]> {
+  const found: BucketWrite[] = [];
+  for (let at = 0; at < rows.length && found.length <= MAX_NAMED; at += CHECKED_AT_ONCE) {
+    const part = rows.slice(at, at + CHECKED_AT_ONCE);
+    found.push(...(await writer.unchanged(part).catch((error: unknown) => (error instanceof BucketError ? part : Promise.reject(error)))));
+  }
+  return found;
 }
 
 /** The objects that a job has read are not leftovers, even if an earlier job wrote them to the same prefix. */

@@ -68,10 +68,13 @@ export class PrefixWriter {
   /** The recorded writes for exactly this prefix, in key order. A prefix below it holds other results. */
   async writes(): Promise<BucketWrite[]> {
     const rows = await this.#store.listBucketWrites(this.#place, this.#prefix);
-    const keys = new Set(rows.map(({ key }) => key));
-    const isOtherPrefix = (folder: string): boolean => folder.length >= this.#prefix.length && keys.has(`${folder}/${RECORDS.shards}`);
+    const foldersOf = ({ key, prefix }: BucketWrite): string[] =>
+      prefix === null ? parentsOf(key).filter(({ length }) => length >= this.#prefix.length) : [];
     // A write without a recorded prefix belongs to the nearest shards.json.
-    return rows.filter(({ key, prefix }) => prefix !== null || !parentsOf(key).some(isOtherPrefix));
+    const others = new Set<string>();
+    for (const folder of new Set(rows.flatMap(foldersOf)))
+      if (await this.#store.findBucketWrite(this.#place, `${folder}/${RECORDS.shards}`)) others.add(folder);
+    return rows.filter((row) => !foldersOf(row).some((folder) => others.has(folder)));
   }
 
   /** Those of the writes whose objects still exist unchanged. With `remove`, it deletes these objects. */

@@ -54,6 +54,19 @@ describe('the records of a result', () => {
     expect(recordsOf(Buffer.from(text), name, expect.unreachable).map((record) => Object.fromEntries(record))).toEqual(records);
   });
 
+  it.each(['{"lr":0.1,"epochs":10,"model":"resnet"}\naccuracy: 0.93', '{"n":1}\n[1,2]\n{"n":2}'])(
+    'says what it leaves out of %j',
+    (text) => {
+      const losses: string[] = [];
+      recordsOf(Buffer.from(text), '', (loss) => losses.push(loss));
+      expect(losses).toEqual([expect.stringContaining('line 2 is not a JSON record')]);
+    },
+  );
+
+  it('does not take two round values for the years of a header', () => {
+    expect(recordsOf(Buffer.from('north,2000,2010\nsouth,1500,1700'), '', expect.unreachable)).toHaveLength(2);
+  });
+
   it.each([
     ['not UTF-8 text', '\x89PNG\0', ''],
     ['too long for one cell', `${'['.repeat(200_000)}${']'.repeat(200_000)}x`, ''],
