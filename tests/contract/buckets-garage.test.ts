@@ -294,6 +294,26 @@ describe('writing', () => {
     await expect(write(`${top}/edited/`, 'result')).rejects.toThrow(FOREIGN);
   });
 
+  it('sends the checksum that Object Lock demands with each object and part', async () => {
+    front.intercept = ({ line, incoming, response }) =>
+      line.startsWith('PUT') && incoming.headers['content-md5'] === undefined && (response.writeHead(400).end(), true);
+    for (const size of [1, 8 * MIB + 1]) {
+      await write('locked/', Buffer.alloc(size));
+      expect((await front.get('locked/a')).bytes.length).toBe(size);
+    }
+  });
+
+  it('keeps an object that appears during a long upload, although the server ignores conditions', async () => {
+    const bytes = Buffer.alloc(8 * MIB + 1);
+    onFirst(/^PUT.*partNumber=2/, async ({ response, forward }) => {
+      const answer = await forward();
+      await front.put({ 'during/a': 'theirs' });
+      answer.pipe(response.writeHead(200, answer.headers));
+    });
+    await expect(write('during/', bytes)).rejects.toThrow('changed while it was written');
+    expect(await front.texts('during/')).toEqual({ a: 'theirs' });
+  });
+
   it('does not repeat a deletion after somebody has taken the key', async () => {
     await write('raced/', 'result');
     let condition: unknown;

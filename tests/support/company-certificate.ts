@@ -12,7 +12,10 @@ import { pinOf } from '#runtime/net/pin.ts';
 const ECDSA = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 
 /** Writes the certificate of a private authority, and a server certificate for 127.0.0.1 that it has issued. */
-export async function writeCompanyCertificate(folder: string): Promise<Record<'caFile' | 'certFile' | 'keyFile' | 'pin', string>> {
+export async function writeCompanyCertificate(
+  folder: string,
+  name: x509.JsonGeneralName = { type: 'ip', value: '127.0.0.1' },
+): Promise<Record<'caFile' | 'certFile' | 'keyFile' | 'pin', string>> {
   const newKeys = () => subtle.generateKey(ECDSA, true, ['sign', 'verify']);
   const [authority, server] = await Promise.all([newKeys(), newKeys()]);
   const common = { signingAlgorithm: ECDSA, notBefore: new Date(Date.now() - 86_400_000), notAfter: new Date(Date.now() + 86_400_000) };
@@ -28,7 +31,7 @@ export async function writeCompanyCertificate(folder: string): Promise<Record<'c
     issuer: ca.subject,
     publicKey: server.publicKey,
     signingKey: authority.privateKey,
-    extensions: [new x509.SubjectAlternativeNameExtension([{ type: 'ip', value: '127.0.0.1' }])],
+    extensions: [new x509.SubjectAlternativeNameExtension([name])],
   });
   const files = { caFile: path.join(folder, 'ca.pem'), certFile: path.join(folder, 'cert.pem'), keyFile: path.join(folder, 'key.pem') };
   await writeFile(files.caFile, `${ca.toString('pem')}\n`);

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
@@ -142,7 +143,7 @@ export class Bucket {
       );
     if (size <= PART_BYTES) {
       const Body = await buffer(fixedParts(contents, PART_BYTES));
-      return commit((Bucket, http) => this.#s3.putObject({ Bucket, Key, Body, ...headers, ...condition }, http));
+      return commit((Bucket, http) => this.#s3.putObject({ Bucket, Key, ...withChecksum(Body), ...headers, ...condition }, http));
     }
     const { UploadId } = await this.#request(Key, (Bucket, http) => this.#s3.createMultipartUpload({ Bucket, Key, ...headers }, http));
     const upload = { Bucket: this.access.name, Key, UploadId };
@@ -151,9 +152,14 @@ export class Bucket {
       // Some servers require parts of equal size.
       for await (const Body of fixedParts(contents, Math.max(PART_BYTES, Math.ceil(size / MAX_PARTS)))) {
         const PartNumber = Parts.length + 1;
-        const { ETag } = await this.#request(Key, (_, http) => this.#s3.uploadPart({ ...upload, PartNumber, Body }, http));
+        const { ETag } = await this.#request(Key, (_, http) => this.#s3.uploadPart({ ...upload, PartNumber, ...withChecksum(Body) }, http));
         Parts.push({ PartNumber, ETag });
       }
+      // Some servers ignore the condition, and the upload may have taken hours.
+      if (((await this.head(Key))?.etag ?? null) !== replaces)
+        throw new BucketError('CONFLICT', `${this.urlOf(Key)} changed while it was written`, {
+          fix: 'try again when nothing writes to it',
+        });
       return await commit((_, http) => this.#s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts }, ...condition }, http));
     } catch (error) {
       await this.#s3.abortMultipartUpload(upload, { abortSignal: AbortSignal.timeout(ABORT_MS) }).catch(() => undefined);
@@ -193,6 +199,11 @@ export class Bucket {
 }
 
 type Send<T> = (bucket: string, http: { readonly abortSignal: AbortSignal }) => Promise<T>;
+
+/** A bucket with Object Lock refuses a write without a checksum. This is the one that every server knows. */
+function withChecksum(Body: Uint8Array): { Body: Uint8Array; ContentMD5: string } {
+  return { Body, ContentMD5: createHash('md5').update(Body).digest('base64') };
+}
 
 /** Some servers leave out the quotes in listings. */
 function quoted(etag: string): string {

@@ -35,6 +35,7 @@ const DEVICES = ['/dev/null', '/dev/zero', '/dev/random', '/dev/urandom'];
 const SYSCTL_PREFIXES = ['hw.', 'machdep.cpu.', 'kern.os'];
 const SYSCTLS = [
   'kern.argmax',
+  'kern.grade_cputype',
   'kern.hostname',
   'kern.maxfilesperproc',
   'kern.maxproc',
@@ -64,7 +65,7 @@ const BASE = `(version 1)
 const HOMEBREW = ['/usr/local', '/opt/homebrew'].flatMap((prefix) =>
   ['bin', 'sbin', 'lib', 'libexec', 'include', 'share', 'opt', 'Cellar', 'Frameworks'].map((name) => `${prefix}/${name}`),
 );
-const DEVELOPER_TOOLS = ['/Library/Developer/CommandLineTools', '/Applications/Xcode.app', '/Library/Frameworks'];
+const DEVELOPER_TOOLS = ['/Library/Developer/CommandLineTools', '/Applications/Xcode.app', '/Library/Frameworks', '/Library/Java'];
 const SOFTWARE = ['/bin', '/sbin', '/usr/bin', '/usr/sbin', '/usr/libexec', '/private/var/select', ...DEVELOPER_TOOLS, ...HOMEBREW];
 const OPENSSL = ['/private/etc/ssl', '/usr/local/etc/openssl@3', '/opt/homebrew/etc/openssl@3'].map((folder) => `${folder}/openssl.cnf`);
 const SETTINGS = ['/private/etc/protocols', '/private/etc/services', ...OPENSSL];
@@ -92,6 +93,10 @@ const GPU_CLIENTS = [
 const GPU = `(allow iokit-open
   (iokit-connection "IOAccelerator")${filters('iokit-user-client-class', GPU_CLIENTS)})
 (allow iokit-get-properties)
+; Metal lets its compiler service read the driver's files. The user's shader cache stays closed, because all tenants would share it.
+(allow file-issue-extension (require-all
+  (extension-class "com.apple.app-sandbox.read")
+  (require-any (subpath "/System/Library") (subpath "/Library/GPUBundles"))))
 (allow mach-lookup (xpc-service-name "com.apple.MTLCompilerService") (global-name "com.apple.bsd.dirhelper"))
 (allow file-read* file-map-executable (subpath "/Library/GPUBundles"))`;
 

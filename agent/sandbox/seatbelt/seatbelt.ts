@@ -7,12 +7,13 @@ import { lowerPriority } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
 import { DEFAULT_MEMORY_MIB, type Sandbox } from '../sandbox.ts';
-import { openSingleUseTree, type TreeFolders } from '../single-use-tree.ts';
+import { openSingleUseTree, type TreeFolders, type TreeSystem } from '../single-use-tree.ts';
 import { startCommand } from './command.ts';
 import { runAtAgentDeath } from './guard.ts';
 import type { LibSystem } from './libsystem.ts';
 import { sandboxArguments } from './profile.ts';
 import { linkOrCopy } from '../provided-files.ts';
+import { programFolder, writePrograms } from './own-programs.ts';
 
 export const SANDBOX_EXEC = '/usr/bin/sandbox-exec';
 const WATCH_MS = 100;
@@ -28,8 +29,10 @@ export interface SeatbeltTools {
 /** The system's own libraries exist only in dyld's cache. */
 const realPaths = (files: readonly string[]): string[] => files.filter((file) => existsSync(file)).map((file) => realpathSync(file));
 
-function environmentOf({ work, tmp }: TreeFolders): Record<string, string> {
-  return { PATH: '/usr/bin:/bin:/usr/local/bin:/opt/homebrew/bin', LANG: 'en_US.UTF-8', TZ: 'UTC', HOME: tmp, TMPDIR: tmp, PWD: work };
+function environmentOf({ root, work, tmp }: TreeFolders): Record<string, string> {
+  const PATH = `${programFolder(root)}:/usr/bin:/bin:/usr/local/bin:/opt/homebrew/bin`;
+  // zsh writes its here-documents to TMPPREFIX.
+  return { PATH, LANG: 'en_US.UTF-8', TZ: 'UTC', HOME: tmp, TMPDIR: tmp, TMPPREFIX: `${tmp}/zsh`, PWD: work };
 }
 
 /** Isolates programs on macOS with a Seatbelt profile that denies everything by default. */
@@ -70,7 +73,11 @@ export function createSeatbelt({ sandboxExec, library, system }: SeatbeltTools):
     exceededMemory: (child) => outOfMemory.has(child),
     async openTree(options) {
       if (system === undefined) throw new Error('commands need koffi on macOS');
-      const start = startCommand.bind(null, { sandboxExec, library, system }, options);
+      const start: TreeSystem['start'] = async (folders, command, grants) =>
+        startCommand({ sandboxExec, library, system }, options, folders, command, {
+          ...grants,
+          reads: [...grants.reads, await writePrograms(folders.root)],
+        });
       const reads = [...(options.reads ?? []), ...(options.environment === undefined ? [] : [options.environment.folder])];
       return openSingleUseTree({ provideFile: linkOrCopy, environment: environmentOf, start }, { ...options, reads });
     },

@@ -31,7 +31,10 @@ it('PostgreSQL 14 is refused, with its version and the fix', async () => {
 });
 
 it('names sslrootcert for a server of an unknown authority, and that advice completes the TLS handshake', async () => {
-  const { caFile, certFile, keyFile } = await writeCompanyCertificate(await temporaryFolder('authority'));
+  const { caFile, certFile, keyFile } = await writeCompanyCertificate(await temporaryFolder('authority'), {
+    type: 'dns',
+    value: 'localhost',
+  });
   const identity = { cert: await readFile(certFile), key: await readFile(keyFile) };
   let startUp = '';
   const listener = createServer((socket) =>
@@ -43,7 +46,7 @@ it('names sslrootcert for a server of an unknown authority, and that advice comp
   ).listen(0, '127.0.0.1');
   await once(listener, 'listening');
   onTestFinished(() => void listener.close());
-  const url = `postgres://grid:secret@127.0.0.1:${(listener.address() as AddressInfo).port}/grid?sslmode=verify-full`;
+  const url = `postgres://grid:secret@localhost:${(listener.address() as AddressInfo).port}/grid?sslmode=verify-full`;
   await expect(connectExternal(url)).rejects.toMatchObject({ fix: expect.stringContaining('sslrootcert=') });
   expect(startUp).toBe('');
   await expect(connectExternal(`${url}&sslrootcert=${caFile}`)).rejects.toThrow('terminated');
