@@ -102,3 +102,12 @@ def test_a_check_for_a_file_warns_if_only_the_client_has_it(tmp_path: Path, sour
     assert Project(tmp_path).run(source) is None
     (tmp_path / "a.cfg").touch()
     assert 'files=["a.cfg"]' in str(Project(tmp_path).run(source))
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("search", ["glob.glob('*.csv')", "os.scandir('.')", "os.listdir()", "pathlib.Path().rglob('*.csv')"])
+def test_a_search_warns_if_it_finds_only_some_of_the_files(tmp_path: Path, search: str) -> None:
+    (tmp_path / "sent.csv").touch()
+    assert Project(tmp_path, "sent.csv").run(f"len(list({search}))") is None
+    (tmp_path / "other.csv").touch()
+    assert "found only some of" in str(Project(tmp_path, "sent.csv").run(f"len(list({search}))"))

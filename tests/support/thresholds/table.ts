@@ -23,6 +23,7 @@ export const COMPARED: readonly Compared[] = [
   ['contract/data/uploads.ts', 'OUTPUTS_CHUNKED_ABOVE_BYTES', 'an output travels in chunks', 'sizes', 768 * KIB],
   ['runtime/chunks/cut-chunks.ts', 'MIN_BYTES', 'an object may have several chunks', 'sizes'],
   ['runtime/chunks/upload-chunks.ts', 'MAX_PART_BYTES', 'an upload takes several requests', 'sizes', 768 * KIB],
+  ['actors/job/sources/receive-sources.ts', 'MAX_WRITABLE_BYTES', 'the outputs of a step are marked `readOnly`', 'total', 768 * KIB],
   ['runtime/files/file-set-disk.ts', 'CHUNK_BYTES', 'a file is read in pieces', 'sizes', 64 * KIB],
   ['runtime/objects/verified-reads.ts', 'MAX_BUFFERED_BYTES', 'an object is checked while it is sent', 'sizes', 256 * KIB],
   ['sdk/client/pack/file-shards.ts', 'LARGE_FILE_BYTES', 'the file of a shard is not packed with others', 'sizes'],

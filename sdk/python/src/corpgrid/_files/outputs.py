@@ -24,6 +24,7 @@ from .._options import Options
 from .._worker.files import MAX_SEARCHES, digest_of
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
+from .._worker.searches import count_matches
 from .names import StoredNames
 
 _BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u202e\u2066-\u206f\ufeff\ud800-\udfff].*", re.S)
@@ -98,7 +99,7 @@ class Outputs:
             )
         for pattern in searches[:MAX_SEARCHES]:
             with contextlib.suppress(OSError, ValueError):
-                self._warn_search(pattern[:1000])
+                self._warn_search(*pattern[:1000].split("\0", 1))
         if has_moved_paths:
             text = (
                 "your project has another absolute path on the workers, so a result that holds or uses the text of such a path may differ"
@@ -175,7 +176,7 @@ class Outputs:
             return name
         return path.parts[0] if len(path.parts) > 1 else f"*{path.suffix}" if path.suffix else name
 
-    def _warn_search(self, pattern: str) -> None:
+    def _warn_search(self, pattern: str, count: str = "") -> None:
         """Looks only at one folder of the project, because the device chose the pattern."""
         path = Path(os.path.normpath(self._cwd / pattern))
         folder = Path(literal_start(path.as_posix()))
@@ -185,9 +186,15 @@ class Outputs:
             return
         rest = path.relative_to(folder).parts
         names = (each.name for each in folder.iterdir() if not each.name.startswith("."))
-        if any(len(rest) > 1 or fnmatch.fnmatch(name, rest[0]) for name in names) if rest else folder.exists():
+        found = int(count or 0)
+        if count:
+            is_short = found < count_matches(path)
+        else:
+            is_short = any(len(rest) > 1 or fnmatch.fnmatch(name, rest[0]) for name in names) if rest else folder.exists()
+        if is_short:
             given = printable(json.dumps(Path(os.path.relpath(path if folder == self._cwd else folder, self._cwd)).as_posix()))
-            self._warn([given], f"a call found no {printable(pattern)} on its worker. To send your files, add Executor(files=[{given}]).")
+            what = f"{'only some of' if found else 'no'} {printable(pattern)}"
+            self._warn([given], f"a call found {what} on its worker. To send your files, add Executor(files=[{given}]).")
 
     def _warn(self, topics: list[str], text: str) -> None:
         if len(self._warned) < _MAX_WARNINGS and not self._warned.issuperset(topics):

@@ -1,4 +1,4 @@
-"""Finds the files that calls write, and their searches for files that find nothing."""
+"""Finds the files that calls write, and their searches for files that may find too little."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from .encode import OversizeError
 from .messages import Layout
 from .objects import is_own_module
 from .patterns import literal_start, matches
+from .searches import count_matches, is_own_search
 from .system import remove_unless_open
 
 _MAX_REPORTED = 20
@@ -78,6 +79,7 @@ class WorkFolder:
         if self.patterns:  # An audit hook slows down every `id()`.
             sys.addaudithook(self._note_open)
         self._searches: dict[str, None] = {}
+        self._counted: set[str] = set()
         self._watch_searches()
         self._watch_checks()
 
@@ -130,26 +132,46 @@ class WorkFolder:
     def _name_of(self, path: str) -> str:
         return os.path.relpath(path, self._cwd).replace(os.sep, "/") if path.startswith(os.path.join(self._top, "")) else path
 
+    def _count(self, pattern_of: Callable[[], str]) -> None:
+        """Reports a pattern once, with the number of its matches after a NUL."""
+        with contextlib.suppress(OSError, TypeError, ValueError):
+            if (pattern := os.fsdecode(pattern_of())) not in self._counted and len(self._searches) < MAX_SEARCHES // 2:
+                self._counted.add(pattern)
+                self._searches.setdefault(f"{paths.to_client(pattern)}\0{count_matches(pathlib.Path(os.path.abspath(pattern)))}")
+
     def _watch_searches(self) -> None:
         """A search in a folder that was not sent raises nothing. An audit hook would see it too, but slows down every `id()`."""
 
         def watched(search: Callable[..., Any], pattern_of: Callable[..., str]) -> Callable[..., Any]:
-            def results(found: Iterator[Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Iterator[Any]:
+            def results(found: Iterator[Any], args: tuple[Any, ...], kwargs: dict[str, Any], is_own: bool) -> Iterator[Any]:
                 is_empty = True
                 for each in found:
+                    if is_empty and is_own:
+                        self._count(lambda: pattern_of(*args, **kwargs))
                     is_empty = False
                     yield each
                 if is_empty and len(self._searches) <= MAX_SEARCHES:
                     with contextlib.suppress(TypeError):
                         self._searches.setdefault(paths.to_client(os.fsdecode(pattern_of(*args, **kwargs))))
 
-            return functools.wraps(search)(lambda *args, **kwargs: results(search(*args, **kwargs), args, kwargs))
+            return functools.wraps(search)(lambda *args, **kwargs: results(search(*args, **kwargs), args, kwargs, is_own_search("glob")))
+
+        def counted(search: Callable[..., Any]) -> Callable[..., Any]:
+            @functools.wraps(search)
+            def listing(*args: Any, **kwargs: Any) -> Any:
+                if is_own_search():
+                    self._count(lambda: join(os.fsdecode((*args, kwargs.get("path", "."))[0]), "*"))
+                return search(*args, **kwargs)
+
+            return listing
 
         join = os.path.join
+        os.scandir = counted(os.scandir)
+        os.supports_fd.update([os.scandir] if os.name == "posix" else [])
         glob.iglob = watched(glob.iglob, lambda pathname, root_dir=None, **_: join(root_dir or "", pathname))
         os.walk = watched(os.walk, lambda top, *_, **__: join(top, "*"))
         listdir = watched(os.listdir, lambda path=".": join(os.fsdecode(path), "*"))
-        os.listdir = functools.wraps(listdir)(lambda *args, **kwargs: list(listdir(*args, **kwargs)))
+        os.listdir = counted(functools.wraps(listdir)(lambda *args, **kwargs: list(listdir(*args, **kwargs))))
         pathlib.Path.iterdir = watched(pathlib.Path.iterdir, lambda path: join(path, "*"))  # type: ignore[method-assign]
         for name, middle in (("glob", ""), ("rglob", "**")):
             search = getattr(pathlib.Path, name)
