@@ -10,7 +10,6 @@ import pytest
 
 import corpgrid
 from corpgrid import _file_set
-from corpgrid._connection import Connection
 
 MIB = 2**20
 
@@ -63,10 +62,12 @@ def test_the_worker_sets_the_times_that_the_spec_has_no_room_for(monkeypatch: py
     compare([5] * 20)
 
 
-def test_the_agent_sets_the_times_so_that_no_worker_copies_a_file(api: Connection) -> None:
-    compare([5], name=(name := str(uuid.uuid4())))
-    job = next(each for each in api.request("GET", "/api/jobs") if each["name"] == name)
-    assert "fileTimes" in api.request("GET", f"/api/jobs/{job['id']}/spec")
+def test_the_agent_sets_the_times_so_that_no_worker_copies_a_file() -> None:
+    Path("data/a").touch()
+    os.utime("data/a", ns=(10**18, 10**18 + 500))
+    with executor() as pool:
+        # The agent sets whole microseconds, and the worker would set nanoseconds.
+        assert pool.submit(lambda: os.stat("data/a").st_mtime_ns).result() == 10**18
 
 
 def test_a_file_that_is_written_again_does_not_change_a_detached_map() -> None:
