@@ -41,7 +41,7 @@ import { type OtelTracing, tracingOfProcess } from '#runtime/observe/tracing.ts'
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 import type { AgentOptions } from './agent-options.ts';
-import { openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
+import { type Compute, openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
 import { gridConnection } from './grid-connection.ts';
 import { join, saveAddress } from './grid-membership.ts';
 import { engineOf, listModels, sized } from './own-models.ts';
@@ -108,7 +108,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const sensors = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log });
     const { caches } = control;
     const shared = { now: () => host.clock.wall(), admit: caches.admit };
-    const { bundles, environments, jobData } = await openCaches(options, { folder, journal, cool: () => runner.cool() }, shared);
+    const { bundles, environments, jobData } = await openCaches(options, { folder, journal, compute, cool: () => runner.cool() }, shared);
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
     const readRoom = await watchRoom(() => diskOf(folder.work), [bundles, environments]);
     const readVitals = async (): Promise<Vitals> => ({ ...(await sensors.read(environments)), ...(await readRoom()) });
@@ -197,7 +197,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
 /** Opens the caches of jobs' files, and the record of whose data they hold. */
 async function openCaches(
   { bundlesDiskBytes = DEFAULT_BUNDLES_DISK_BYTES, environmentsDiskBytes = DEFAULT_ENVIRONMENTS_DISK_BYTES }: AgentOptions,
-  { folder, journal, cool }: { folder: StateFolder; journal: Journal; cool: () => Promise<void> },
+  { folder, journal, compute, cool }: { folder: StateFolder; journal: Journal; compute: Compute; cool: () => Promise<void> },
   shared: { now: () => number; admit: Caches['admit'] },
 ): Promise<{ readonly bundles: BundleCache; readonly environments: EnvironmentCache; readonly jobData: JobData }> {
   const { now } = shared;
@@ -205,6 +205,7 @@ async function openCaches(
   const environments = await new EnvironmentCache({
     folder: at(CACHE_FOLDERS.environments),
     maxBytes: environmentsDiskBytes,
+    relocates: compute.confinement?.sandbox.own !== undefined,
     ...shared,
   }).open();
   const bundles = new BundleCache({ folder: at(CACHE_FOLDERS.bundles), maxBytes: bundlesDiskBytes, ...shared });

@@ -5,6 +5,8 @@ import { installFromCondaForge } from '#agent/builds/conda-forge-programs.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
 
+import { requiredTools } from './tools.ts';
+
 /** The folders whose tests run commands or build environments. */
 const RUNS_COMMANDS = /^tests\/(integration|faults|e2e|conformance|contract\/drivers|unit\/(agent|bin))/;
 
@@ -23,7 +25,9 @@ export async function prepareCommands(files: readonly string[]): Promise<string[
   // Without access to conda-forge, the tests of environments are counted as skipped.
   const micromamba = isOnPath('micromamba') ? undefined : installFromCondaForge('micromamba');
   if (micromamba !== undefined) addToPath(path.join(micromamba, 'bin'));
-  const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true });
+  const own = requiredTools().has('bubblewrap') ? undefined : 'always';
+  const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true, own });
+  if (sandbox.own !== undefined) process.env['TEST_SANDBOX_GRADE'] = 'own';
   if (sandbox.takesPrograms) return [];
   return [`the tests of commands cannot run here: ${problem?.reason}${problem?.fix === undefined ? '' : `\n  fix: ${problem.fix}`}`];
 }

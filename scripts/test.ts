@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { type PytestResult, runPytest } from './python.ts';
 import { prepareCommands } from './prepare-commands.ts';
-import { BUBBLEWRAP, missingTools, requiredTools, type Tool } from './tools.ts';
+import { BUBBLEWRAP, missingTools, requiredTools, type Tool, USER_NAMESPACES } from './tools.ts';
 
 /**
  * `npm test`, and with `--full` `npm run test:full` (docs/internals/testing.md). Other arguments go to Vitest; without any, or with
@@ -70,7 +70,10 @@ const selected = globSync('tests/**/*.test.ts', { cwd: ROOT, exclude: isFull ? [
 
 const obstacles = await prepareCommands(selected);
 for (const obstacle of obstacles) process.stdout.write(`${obstacle}\n`);
-const missing = missingTools().concat(obstacles.length > 0 ? [BUBBLEWRAP] : []);
+const isOwnGrade = process.env['TEST_SANDBOX_GRADE'] === 'own';
+const missing = missingTools()
+  .filter((tool) => !isOwnGrade || tool !== BUBBLEWRAP)
+  .concat(isOwnGrade ? [USER_NAMESPACES] : obstacles.length > 0 ? [BUBBLEWRAP] : []);
 const ofThisTier = missing.filter(({ isSlow }) => isFull || isSlow !== true);
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
 const leftOut = new Set(missing.flatMap(({ files = [] }) => files).filter((file) => selected.includes(file)));
@@ -115,6 +118,10 @@ passed += pytest.passed;
 failed += pytest.failed;
 skipped += pytest.skipped;
 printSkipped(ofThisTier, leftOut, skipped);
+if (isOwnGrade)
+  process.stdout.write(
+    `Commands ran in the grade own, because this machine lacks the full sandbox. Skipped: ${USER_NAMESPACES.without}.\n`,
+  );
 skipped += leftOut.size;
 if (!isFull)
   process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);

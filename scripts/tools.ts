@@ -53,6 +53,16 @@ export const BUBBLEWRAP: Tool = {
     .map((name) => `tests/integration/${name}.test.ts`)
     .concat(BUILDS, TRANSCRIPTION),
 };
+/** What is left out where commands run in the grade `own`. Tests of other files skip themselves. */
+export const USER_NAMESPACES: Tool = {
+  ...BUBBLEWRAP,
+  name: 'user namespaces',
+  without: 'bubblewrap’s isolation, warm sandboxes, overlays, exec, images, networks and GPUs of commands',
+  files: [
+    'tests/integration/builds/image-job.test.ts',
+    ...(BUBBLEWRAP.files ?? []).filter((file) => file.includes('.slow.') && file !== builds('functions')),
+  ],
+};
 const TOOLS: readonly Tool[] = [
   { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
   { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
@@ -150,6 +160,7 @@ const TOOLS: readonly Tool[] = [
       ...BUILDS,
       ...TRANSCRIPTION,
       builds('other-platforms'),
+      builds('without-mounts'),
       platforms('mixed-fleet'),
       PYTHON_EXECUTOR,
       'tests/integration/upgrade-format-3.slow.test.ts',

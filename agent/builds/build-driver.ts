@@ -4,6 +4,7 @@ import path from 'node:path';
 import { completeOutput, type Outcome } from '#agent/drivers/complete-output.ts';
 import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { oneLine } from '#agent/drivers/one-line.ts';
+import { createStandIn, type StandIn } from '#agent/environments/stand-in.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import {
@@ -49,8 +50,17 @@ chmod -R a+rX .`;
 export function withBuilds(driver: Required<Driver>, context: DriverContext, machine: () => Machine = builderMachine): Required<Driver> {
   async function build(request: PreparedAttempt, { request: wanted, platform }: BuildOrder): Promise<Outcome> {
     const folder = await realpath(await mkdtemp(path.join(context.trialFolder, 'build-')));
+    let standIn: StandIn | undefined;
     try {
-      const workspace = await BuildWorkspace.create({ folder, request, platform, machine: machine(), run: (step) => driver.run(step) });
+      if (context.sandbox.bindsInPlace === true) standIn = await createStandIn();
+      const workspace = await BuildWorkspace.create({
+        folder,
+        standIn: standIn?.folder,
+        request,
+        platform,
+        machine: machine(),
+        run: (step) => driver.run(step),
+      });
       const target = { platform, output: request.outputPath };
       const image = imageOf(wanted);
       const [started, ends] = [performance.now(), new Map<BuildStep, number>()];
@@ -62,6 +72,7 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
         image === undefined ? await installPackages(workspace, wanted, done) : { lock: { image: await pullImage(workspace, image) } };
       const contents =
         variables === undefined ? { ociLayout: workspace.tree } : { folder: workspace.tree, layout: 'prefix' as const, variables };
+      if (image === undefined) await workspace.relocate();
       done(image === undefined ? 'finish' : 'pull');
       workspace.note('packing the environment');
       await packBuild(context, request, folder, { ...target, ...contents, lock: lockText({ version: 1, platform, ...lock }) });
@@ -75,7 +86,7 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
       if (error instanceof Error && 'syscall' in error) throw error;
       return { ok: false, reason: oneLine(`a package manager printed what this agent cannot read: ${String(error)}`) };
     } finally {
-      await removeTree(folder);
+      await Promise.all([removeTree(folder), standIn?.remove()]);
     }
   }
 
@@ -83,8 +94,10 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
     ...driver,
     async fingerprint() {
       const found = await driver.fingerprint();
-      return found.state === 'healthy' && process.platform === 'linux'
-        ? { ...found, features: [...(found.features ?? []), ...BUILD_FEATURES] }
+      // A Mac builds only for itself: its file system ignores letter case.
+      const features = BUILD_FEATURES.filter((feature) => feature !== CROSS_BUILDS || process.platform === 'linux');
+      return found.state === 'healthy' && process.platform !== 'win32'
+        ? { ...found, features: [...(found.features ?? []), ...features] }
         : found;
     },
     run(request) {

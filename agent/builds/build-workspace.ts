@@ -1,9 +1,11 @@
-import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { PreparedAttempt, DriverResult } from '#agent/drivers/driver.ts';
+import { DiskThread } from '#agent/environments/disk-thread.ts';
 import type { Bind } from '#agent/sandbox/process-tree.ts';
 import { ENVIRONMENT_PATH, type EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { BuildFailure, explainFailure, type Tool } from './build-failure.ts';
 import type { BuildNetwork } from './build-network.ts';
@@ -16,9 +18,13 @@ import type { Machine } from './sources/settings.ts';
  *   tree    ENVIRONMENT_PATH, writable: what is being built
  *   files   FILES_PATH, read-only: what the agent wrote for the tools
  *
- * The agent never opens anything below `tree`, where packages may have put links. A command's result is its standard output.
+ * The agent never follows a path below `tree`, where packages may have put links. A command's result is its standard output.
+ *
+ * Without mounts both are in a `StandIn`. Steps still name the paths below /corpgrid, and this class translates them.
  */
 
+/** The start of a mounted path, but not a part of another path or of a web address. */
+const MOUNTED = /(?<=(?:^|[^\w.-])(?:-[A-Za-z]+)?)\/corpgrid(?=\/(?:env|build|tools|sources)\b)/g;
 const FILES_PATH = '/corpgrid/build';
 /** What a cross build needs only while it runs. */
 export const SCRATCH_PATH = `${ENVIRONMENT_PATH}/.corpgrid-cross`;
@@ -48,6 +54,8 @@ export interface Step {
 
 export interface BuildOptions {
   readonly folder: string;
+  /** The folder of a `StandIn`, if the sandbox has no mounts. */
+  readonly standIn: string | undefined;
   readonly request: PreparedAttempt;
   readonly platform: EnvironmentPlatform;
   readonly machine: Machine;
@@ -57,6 +65,8 @@ export interface BuildOptions {
 
 export class BuildWorkspace {
   readonly tree: string;
+  /** A folder that is empty at the start of each command. */
+  readonly tmp: string;
   readonly platform: EnvironmentPlatform;
   readonly machine: Machine;
   readonly #options: BuildOptions;
@@ -68,8 +78,9 @@ export class BuildWorkspace {
     this.#options = options;
     this.platform = options.platform;
     this.machine = options.machine;
-    this.tree = path.join(options.folder, 'tree');
-    this.#files = path.join(options.folder, 'files');
+    this.tree = path.join(options.standIn ?? options.folder, 'env');
+    this.tmp = `${options.standIn ?? ''}/tmp`;
+    this.#files = path.join(options.standIn ?? options.folder, 'build');
     this.#binds = [
       { source: this.tree, target: ENVIRONMENT_PATH, isWritable: true },
       { source: this.#files, target: FILES_PATH },
@@ -82,7 +93,7 @@ export class BuildWorkspace {
     return workspace;
   }
 
-  /** No program of the environment can run on this builder. */
+  /** No program of the environment runs in the build. A Mac builds in this way too, which keeps the signatures of binaries valid. */
   get isCross(): boolean {
     return this.platform !== `linux-${process.arch}`;
   }
@@ -107,7 +118,7 @@ export class BuildWorkspace {
   /** Returns the path under which commands find the file. */
   async write(name: string, text: string): Promise<string> {
     const file = path.join(this.#files, name);
-    await writeFile(file, text);
+    await writeFile(file, this.#placed(text));
     await chmod(file, 0o644);
     return `${FILES_PATH}/${name}`;
   }
@@ -121,6 +132,7 @@ export class BuildWorkspace {
     const readable = (text: string): string => network?.withRealHosts(text) ?? text;
     let refused: string | undefined;
     let hasEndedItself = false;
+    const variables = { ...(network && (await this.#networkVariables(network))), NO_COLOR: '1', ...env };
     const result = await run({
       modulePath: '',
       args: [],
@@ -131,13 +143,13 @@ export class BuildWorkspace {
       explain: ({ cause }) => (hasEndedItself = cause === 'exit' || cause === 'signal'),
       ...(request.started && { started: request.started }),
       process: {
-        argv,
-        env: { ...(network && (await this.#networkVariables(network))), NO_COLOR: '1', ...env },
+        argv: argv.map((word) => this.#placed(word)),
+        env: Object.fromEntries(Object.entries(variables).map(([name, value]) => [name, this.#placed(value)])),
         layers: [],
         okExitCodes: [0],
         cores: 1,
         gpus: 0,
-        binds: [...this.#binds, ...(network?.binds ?? [])],
+        binds: await this.#prepare([...this.#binds, ...(network?.binds ?? [])]),
         network: network?.proxyOptions((target) => (refused ??= target)),
       },
       log(stream, bytes) {
@@ -154,7 +166,7 @@ export class BuildWorkspace {
     if (result.ok) {
       const stdout = await readFile(outputPath, 'utf8');
       await rm(outputPath);
-      return { stdout, stderr: printed.stderr };
+      return { stdout: this.#asMounted(stdout), stderr: this.#asMounted(printed.stderr) };
     }
     // A limit or the machine ended it.
     if (!hasEndedItself) throw new BuildFailure(`${tool} could not ${goal}: ${result.reason}`, result.machineFailed);
@@ -169,6 +181,35 @@ export class BuildWorkspace {
         ...(this.isCross && { crossPlatform: this.platform }),
       }),
     );
+  }
+
+  /** Makes the finished tree one for ENVIRONMENT_PATH, like that of a builder with mounts. */
+  async relocate(): Promise<void> {
+    const { standIn } = this.#options;
+    if (standIn === undefined) return;
+    const thread = new DiskThread();
+    await thread.call('relocate', this.tree, this.tree, ENVIRONMENT_PATH, `${standIn}/originals`).finally(() => thread.close());
+  }
+
+  #placed(text: string): string {
+    return text.replaceAll(MOUNTED, (mounted) => this.#options.standIn ?? mounted);
+  }
+
+  #asMounted(text: string): string {
+    return this.#options.standIn === undefined ? text : text.replaceAll(`${this.#options.standIn}/`, '/corpgrid/');
+  }
+
+  /** In a stand-in, links take the place of mounts. */
+  async #prepare(binds: readonly Bind[]): Promise<readonly Bind[]> {
+    if (this.#options.standIn === undefined) return binds;
+    for (const { source, target } of binds) {
+      const link = this.#placed(target);
+      if (link === source) continue;
+      await mkdir(path.dirname(link), { recursive: true });
+      await rm(link, { force: true }).then(() => symlink(source, link));
+    }
+    await removeTree(this.tmp).then(() => mkdir(this.tmp));
+    return [...binds, { source: this.tmp, target: this.tmp, isWritable: true }];
   }
 
   async #networkVariables({ authorities, variables }: BuildNetwork): Promise<Record<string, string>> {

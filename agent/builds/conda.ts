@@ -25,7 +25,7 @@ const SUBDIRS = {
 const ARCHITECTURES: Partial<Record<EnvironmentPlatform, string>> = { 'linux-arm64': 'aarch64', 'darwin-arm64': 'arm64' };
 /** An environment must run on every agent, not only on its builder. The agent's own Node needs these versions. */
 const OLDEST_SYSTEM = { CONDA_OVERRIDE_GLIBC: '2.28', CONDA_OVERRIDE_LINUX: '4.18', CONDA_OVERRIDE_OSX: '13.5', CONDA_OVERRIDE_WIN: '10' };
-const MAMBA = { MAMBA_ROOT_PREFIX: '/tmp/mamba' };
+const mambaOf = ({ tmp }: BuildWorkspace) => ({ MAMBA_ROOT_PREFIX: `${tmp}/mamba` });
 const CREATE = ['create', '--no-rc', '--yes', '--prefix'];
 
 const Solution = z.object({ actions: z.object({ LINK: z.array(z.object({ url: z.string(), sha256: z.string().optional() })) }) });
@@ -89,7 +89,7 @@ export async function solveConda(
       micromamba,
       ...CREATE,
       // It would refuse a folder that has files.
-      '/tmp/solved',
+      `${workspace.tmp}/solved`,
       '--dry-run',
       '--json',
       '--platform',
@@ -99,7 +99,7 @@ export async function solveConda(
       ...packages.map(([channel, name = '']) => (channel === undefined ? name : `${addresses.get(channel)}::${name}`)),
     ],
     env: {
-      ...MAMBA,
+      ...mambaOf(workspace),
       ...OLDEST_SYSTEM,
       CONDA_OVERRIDE_ARCHSPEC: ARCHITECTURES[platform] ?? 'x86_64',
       CONDA_OVERRIDE_CUDA: request.cuda ?? '',
@@ -142,7 +142,7 @@ export async function installConda(
       '--file',
       explicit,
     ],
-    env: { ...MAMBA, ...(cache !== undefined && { CONDA_PKGS_DIRS: cache }) },
+    env: { ...mambaOf(workspace), ...(cache !== undefined && { CONDA_PKGS_DIRS: cache }) },
     network,
   });
 }
@@ -163,12 +163,18 @@ export function activatedVariables(output: string): Record<string, string> {
 /** Packages write their activation scripts for bash. */
 const ACTIVATE = `
 shell=$(command -v bash || echo /bin/sh)
-"$1" shell activate --shell bash --prefix "$2" >/tmp/activate.sh || exit
-exec env -i PATH=/usr/bin:/bin HOME=/tmp "$shell" -c '{ . /tmp/activate.sh; } >&2; exec /usr/bin/env -0'`;
+"$1" shell activate --shell bash --prefix "$2" >activate.sh || exit
+exec env -i PATH=/usr/bin:/bin HOME=/tmp "$shell" -c '{ . ./activate.sh; } >&2; exec /usr/bin/env -0'`;
 
 /** Runs the packages' activation scripts once, so that jobs need no shell. */
 export async function activate(workspace: BuildWorkspace): Promise<Record<string, string>> {
   const argv = ['/bin/sh', '-c', ACTIVATE, 'sh', await workspace.tool('micromamba'), ENVIRONMENT_PATH];
-  const { stdout } = await workspace.run({ tool: 'micromamba', goal: 'activate the environment', argv, env: MAMBA, isQuery: true });
+  const { stdout } = await workspace.run({
+    tool: 'micromamba',
+    goal: 'activate the environment',
+    argv,
+    env: mambaOf(workspace),
+    isQuery: true,
+  });
   return activatedVariables(stdout);
 }

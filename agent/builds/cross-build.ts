@@ -30,8 +30,10 @@ export async function startCrossBuild(workspace: BuildWorkspace, packages: reado
   // Bytecode is valid for one minor version. pip has the launcher for Windows.
   const [python = 'python=3.12'] = find(/^(python)-(3\.\d+)\./);
   const tools = { conda: [python, 'pip', ...find(/^(nodejs)-(\d+)\./)] };
-  await installConda(workspace, await solveConda(workspace, tools, `linux-${process.arch}` as EnvironmentPlatform), { prefix: HOST_PATH });
-  await installConda(workspace, packages, { prefix: '/tmp/unused', cache: `${SCRATCH_PATH}/packages` });
+  await installConda(workspace, await solveConda(workspace, tools, `${process.platform}-${process.arch}` as EnvironmentPlatform), {
+    prefix: HOST_PATH,
+  });
+  await installConda(workspace, packages, { prefix: `${workspace.tmp}/unused`, cache: `${SCRATCH_PATH}/packages` });
   await runScript(workspace, 'install the packages', 'link', await workspace.write('packages.txt', names.join('\n')));
   const target = { npm_config_os: systemOf(platform), npm_config_cpu: archOf(platform), npm_config_libc: 'glibc' };
   // Without `force`, npm would refuse a package that is not for the builder's platform. The script checks that for the target.

@@ -1,6 +1,7 @@
 import { rmSync } from 'node:fs';
 import { parentPort } from 'node:worker_threads';
 
+import { relocate } from './relocate.ts';
 import { sweepStore, TreeBuilder } from './tree-builder.ts';
 
 /** The worker thread of one installation. disk-thread.ts is the other end. */
@@ -13,6 +14,7 @@ const operations = {
   unpack: builder.unpack.bind(builder),
   finish: builder.finish.bind(builder),
   sweepStore,
+  relocate,
   remove: (folder: string): void => rmSync(folder, { recursive: true, force: true }),
 };
 

@@ -1,5 +1,5 @@
 import { addAbortListener } from 'node:events';
-import { mkdir, mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
+import { lstat, lutimes, mkdir, mkdtemp, readdir, rm, stat, symlink, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { Admit, CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
@@ -7,6 +7,7 @@ import { hasRoom, NoRoomError } from '#agent/bundle/disk-room.ts';
 import { evictUntilFits } from '#agent/bundle/evict.ts';
 import type { Environment } from '#agent/drivers/driver.ts';
 import { MAX_REPORTED_ENVIRONMENTS, type Vitals } from '#contract/agent/vitals.ts';
+import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import { MIB } from '#contract/primitives.ts';
 import { type ArchiveSource, readHead } from '#runtime/environments/archive.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
@@ -15,6 +16,7 @@ import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
 
 import { DiskThread } from './disk-thread.ts';
 import { fetchPacks } from './fetch-packs.ts';
+import { createStandIn, type StandIn } from './stand-in.ts';
 
 /**
  * The environments on one machine:
@@ -35,6 +37,8 @@ export interface EnvironmentCacheOptions {
   /** Wall clock, ms. */
   readonly now: () => number;
   readonly admit?: Admit;
+  /** For the grade `own`: each tree is changed to work through a link in a `StandIn`, instead of at ENVIRONMENT_PATH. */
+  readonly relocates?: boolean;
 }
 
 export interface WantedEnvironment {
@@ -82,7 +86,8 @@ interface Tree {
   readonly store: Store;
   readonly folder: string;
   /** The disk space that it takes besides its files. */
-  readonly ownBytes: number;
+  ownBytes: number;
+  standIn?: StandIn;
   usedAt: number;
   /** Null unless it may be mounted. */
   environment: Environment | null;
@@ -213,9 +218,22 @@ export class EnvironmentCache implements SharedCache {
   }
 
   /** The folder's time keeps the order of eviction across restarts. */
-  #touch(tree: Tree): Promise<void> {
-    tree.usedAt = this.#options.now();
-    return utimes(tree.folder, new Date(tree.usedAt), new Date(tree.usedAt));
+  async #touch(tree: Tree): Promise<void> {
+    const time = new Date((tree.usedAt = this.#options.now()));
+    await utimes(tree.folder, time, time);
+    if (tree.standIn === undefined) return;
+    // Systems delete old files in /tmp, and any user can then take the name.
+    if ((await lstat(tree.standIn.folder)).uid !== process.getuid?.()) throw new Error(`${tree.standIn.folder} belongs to another user`);
+    await lutimes(`${tree.standIn.folder}/env`, time, time);
+  }
+
+  /** Returns the path at which the tree works. */
+  async #relocate(tree: Tree, root: string, thread: DiskThread): Promise<string> {
+    tree.standIn = await createStandIn();
+    const link = `${tree.standIn.shortPath}/env`;
+    await symlink(path.resolve(root), link);
+    tree.ownBytes += await thread.call('relocate', root, ENVIRONMENT_PATH, link, path.join(tree.folder, 'originals'));
+    return link;
   }
 
   async #install({ id, archive }: WantedEnvironment, key: string, store: Store): Promise<Environment> {
@@ -249,8 +267,9 @@ export class EnvironmentCache implements SharedCache {
       const packs = await thread.call('verifyStored');
       await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes));
       await thread.call('finish');
+      const root = this.#options.relocates === true ? await this.#relocate(tree, place.root, thread) : place.root;
       await this.#touch(tree);
-      return (tree.environment = { ...description, folder: place.root, store: store.folder });
+      return (tree.environment = { ...description, folder: root, store: store.folder });
     } catch (error) {
       store.isExact = false;
       if (tree !== undefined) await this.#abandon(tree, error, thread).catch(() => undefined);
@@ -298,6 +317,7 @@ export class EnvironmentCache implements SharedCache {
 
   async #evict(tree: Tree, thread: DiskThread): Promise<void> {
     tree.environment = null;
+    await tree.standIn?.remove().catch(() => undefined);
     await thread.call('remove', tree.folder);
     this.#trees.delete(tree);
     await this.#sweep(tree.store, thread);

@@ -107,11 +107,11 @@ export interface TreeOptions {
   /** A folder that commands may write to, and that is not reset between them. */
   readonly checkpointFolder?: string | undefined;
   readonly gpus?: GpuAccess | undefined;
-  /** A sandbox without mounts grants access to the sources where they are. Not on Windows. */
+  /** Not on Windows. See `Sandbox.bindsInPlace`. */
   readonly binds?: readonly Bind[] | undefined;
   /** The sandbox runs only one command, which gets a `WorkerChannel`. */
   readonly hasChannel?: boolean | undefined;
-  /** Opens `NETWORK_PORT`. Only on Linux. */
+  /** Opens `NETWORK_PORT`. Without bubblewrap it is only for builds (loopback-proxy.ts). */
   readonly hasNetwork?: boolean | undefined;
   /** With a network: the canonical patterns of the hosts to which a program may connect without the proxy's protocol. */
   readonly hosts?: readonly string[] | undefined;

@@ -45,6 +45,8 @@ export interface Sandbox {
   readonly takesPrograms: boolean;
   /** The layouts of environments that `openTree` can mount. Default: none. */
   readonly layouts?: readonly EnvironmentLayout[];
+  /** Commands find `TreeOptions.binds` at their sources, not at their targets. */
+  readonly bindsInPlace?: boolean;
   /** Present if the system may have overlays. */
   readonly overlays?: Overlays | undefined;
   /** Starts the program at low priority in a process group of its own, with pipes for its three standard streams. */

@@ -13,6 +13,8 @@ export const EnvironmentLayout = z.enum(['prefix', 'root']);
 export type EnvironmentLayout = z.infer<typeof EnvironmentLayout>;
 
 export const ENVIRONMENT_PATH = '/corpgrid/env';
+/** The folder of the working directory that has the metadata and the commands of a job's own Python projects. */
+export const PROJECT_FOLDER = '.corpgrid-python';
 
 /** As the program of a `run` list, this stands for the entrypoint of the job's image. Without arguments, the image's command follows. */
 export const IMAGE_ENTRYPOINT = '/corpgrid/entrypoint';

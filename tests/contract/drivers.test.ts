@@ -7,6 +7,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { PreparedAttempt } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
+import { hasFullSandbox, TEST_MACHINE } from '#tests/support/sandbox-grade.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
@@ -48,7 +49,7 @@ const PROGRAMS: Record<RunnableKind, Programs> = {
     endless: buildModule({ start: FOREVER }),
   },
   process: {
-    canRun: hasBubblewrap,
+    canRun: hasBubblewrap || !hasFullSandbox,
     request: {},
     working: '#!/bin/sh\nread -r line; echo "got $line"',
     output: `got ${INPUT}`,
@@ -65,11 +66,11 @@ const PROGRAMS: Record<RunnableKind, Programs> = {
   },
 };
 
-const { sandbox } = await findSandbox();
+const { sandbox } = await findSandbox(TEST_MACHINE);
 const drivers = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(SOFTWARE_GPU), trialFolder: tmpdir() });
 
 // A wrong path in a read list makes the self-test fail, which lowers the grade without any error.
-it.runIf(hasBubblewrap)('the drivers run in a sandbox of the grade "limited" on a machine that has bubblewrap', () => {
+it.runIf(hasBubblewrap && hasFullSandbox)('the drivers run in a sandbox of the grade "limited" on a machine that has bubblewrap', () => {
   expect(sandbox).toMatchObject({ grade: 'limited', takesPrograms: true });
 });
 

@@ -11,11 +11,12 @@ import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { CORPGRID } from '#tests/support/run-corpgrid.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
 let grid: Grid;
 beforeAll(async () => {
   grid = await startGrid();
-  await grid.startAgent('desk', { slots: 2 });
+  await grid.startAgent('desk', { own: !hasFullSandbox, slots: 2 });
 });
 afterAll(() => endWithoutLeak(grid));
 
@@ -103,7 +104,7 @@ it.runIf(process.platform === 'linux')('fails without a stack trace if its stand
   onTestFinished(async () => void (await corpgrid('cancel', 'entered')));
   await expect.poll(async () => (await corpgrid('logs', 'entered', '--stderr')).stdout).toContain('up');
   const env = { ...process.env, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
-  for (const command of ['exec entered -- yes', 'run -- seq 100000', 'jobs']) {
+  for (const command of [...(hasFullSandbox ? ['exec entered -- yes'] : []), 'run -- seq 100000', 'jobs']) {
     const args = ['-c', `exec "$@" ${command} > /dev/full`, 'sh', process.execPath, CORPGRID];
     const { status, stderr } = spawnSync('sh', args, { cwd: folder, env, encoding: 'utf8', timeout: 120_000 });
     expect([status, stderr.match(/.*ENOSPC|^ +at /gm)], stderr).toEqual([1, ['corpgrid: cannot write the standard output: ENOSPC']]);

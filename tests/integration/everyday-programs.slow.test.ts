@@ -7,14 +7,18 @@ import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { PROGRAMS } from '#tests/support/everyday-programs.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { compareWithLocalRun } from '#tests/support/local-comparison.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
 let grid: Grid;
 beforeAll(async () => {
   process.umask(0o022);
   grid = await startGrid();
-  await grid.startAgent('desk');
+  await grid.startAgent('desk', { own: !hasFullSandbox });
   execFileSync('localedef', ['-i', 'en_US', '-f', 'UTF-8', path.join(grid.folder, 'en_US.UTF-8')]);
 });
 afterAll(() => endWithoutLeak(grid));
 
-it.each(Object.entries(PROGRAMS))('%s', (_name, program) => compareWithLocalRun(grid, program));
+it.for(Object.entries(PROGRAMS))('%s', ([, program], { skip }) => {
+  skip(program.run === 'whoami' && !hasFullSandbox, 'the grade own keeps the user');
+  return compareWithLocalRun(grid, program);
+});

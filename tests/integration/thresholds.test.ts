@@ -6,12 +6,13 @@ import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { compareAroundThresholds, LOWERED } from '#tests/support/thresholds/comparisons.ts';
 import { ROOT } from '#tests/support/thresholds/table.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
 let grid: Grid;
 beforeAll(async () => {
   process.umask(0o022);
   grid = await startGrid({ environment: LOWERED });
-  await grid.startAgent('desk', { slots: 2, environment: LOWERED });
+  await grid.startAgent('desk', { own: !hasFullSandbox, slots: 2, environment: LOWERED });
 });
 afterAll(() => endWithoutLeak(grid));
 

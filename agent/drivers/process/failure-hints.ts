@@ -1,6 +1,7 @@
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
 import path from 'node:path';
 
+import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { CRLF_PROBLEM, interpreterOf, SCRIPT_START_BYTES, startProblem, USER_FOLDERS } from '#contract/jobs/script-start.ts';
 
 import type { PreparedProcess } from '../driver.ts';
@@ -8,11 +9,12 @@ import { oneLine } from '../one-line.ts';
 
 /** Recognises the failures that come from the difference between a sandbox and the user's own shell, and names their cause. */
 
-export type Surroundings = Partial<Pick<PreparedProcess, 'layers' | 'network' | 'environment'>>;
+export type Surroundings = Partial<Pick<PreparedProcess, 'layers' | 'network' | 'environment'>> & Pick<Sandbox, 'own'>;
 
 const SHELL_ONLY = "it is a command of the shell, so write the job's command as bash -c '…'";
 const NO_SCHEDULER = 'the grid has no Slurm: start the program directly, and reserve cores with --cpus';
 const NO_ACTIVATION = 'name the packages with --conda or --pip instead; the job starts with its environment active';
+const NO_MOUNTS = 'the sandbox grade own has no /work and no /corpgrid: use relative paths, and $CONDA_PREFIX for the environment';
 /** Programs whose installation on the machines would not help. */
 const INSTEAD: ReadonlyMap<string, string> = new Map([
   ['source', 'sh has no such command: write . instead, or use bash -c'],
@@ -25,7 +27,8 @@ const INSTEAD: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Why the command of this name was not found or not started, or null if it is simply not installed. */
-export function commandProblem(command: string, { layers = [], environment }: Surroundings): string | null {
+export function commandProblem(command: string, { layers = [], environment, own }: Surroundings): string | null {
+  if (own !== undefined && /^\/(work|corpgrid)\//.test(command)) return NO_MOUNTS;
   if (command.includes('\\') && process.platform !== 'win32') return 'this system separates folders with /, not with a backslash';
   const name = path.posix.normalize(command).replace(/^\/work\//, '');
   for (const { folder, entries } of layers.toReversed()) {
@@ -75,6 +78,27 @@ const PRIVATE_PATH = new RegExp(`['" ](${USER_FOLDERS})/`);
 /** Only the last lines count, because a program may have recovered from an earlier error. */
 const LAST_LINES = 12;
 
+/** What fails only in the grade `own`: the error, the path on the same line, and the cause. A job's own folders may be below these paths. */
+const OWN_LIMITS = [
+  [
+    /Permission denied|EACCES/i,
+    /(^|['"‘ ])(\/var)?\/tmp\b(?!\S*sandbox-|\/\w{4}\/env)/,
+    'the sandbox grade own closes /tmp: write to $TMPDIR instead',
+  ],
+  [/Permission denied|No such file|nonexistent|can't cd|not found/i, /(^|['"‘ ])\/(work|corpgrid)\b(?!\S*sandbox-)/, NO_MOUNTS],
+  [
+    /(Address|Protocol) family (not supported|unavailable)|EAFNOSUPPORT|creation of server socket failed/i,
+    /^/,
+    'the sandbox grade own has no TCP or UDP, not even on localhost: use pipes or unix sockets',
+  ],
+] as const;
+
+/** The limit of the grade `own` that a program's stderr points to. */
+export function ownLimitIn(stderr: string): string | undefined {
+  const lines = stderr.split('\n');
+  return OWN_LIMITS.find(([error, file]) => lines.some((line) => error.test(line) && file.test(line)))?.[2];
+}
+
 /** The cause that a program's exit code and stderr point to, or null. */
 export function causeOf(code: number | null, stderr: string, surroundings: Surroundings, exists = existsSync): string | null {
   const lines = stderr.trimEnd().split('\n').slice(-LAST_LINES);
@@ -83,6 +107,8 @@ export function causeOf(code: number | null, stderr: string, surroundings: Surro
   const command = code === 126 || code === 127 ? NOT_STARTED.exec(last)?.[1] : undefined;
   const problem = command === undefined ? null : commandProblem(command, surroundings);
   if (problem !== null) return `${JSON.stringify(command)} cannot be started: ${problem}`;
+  const ownLimit = surroundings.own && ownLimitIn(stderr);
+  if (ownLimit !== undefined) return ownLimit;
   if (NO_LOOKUP.test(text)) return networkCause(text, surroundings);
   if (/\bsudo: |are you root\?|must be (run as )?root/i.test(last))
     return 'a job never runs as root: name the software that it needs with --conda, --pip or --image';
@@ -96,7 +122,8 @@ export function causeOf(code: number | null, stderr: string, surroundings: Surro
   return folder === undefined ? null : `the sandbox does not have your ${folder}: send files with --input, and use relative paths`;
 }
 
-function networkCause(stderr: string, { network }: Surroundings): string {
+function networkCause(stderr: string, { network, own }: Surroundings): string {
+  if (own !== undefined) return 'the job has no network in the sandbox grade own: send the data with --input';
   const host = HOST.exec(stderr)?.[1] ?? 'HOST';
   if (network?.hosts?.length) return `the job reaches only ${network.hosts.join(', ')}: allow another host with --allow-host ${host}:PORT`;
   if (network !== undefined) return 'the job reaches hosts only through the proxy in HTTPS_PROXY, which this program did not use';

@@ -284,13 +284,13 @@ class PersistentWorker implements KeptWorker {
   }
 
   #failure(shard: WorkerShard, end: CommandEnd): Failed {
-    const { limits } = this.#needs;
-    const { process } = shard.request;
+    const { limits, own } = this.#needs;
+    const process = { ...shard.request.process, own };
     const limit = end.exceeded ?? (end.kind === 'exit' && end.signal === 'SIGXFSZ' ? 'scratch' : null);
     const { cause, at } = this.#ending ?? { cause: limit, at: shard.at };
     const other = (message: string): Failed => ({ at, failure: { cause: 'other', message } });
     if (cause === 'start')
-      return other(`it was not ready within ${process?.worker?.startSeconds} s: send \`ready\`, or raise worker.startSeconds`);
+      return other(`it was not ready within ${process.worker?.startSeconds} s: send \`ready\`, or raise worker.startSeconds`);
     if (typeof cause === 'string')
       return { at, failure: failureFor(cause, limits), machineFailed: ['disk', 'diskLimit', 'stopped'].includes(cause) };
     if (cause !== null) return other(`it broke the worker protocol: ${cause.protocol}`);

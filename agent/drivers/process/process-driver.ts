@@ -22,7 +22,7 @@ import { createSandboxPool } from './sandbox-pool.ts';
  */
 export function createProcessDriver(context: DriverContext): Required<Driver> {
   const pool = createSandboxPool(context);
-  const { layouts = [] } = context.sandbox;
+  const { layouts = [], own } = context.sandbox;
   const { isOverDiskLimit } = context;
   const fingerprint: Fingerprint = context.sandbox.takesPrograms
     ? { state: 'healthy', features: layouts.map((layout) => LAYOUT_FEATURES[layout]) }
@@ -31,7 +31,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
   async function runInSandbox(request: PreparedAttempt, store?: CheckpointStore): Promise<Outcome> {
     const gpus = (request.process?.gpus ?? 0) > 0 ? context.gpus && grantedAccess(context.gpus, request.gpus) : undefined;
     if (gpus === null) return { ok: false, reason: 'this machine does not let jobs use its GPUs', machineFailed: true };
-    const needs = { request, limits: programLimits(request.limits), gpus, checkpointFolder: store?.directory, isOverDiskLimit };
+    const needs = { request, limits: programLimits(request.limits), gpus, checkpointFolder: store?.directory, isOverDiskLimit, own };
     if (request.process?.worker !== undefined) return runInWorker(context.host, pool, needs);
     for (let mayBeWarm = true; ; mayBeWarm = false) {
       const lease = await pool.acquire(needs, mayBeWarm);

@@ -15,6 +15,7 @@ import { createTimeLimit } from '../time-limit.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
+import { ownLimitIn } from './failure-hints.ts';
 import { type Cause, exitFailure, failureFor, reportFailure, startReason } from './failure-reasons.ts';
 import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
@@ -75,7 +76,8 @@ async function holdForShell({ tree }: Lease, { request, gpus }: SandboxNeeds, ha
   await (using ?? noteOf(request)('there is no shell, because the sandbox has ended with the program'));
 }
 
-async function outcomeOf(ran: Ran, lease: Lease, { request, limits }: SandboxNeeds): Promise<Outcome> {
+async function outcomeOf(ran: Ran, lease: Lease, { request, limits, own }: SandboxNeeds): Promise<Outcome> {
+  const surroundings = { ...request.process, own };
   const { end, cause, seconds, sampledBytes, bytes } = ran;
   const exit = end.kind === 'exit' ? end : undefined;
   // A cgroup kills at the limit, which is then the best figure.
@@ -92,10 +94,13 @@ async function outcomeOf(ran: Ran, lease: Lease, { request, limits }: SandboxNee
   if (cause !== null) return failed(failureFor(cause, limits), cause === 'disk' || cause === 'diskLimit');
   if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
   if (end.startError !== null)
-    return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], request.process));
+    return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], surroundings));
   if (!isSuccess(end, request)) {
-    return isOomVictim(end, lease.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, request.process));
+    return isOomVictim(end, lease.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, surroundings));
   }
+  // A script without `set -e` goes on after such an error.
+  const ownLimit = own && ownLimitIn(ran.stderr);
+  if (ownLimit !== undefined) noteOf(request)(`warning: ${ownLimit}`);
   const problem = await collect(lease, request);
   if (problem !== null) return failed(problem);
   if (request.process?.warn !== undefined)

@@ -2,6 +2,7 @@ import { chmod, stat } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 
 import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
+import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -19,7 +20,7 @@ const IDLE_MS = 3000;
 /** Enough for two jobs that take turns on every slot. Many short jobs would otherwise leave one sandbox each. */
 const MAX_IDLE = Math.max(8, 2 * availableParallelism());
 
-export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'> {
+export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'>, Pick<Sandbox, 'own'> {
   readonly request: PreparedAttempt;
   readonly limits: ProgramLimits;
   readonly gpus: GpuAccess | undefined;

@@ -1,11 +1,13 @@
 import { existsSync } from 'node:fs';
-import { symlink, writeFile } from 'node:fs/promises';
+import { readFile, symlink, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+
+import { ENVIRONMENT_PATH, PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
 
 import { findPerl, type LinuxMachine } from '../bubblewrap/find-bubblewrap.ts';
 import type { FilteredArch } from '../bubblewrap/seccomp.ts';
 import { ENVIRONMENT } from '../bubblewrap/tree.ts';
-import { PROGRAM_PATH, type ProcessTree, type TreeOptions } from '../process-tree.ts';
+import { PROGRAM_PATH, type ProcessTree, secondsOf, type TreeOptions } from '../process-tree.ts';
 import { linkOrCopy } from '../provided-files.ts';
 import { type FoundSandbox, problemOf } from '../sandbox-problem.ts';
 import type { Sandbox } from '../sandbox.ts';
@@ -16,10 +18,21 @@ import { landlockAbi } from './landlock.ts';
 
 /** The grade `own`: commands without namespaces, confined as far as Landlock and seccomp can (docs/reference/sandbox.md). */
 
-function unsupportedIn({ environment, sharedFolders = [], hosts = [], gpus }: TreeOptions): string | undefined {
+function unsupportedIn({ environment, sharedFolders = [], hasNetwork, binds, gpus }: TreeOptions): string | undefined {
   if (environment?.layout === 'root') return 'a container image';
   if (sharedFolders.length > 0) return 'a shared folder';
-  return hosts.length > 0 ? 'a network' : gpus && 'a GPU';
+  // Only builds have binds, and their tools work with a proxy on any port.
+  return hasNetwork === true && binds === undefined ? 'a network' : gpus && 'a GPU';
+}
+
+/** The client writes the commands of a job's own Python projects for ENVIRONMENT_PATH. Their length and time stay, so they count as unchanged. */
+async function relocateCommands(work: string, prefix: string, { entries }: TreeOptions): Promise<void> {
+  for (const entry of entries) {
+    if (entry.kind !== 'file' || !entry.path.startsWith(`${PROJECT_FOLDER}/bin/`)) continue;
+    const file = path.join(work, entry.path);
+    await writeFile(file, (await readFile(file, 'latin1')).replace(ENVIRONMENT_PATH, prefix), 'latin1');
+    await utimes(file, secondsOf(entry.time), secondsOf(entry.time));
+  }
 }
 
 async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): Promise<ProcessTree> {
@@ -37,6 +50,7 @@ async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): 
       const [manifest, packages] = [path.join(folders.root, 'package.json'), `${prefix}/node_modules`];
       await writeFile(manifest, '{}');
       if (prefix !== undefined && existsSync(packages)) await symlink(packages, path.join(folders.root, 'node_modules'));
+      if (prefix !== undefined) await relocateCommands(folders.work, prefix, options);
       const argv = program !== undefined && command.argv[0] === PROGRAM_PATH ? command.argv.with(0, program) : command.argv;
       const reads = [...grants.reads, folders.root, program, prefix].filter((file) => file !== undefined);
       return startCommand(tools, options, folders, { ...command, argv }, { ...grants, reads });
@@ -48,7 +62,7 @@ async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): 
 /** @param others runs WebAssembly, kernels and stages, as it would without this grade */
 export function createOwnSandbox(others: Sandbox, tools: OwnTools): Sandbox {
   const commands = { takesPrograms: true, layouts: ['prefix'], overlays: undefined, openTree: openTree.bind(null, tools) } as const;
-  return { ...others, ...commands, grade: 'weak', own: { protectsFiles: tools.abi > 0 } };
+  return { ...others, ...commands, grade: 'weak', bindsInPlace: true, own: { protectsFiles: tools.abi > 0 } };
 }
 
 /** Adds commands to a sandbox that runs none, if the machine allows that and the self-test passes. */

@@ -62,7 +62,7 @@ export async function startCommand(
   options: TreeOptions,
   folders: TreeFolders,
   command: TreeCommand,
-  { reads, writes }: Grants,
+  { reads, writes, port }: Grants,
 ): Promise<RunningCommand> {
   const { readable: script, unreadable } = markersOf(folders.root);
   await writeFile(script, startScript(command, tools.system.listPids().length + options.tasks + SPARE_PROCESSES, options.hasChannel));
@@ -70,6 +70,7 @@ export async function startCommand(
   const sandbox = sandboxArguments({
     reads: [script, ...(await Promise.all(reads.map((file) => realpath(file))))],
     writes,
+    port,
     hasGpus: options.gpus !== undefined,
   });
   const stdin = await open(command.stdinPath);

@@ -9,6 +9,6 @@ import { spawn } from 'node:child_process';
 export function runAtAgentDeath(command: readonly string[], failed: () => void): () => void {
   const options = { env: {}, cwd: '/', detached: true } as const;
   const guard = spawn('/bin/sh', ['-c', 'read -r _; "$@"', 'sh', ...command], { ...options, stdio: ['pipe', 'ignore', 'ignore'] });
-  guard.once('error', failed);
+  guard.once('error', failed).unref();
   return () => void guard.kill('SIGKILL');
 }

@@ -10,6 +10,8 @@ export interface Policy {
   readonly reads: readonly string[];
   readonly writes: readonly string[];
   readonly hasGpus: boolean;
+  /** The port of a build's proxy on this machine. */
+  readonly port?: number | undefined;
 }
 
 export interface Profile {
@@ -100,7 +102,10 @@ const GPU = `(allow iokit-open
 (allow mach-lookup (xpc-service-name "com.apple.MTLCompilerService") (global-name "com.apple.bsd.dirhelper"))
 (allow file-read* file-map-executable (subpath "/Library/GPUBundles"))`;
 
-export function profileOf({ program, reads, writes, hasGpus }: Policy): Profile {
+/** HTTP clients such as uv's ask these services for the proxy settings, and to verify certificates. */
+const DOWNLOADS = `(allow mach-lookup${filters('global-name', ['com.apple.SystemConfiguration.configd', 'com.apple.trustd.agent'])})`;
+
+export function profileOf({ program, reads, writes, hasGpus, port }: Policy): Profile {
   const parameters: string[] = [];
   function parameter(name: string, file: string): string {
     parameters.push(`${name}=${file}`);
@@ -108,6 +113,7 @@ export function profileOf({ program, reads, writes, hasGpus }: Policy): Profile 
   }
   const rules = [BASE, program === undefined ? COMMAND : `(allow process-exec file-read* (literal ${parameter('PROGRAM', program)}))`];
   if (hasGpus) rules.push(GPU);
+  if (port !== undefined) rules.push(DOWNLOADS, `(allow network-outbound (remote ip "localhost:${port}"))`);
   for (const [n, file] of reads.entries()) rules.push(`(allow file-read* file-map-executable (subpath ${parameter(`READ_${n}`, file)}))`);
   for (const [n, file] of writes.entries()) {
     const name = parameter(`WRITE_${n}`, file);

@@ -57,6 +57,7 @@ export function createSeatbelt({ sandboxExec, library, system }: SeatbeltTools):
   return {
     grade: 'limited',
     takesPrograms: system !== undefined,
+    bindsInPlace: true,
     layouts: ['prefix'],
     spawn({ file, args, cwd, reads, writes, memoryMiB = DEFAULT_MEMORY_MIB, gpus, hasNormalPriority }) {
       const [program = file] = realPaths([file]);

@@ -66,7 +66,7 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       const shard = { index, row: await rowAt(job, index) };
       const label = inputLabel(shardInputOf(job.spec, index, shard.row));
       const place = { folder, outputPath: path.join(folder, 'output'), failedPath: path.join(folder, 'failed'), signal, grid };
-      const result = await withLocalEnvironment(job, place, (environment) => {
+      const result = await withLocalEnvironment(job, { ...place, relocates: found.sandbox.own !== undefined }, (environment) => {
         note(`running shard ${index} of ${count}${label === '' ? '' : ` (${label})`} on this machine`);
         return runShard(job, shard, { ...place, found, environment, shell: options.shell?.(signal) });
       });

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { globSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -102,6 +103,26 @@ describe('the local agent', () => {
     await expect.poll(async () => (await as(key, 'deployments', 'show', 'echo')).stdout).toMatch(ONLY_ADMINS);
     await grid.corpgrid('deployments', 'delete', 'echo');
     expect((await deploying).code).not.toBe(0);
+  });
+
+  it('keeps a job from the grid’s files, and gives it its secrets', async () => {
+    const script = 'head -qc 1 $FILES; echo $TOKEN | wc -c';
+    const files = globSync(`${grid.folder}/**/*{key,password,.pem,PG_VERSION}*`);
+    expect(files).not.toEqual([]);
+    await grid.client.put('/api/secrets/TOKEN', { value: 'hunter2hunter2' });
+    const ran = await grid.corpgrid(
+      'run',
+      '--no-workdir',
+      '--secret',
+      'TOKEN',
+      '--env',
+      `FILES=${files.join(' ')}`,
+      '--',
+      'sh',
+      '-c',
+      script,
+    );
+    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '15\n', stderr: expect.stringContaining('Permission denied') });
   });
 
   it('refuses an image with the reason', async () => {

@@ -19,6 +19,8 @@ const INHERITED = /^((https?|no)_proxy|CONDA_CHANNEL_ALIAS)$/i;
 export interface BuildGridOptions {
   /** The tools that the builder has already. They are installed once, in this checkout. */
   readonly tools?: readonly BuildTool[];
+  /** The builder may use the grade `own`. */
+  readonly own?: boolean;
   /** The variables of the builder's agent. */
   readonly env?: Readonly<Record<string, string>>;
 }
@@ -30,7 +32,7 @@ export function installedTool(tool: BuildTool): string {
 }
 
 /** A grid whose only device is a builder: an ordinary user with an empty home folder, who has run the join line. */
-export async function startBuildGrid({ tools = [], env = {} }: BuildGridOptions = {}) {
+export async function startBuildGrid({ tools = [], env = {}, own = false }: BuildGridOptions = {}) {
   const [grid, machine] = [await startGrid(), createMachine()];
   async function end(): Promise<void> {
     try {
@@ -57,8 +59,9 @@ export async function startBuildGrid({ tools = [], env = {} }: BuildGridOptions 
 
   try {
     mkdirSync(project);
-    const { join } = await createToken(grid, '--trusted');
-    let agent = machine.start(`${variables} ${join} --no-service --name builder --dedicated --slots 2`);
+    if (own) await grid.client.post('/api/pools', { name: 'own', tenants: ['default'] });
+    const { join } = await createToken(grid, '--trusted', ...(own ? ['--pool', 'own'] : []));
+    let agent = machine.start(`${variables} ${join} --no-service --name builder --dedicated --slots 2${own ? ' --sandbox own' : ''}`);
     const { id: device } = await untilJoined(grid, 'builder', agent);
     for (const folder of tools.map(installedTool))
       cpSync(folder, path.join(machine.folder, 'cache', path.basename(folder)), { recursive: true, verbatimSymlinks: true });

@@ -26,7 +26,7 @@ export interface EnvironmentPlace {
 /** Calls `use` with the job's environment, if it has one. It comes from the grid's cache, so it is the one that the grid's shards get. */
 export async function withLocalEnvironment<T>(
   { spec }: PackedJob,
-  { folder, signal, grid }: EnvironmentPlace,
+  { folder, signal, grid, relocates }: EnvironmentPlace & { readonly relocates: boolean },
   use: (environment?: Environment) => Promise<T>,
 ): Promise<T> {
   if (spec.environment === undefined) return use();
@@ -43,7 +43,7 @@ export async function withLocalEnvironment<T>(
   const { scheduler, clock } = realHost();
   const transfer = { gridUrl: client.url, signal, after: (ms: number, run: () => void) => scheduler.after(ms, run), random: Math.random };
   const options = { folder: path.join(folder, 'environments'), maxBytes: Number.MAX_SAFE_INTEGER, now: () => clock.wall() };
-  const cache = await new EnvironmentCache(options).open();
+  const cache = await new EnvironmentCache({ ...options, relocates }).open();
   return cache.with({ tenant, id, archive: remoteArchive(archive, transfer), signal }, use);
 }
 

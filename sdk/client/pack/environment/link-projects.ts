@@ -1,4 +1,4 @@
-import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import { ENVIRONMENT_PATH, PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -18,7 +18,6 @@ import type { PythonProject } from './python-project.ts';
 
 /** The working directory on Linux. Agents on other systems put their own in its place. */
 const WORK = '/work';
-const GENERATED = '.corpgrid-python';
 const ENTRY_POINT = /^\s*([\w.]+)\s*:\s*([\w.]+)/;
 
 export interface LinkedProjects {
@@ -36,11 +35,11 @@ export function linkProjects(
 ): LinkedProjects {
   const files = new Map(projects.flatMap(generatedFiles));
   const roots = projects.flatMap(({ importRoots }) => importRoots.map((root) => placeInShard(packing, job, root)));
-  const paths = [env['PYTHONPATH'] ?? '', ...roots, files.size === 0 ? '' : `${WORK}/${GENERATED}`].filter((each) => each !== '');
+  const paths = [env['PYTHONPATH'] ?? '', ...roots, files.size === 0 ? '' : `${WORK}/${PROJECT_FOLDER}`].filter((each) => each !== '');
   const hasCommands = [...files.keys()].some((name) => name.startsWith('bin/'));
   const programs = env['PATH'] ?? `${ENVIRONMENT_PATH}/bin:/usr/bin:/bin:/usr/local/bin`;
   return {
-    variables: { PYTHONPATH: [...new Set(paths)].join(':'), ...(hasCommands && { PATH: `${WORK}/${GENERATED}/bin:${programs}` }) },
+    variables: { PYTHONPATH: [...new Set(paths)].join(':'), ...(hasCommands && { PATH: `${WORK}/${PROJECT_FOLDER}/bin:${programs}` }) },
     bundle: files.size === 0 ? undefined : bundleOf(packing, files),
   };
 }
@@ -68,10 +67,16 @@ function generatedFiles({ metadata, scripts }: PythonProject): [name: string, te
 }
 
 function bundleOf(packing: Packing, files: ReadonlyMap<string, string>): Bundle {
-  const contents = new Map(Array.from(files, ([name, text]) => [`${GENERATED}/${name}`, Buffer.from(text)]));
+  const contents = new Map(Array.from(files, ([name, text]) => [`${PROJECT_FOLDER}/${name}`, Buffer.from(text)]));
   const entries = sortEntries(
     Array.from(contents, ([name, bytes]): FileEntry => {
-      return { type: 'file', path: name, size: bytes.length, sha256: sha256Of(bytes), executable: name.startsWith(`${GENERATED}/bin/`) };
+      return {
+        type: 'file',
+        path: name,
+        size: bytes.length,
+        sha256: sha256Of(bytes),
+        executable: name.startsWith(`${PROJECT_FOLDER}/bin/`),
+      };
     }),
   );
   const object = bytesObject(Buffer.concat([encodeListing(entries), ...entries.flatMap((entry) => contents.get(entry.path) ?? [])]));

@@ -10,10 +10,11 @@ import { obstacleOf } from '#agent/sandbox/sandbox-problem.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import { testLinuxProcess, testProcess } from '#agent/sandbox/self-test.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
 /** It may be in CorpGrid's cache, and an agent starts it without a PATH. */
 const BUBBLEWRAP = spawnSync('/bin/sh', ['-c', 'command -v bwrap'], { encoding: 'utf8' }).stdout?.trim() ?? '';
-const hasBubblewrap = BUBBLEWRAP !== '';
+const hasBubblewrap = BUBBLEWRAP !== '' && hasFullSandbox;
 
 /** With this shell script in the place of bubblewrap. */
 async function foundWith(script: string): Promise<FoundSandbox> {
@@ -74,7 +75,7 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
     const { sandbox, problem } = await foundWith('echo "bwrap: setting up uid map: Permission denied" >&2; exit 1');
     expect(sandbox.grade).toBe('weak');
     expect(problem?.reason).toContain('uid map: Permission denied');
-    expect(problem?.fix).toContain('user namespaces');
+    expect(problem?.fix).toBe(userNamespaceFix().fix);
   });
 
   it.each([false, true])('has a fix for AppArmor that names no program but the distribution’s (with its profile: %s)', (hasProfile) => {

@@ -6,6 +6,7 @@ import type { RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import type { ExecChannel, ExecCommand } from '#contract/exec/exec.ts';
 import { type ExecSession, execSession } from '#sdk/client/exec-session.ts';
 import { commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import type { Command } from '#tests/support/run-command.ts';
 import { scriptedWorker } from '#tests/support/scripted-worker.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
@@ -20,7 +21,7 @@ async function outcomeOf(session: ExecSession): Promise<{ code: number; stdout: 
   return { code, stdout: Buffer.concat(parts.stdout), stderr: Buffer.concat(parts.stderr) };
 }
 
-describe('a command in the sandbox of a running one', () => {
+describe.runIf(hasFullSandbox)('a command in the sandbox of a running one', () => {
   const { run, sandboxes } = commandDriver();
   const seat: WorkerSeat = { worker: null };
   afterEach(() => seat.worker?.close());

@@ -10,14 +10,15 @@ import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
-import { commandDriver } from '#tests/support/command-driver.ts';
+import { anySandbox, commandDriver } from '#tests/support/command-driver.ts';
 import { isCollected } from '#tests/support/is-collected.ts';
 import { type Command, type Finished, writeLayer } from '#tests/support/run-command.ts';
 import { scriptedWorker } from '#tests/support/scripted-worker.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
 describe('a persistent worker', () => {
-  const { folder, run, sandboxes } = commandDriver();
+  const { folder, run, sandboxes } = commandDriver({ sandbox: anySandbox });
   const seat: WorkerSeat = { worker: null };
   afterEach(() => seat.worker?.close());
 
@@ -60,7 +61,7 @@ describe('a persistent worker', () => {
     expect((await shard(`'${text}'`, { limits: { outputMiB: 4 } })).output === text).toBe(true);
   });
 
-  it('gets the files of a shard without a copy, and only while shards name them', async () => {
+  it.runIf(hasFullSandbox)('gets the files of a shard without a copy, and only while shards name them', async () => {
     const withHashes = (layer: Layer): Layer => ({
       ...layer,
       entries: layer.entries.map((entry) => ({ ...entry, sha256: sha256Hex(Buffer.from(entry.path)) })),

@@ -4,15 +4,15 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import type { RunningProcess } from '#agent/drivers/driver.ts';
-import { commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
+import { anySandbox, commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
 import { expectedEnd, LIMIT_CASES } from '#tests/support/limit-cases.ts';
 import { stateOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 const parentOf = (pid: number): number => Number(/^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 
-describe.runIf(sandbox.takesPrograms)('the process driver', () => {
-  const { folder, run, outputOf, reasonOf } = commandDriver();
+describe.runIf(anySandbox.takesPrograms)('the process driver', () => {
+  const { folder, run, outputOf, reasonOf } = commandDriver({ sandbox: anySandbox });
 
   describe('with a module', () => {
     it('runs a binary with its arguments and its input', async () => {
@@ -55,24 +55,10 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
     expect(result.peakMemoryBytes).toBeLessThan(100 * 2 ** 20);
   });
 
-  it('shows a machine with the reserved cores and memory, and nothing else in /sys', async () => {
-    const run = `getconf _NPROCESSORS_ONLN; grep -c ^processor /proc/cpuinfo; head -1 /proc/meminfo; cat /sys/fs/cgroup/memory.max
-      echo $TZ /sys/* /sys/class/*/* /sys/devices/*/*; (echo 1 >/sys/fs/cgroup/memory.max) 2>/dev/null || echo read-only`;
-    const sys = '/sys/class /sys/devices /sys/fs /sys/class/net/lo /sys/devices/system/cpu /sys/devices/system/node';
-    expect(await outputOf({ run })).toBe(`1\n1\nMemTotal:         262144 kB\n268435456\nUTC ${sys}\nread-only\n`);
-  });
-
   it('appends the job’s options for Java and Node to its own, unless they are empty', async () => {
     const env = { NODE_OPTIONS: '--no-warnings', JAVA_TOOL_OPTIONS: '' };
     expect(await outputOf({ run: 'echo "$NODE_OPTIONS|$JAVA_TOOL_OPTIONS"', process: { env } })).toBe(
       '--max-old-space-size=128 --no-warnings|\n',
-    );
-  });
-
-  it('sets a default environment that the job can override', async () => {
-    const process = { env: { HOME: '/work', EMPTY: '', ODD: 'a=b\nc' }, cores: 1.5 };
-    expect(await outputOf({ run: 'echo "$PWD $HOME $OMP_NUM_THREADS [${EMPTY-unset}] $ODD $(id -un)"', process })).toBe(
-      '/work /work 2 [] a=b\nc job\n',
     );
   });
 
@@ -81,8 +67,6 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
     ['kill -SEGV $$', 'the program ended with SIGSEGV'],
     ['exit 137', 'the program ended with exit code 137'],
     ['kill -9 $$', 'the program ended with SIGKILL'],
-    ['kill -9 1; kill -9 -1; kill -9 0', expect.stringContaining('the program ended with SIGKILL')],
-    ['prlimit --pid 1 --cpu=0 --nofile=0 2>/dev/null; echo x >/proc/1/fd/1', expect.stringContaining('Permission denied')],
     [
       'echo "bwrap: No space left on device" >&2; exit 1',
       'the program ended with exit code 1; its stderr ends: bwrap: No space left on device',
@@ -142,6 +126,33 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
     expect([(await finished).result, processesWith(seconds)]).toEqual([expect.objectContaining({ reason: 'stopped' }), []]);
   });
 
+  it('runs at low priority, also in a new session', async () => {
+    const waits = 'until grep -q "nice 10$" /proc/self/autogroup; do sleep 0.02; done; nice';
+    expect(await outputOf({ run: existsSync('/proc/self/autogroup') ? `setsid -w sh -c '${waits}'` : 'nice' })).toBe('10\n');
+  });
+
+  it('refuses a GPU job on a machine that lends no GPUs', async () => {
+    expect((await run({ run: 'true', process: { gpus: 1 } })).result).toMatchObject({ ok: false, machineFailed: true });
+  });
+});
+
+describe.runIf(sandbox.takesPrograms)('the process driver in namespaces', () => {
+  const { folder, run, outputOf, reasonOf } = commandDriver();
+
+  it('shows a machine with the reserved cores and memory, and nothing else in /sys', async () => {
+    const run = `getconf _NPROCESSORS_ONLN; grep -c ^processor /proc/cpuinfo; head -1 /proc/meminfo; cat /sys/fs/cgroup/memory.max
+      echo $TZ /sys/* /sys/class/*/* /sys/devices/*/*; (echo 1 >/sys/fs/cgroup/memory.max) 2>/dev/null || echo read-only`;
+    const sys = '/sys/class /sys/devices /sys/fs /sys/class/net/lo /sys/devices/system/cpu /sys/devices/system/node';
+    expect(await outputOf({ run })).toBe(`1\n1\nMemTotal:         262144 kB\n268435456\nUTC ${sys}\nread-only\n`);
+  });
+
+  it('sets a default environment that the job can override', async () => {
+    const process = { env: { HOME: '/work', EMPTY: '', ODD: 'a=b\nc' }, cores: 1.5 };
+    expect(await outputOf({ run: 'echo "$PWD $HOME $OMP_NUM_THREADS [${EMPTY-unset}] $ODD $(id -un)"', process })).toBe(
+      '/work /work 2 [] a=b\nc job\n',
+    );
+  });
+
   it('blames the machine when the sandbox is killed from outside, and runs nothing as root', async () => {
     const seconds = uniqueSeconds();
     const finished = run({ run: ['sleep', seconds] });
@@ -151,11 +162,6 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
     process.kill(parentOf(pid), 'SIGKILL');
     expect((await finished).result).toMatchObject({ machineFailed: true, reason: expect.stringContaining('killed from outside') });
     expect(uid).toBe(process.getuid?.() || 65_534);
-  });
-
-  it('runs at low priority, also in a new session', async () => {
-    const waits = 'until grep -q "nice 10$" /proc/self/autogroup; do sleep 0.02; done; nice';
-    expect(await outputOf({ run: existsSync('/proc/self/autogroup') ? `setsid -w sh -c '${waits}'` : 'nice' })).toBe('10\n');
   });
 
   it('gives a program three descriptors and nothing of the agent', async () => {
@@ -176,8 +182,11 @@ describe.runIf(sandbox.takesPrograms)('the process driver', () => {
     expect(await outputOf({ run: script })).toBe('tcp\nfifo\n751\n');
   });
 
-  it('refuses a GPU job on a machine that lends no GPUs', async () => {
-    expect((await run({ run: 'true', process: { gpus: 1 } })).result).toMatchObject({ ok: false, machineFailed: true });
+  it.each([
+    ['kill -9 1; kill -9 -1; kill -9 0', expect.stringContaining('the program ended with SIGKILL')],
+    ['prlimit --pid 1 --cpu=0 --nofile=0 2>/dev/null; echo x >/proc/1/fd/1', expect.stringContaining('Permission denied')],
+  ])('blames the program, not the machine, for %j', async (command, reason) => {
+    expect(await reasonOf({ run: command })).toEqual(reason);
   });
 });
 

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { DriverCheckpoints, RunningProcess } from '#agent/drivers/driver.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
-import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
+import { anySandbox, commandDriver } from '#tests/support/command-driver.ts';
 import type { Command } from '#tests/support/run-command.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -16,8 +16,8 @@ const COUNTER = `$| = 1; $file = "$ENV{CORPGRID_CHECKPOINT_DIR}/count"; $count =
   $SIG{USR1} = sub { open $out, ">", "$file.new"; print $out ++$count; close $out; rename "$file.new", $file };
   print "ready $count\\n"; sleep 1 for 1 .. 100`;
 
-describe.runIf(sandbox.takesPrograms)('checkpoints of a command', () => {
-  const { folder, run } = commandDriver();
+describe.runIf(anySandbox.takesPrograms)('checkpoints of a command', () => {
+  const { folder, run } = commandDriver({ sandbox: anySandbox });
 
   function start(command: Command, order: Partial<DriverCheckpoints> = {}) {
     const abort = new AbortController();

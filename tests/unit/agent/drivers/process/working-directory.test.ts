@@ -3,11 +3,12 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
+import { anySandbox, commandDriver } from '#tests/support/command-driver.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
-describe.runIf(sandbox.takesPrograms)('the working directory of a command', () => {
-  const { folder, run, outputOf, reasonOf } = commandDriver();
+describe.runIf(anySandbox.takesPrograms)('the working directory of a command', () => {
+  const { folder, run, outputOf, reasonOf } = commandDriver({ sandbox: anySandbox });
 
   it('is the union of its layers, in which later ones win', async () => {
     const layers = [
@@ -20,7 +21,7 @@ describe.runIf(sandbox.takesPrograms)('the working directory of a command', () =
     expect(await outputOf({ run: script, process: { layers } })).toBe(`${listing}12341ran\n2020-01-01+00:00:00.0000000000\n`);
   });
 
-  it('has layers that were written with a strict umask', async () => {
+  it.runIf(hasFullSandbox)('has layers that were written with a strict umask', async () => {
     const umask = process.umask(0o077);
     const layers = [{}, {}, { isOwn: true }].map((flags, n) => writeLayer(folder, { [`${n}/file`]: `${n}` }, flags));
     for (const layer of layers) chmodSync(layer.folder, 0o700);
