@@ -1,6 +1,6 @@
-import { NOTE } from '#actors/job/views/job-view.ts';
 import type { Services } from '#actors/services.ts';
 import type { DeploymentDetail, DeploymentLogs, EntityDetail, EntitySummary, SetAsideMessage } from '#contract/api/deployments.ts';
+import { NOTE } from '#contract/jobs/job-notes.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { EntityName, EntityQuery, EntityRow, MessageRow } from '#store/deployments.ts';
 

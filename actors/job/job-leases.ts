@@ -1,10 +1,10 @@
+import { NOTE } from '#contract/jobs/job-notes.ts';
 import { FULL_SANDBOX_HINT } from '#contract/pools/own-sandbox.ts';
 import type { AttemptRow } from '#store/rows.ts';
 
 import type { JobParts } from './job-parts.ts';
 import { isClosed } from './job.state.ts';
 import type { AttemptReport, PlacedLease } from './jobs.protocol.ts';
-import { NOTE } from './views/job-view.ts';
 
 /** After a coordinator was lost, devices get this long to reconnect with the attempts that they hold. */
 const GRACE_MS = 10_000;

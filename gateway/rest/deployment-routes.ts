@@ -93,7 +93,10 @@ export function deploymentRoutes(app: FastifyInstance, args: GatewayArgs): void 
   app.get('/api/deployments/:name', async (request) => {
     const { of } = await addressed(args, request, ByName);
     // The job may not exist yet.
-    return readDeployment(args, of, async (job) => (await shardsWait(args, job).catch(() => undefined))?.text);
+    return readDeployment(args, of, async (job) => {
+      const wait = await shardsWait(args, job).catch(() => undefined);
+      return wait && [wait, ...(wait.lacks ?? [])].map(({ text }) => text).join('; ');
+    });
   });
 
   app.delete('/api/deployments/:name', async (request) => {

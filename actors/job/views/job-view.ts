@@ -1,12 +1,10 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import { splitNotes } from '#contract/jobs/job-notes.ts';
 import { jobFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { SKIPPED } from '#contract/jobs/needs.ts';
 import { type ListedJob, outlineOf } from '#store/job-list.ts';
 import type { JobTally } from '#store/job-tally.ts';
 import type { JobRow } from '#store/rows.ts';
-
-/** A line of a job's stored warning that starts with this is one of its notes. */
-export const NOTE = 'note: ';
 
 /** A job as the API shows it, from its row and the tally of its shards. */
 export function jobSummary(job: JobRow, tally: JobTally): JobSummary {
@@ -16,7 +14,7 @@ export function jobSummary(job: JobRow, tally: JobTally): JobSummary {
 export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary {
   const entered = job.entered && [...new Set(job.entered.map(({ shard }) => shard))].sort((a, b) => a - b);
   const effect = outline.verified ? 'an entered attempt does not count, and its shard runs again' : 'a user may have changed the result';
-  const { notes, stored = [] } = Object.groupBy(job.warning?.split('\n') ?? [], (line) => (line.startsWith(NOTE) ? 'notes' : 'stored'));
+  const { warnings: stored, notes } = splitNotes(job.warning);
   const warnings = [stored, entered ? `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` : []].flat();
   return {
     id: job.id,
@@ -30,7 +28,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     ...tally,
     ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
     ...(warnings.length > 0 && { warning: warnings.join('\n') }),
-    ...(notes && { notes: notes.map((line) => line.slice(NOTE.length)) }),
+    ...(notes.length > 0 && { notes }),
     ...(entered && { entered }),
     ...(job.state === 'failed' && { failure: jobFailureOf(job.reason ?? '', job.failure) }),
     ...(job.reason === SKIPPED && { skipped: true }),

@@ -6,6 +6,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import type { ScheduleSummary } from '#contract/schedules/schedules.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 import { type Grid, type GridOptions, startGrid, WITHOUT_NAMESPACES } from '#tests/support/grid.ts';
 import { installRelease } from '#tests/support/release.ts';
@@ -78,6 +79,15 @@ describe('the local agent', () => {
     await expectWait(grid, await retry(grid.client, cancelled), ONLY_ADMINS);
     const again = await retry(grid.client, failed);
     await expect.poll(async () => (await grid.client.job(again)).counts.failed).toBe(1);
+  });
+
+  it('runs a schedule only while its key is an admin’s', async () => {
+    async function runOf(author: GridClient): Promise<string> {
+      await author.put('/api/schedules/yearly', { cron: '@yearly', replace: true, jobs: [{ id: randomUUID(), spec: JOB }] });
+      return ((await grid.client.post('/api/schedules/yearly/run', {})) as ScheduleSummary).lastRun?.jobs[0] ?? '';
+    }
+    await expectDone(grid, await runOf(grid.client));
+    await expectWait(grid, await runOf(submitter), ONLY_ADMINS);
   });
 
   it('lets no submitter add to an admin’s open job, or enter its shard', async () => {
