@@ -75,7 +75,7 @@ it('`npm test` runs the tests of commands there', async () => {
 const forbidding = (command: string): string =>
   `unshare --map-current-user --keep-caps sh -c 'echo 0 >/proc/sys/user/max_user_namespaces && exec setpriv --inh-caps=-all --ambient-caps=-all ${command}'`;
 
-it('where the system forbids a sandbox, the start, a command, a function and `npm test` say so', async () => {
+it('where the system forbids every sandbox, the start, a command and a function say so, and `npm test` passes', async () => {
   const shell = machine.login('user');
   expect(await start(shell, forbidding(`${FILTER} --no-landlock npm start`))).toMatch(
     /^Commands and functions are off .*\n +fix: allow user namespaces: `printf .*user\.max_user_namespaces=15000 .*sudo sysctl[^]*`npm start -- --sandbox own`.* not protected[^]*^CorpGrid runs/m,
@@ -89,7 +89,7 @@ it('where the system forbids a sandbox, the start, a command, a function and `np
     expect(await output(shell, `grep -m 1 '${LACK}' <(timeout 120 ${command} 2>&1) && kill $!`)).toContain('`corpgrid doctor`');
   expect(await output(shell, 'cat ~/up.log')).not.toMatch(/^\{/m);
   const tested = await shell.run(`NO_COLOR=1 ${forbidding('npm test -- tests/integration/commands.test.ts')}`);
-  expect(tested).toMatchObject({ code: 1, output: expect.stringMatching(/^FAILED: the tests of commands cannot run here.*\n +fix: /m) });
+  expect(tested).toMatchObject({ code: 0, output: expect.stringMatching(/^[1-9]\d* passed, 0 failed/m) });
 });
 
 /** Root gets a copy of the user's clone, with its packages and without the programs of the sandbox and the builder. */
