@@ -188,7 +188,11 @@ export class BuildWorkspace {
     const { standIn } = this.#options;
     if (standIn === undefined) return;
     const thread = new DiskThread();
-    await thread.call('relocate', this.tree, this.tree, ENVIRONMENT_PATH, `${standIn}/originals`).finally(() => thread.close());
+    try {
+      await thread.call('relocate', this.tree, this.tree, ENVIRONMENT_PATH, `${standIn}/originals`);
+    } finally {
+      await thread.close();
+    }
   }
 
   #placed(text: string): string {

@@ -8,7 +8,7 @@ import { writeLayer } from '#tests/support/run-command.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
 describe.runIf(anySandbox.takesPrograms)('the working directory of a command', () => {
-  const { folder, run, outputOf, reasonOf } = commandDriver({ sandbox: anySandbox });
+  const { folder, outputOf, reasonOf } = commandDriver({ sandbox: anySandbox });
 
   it('is the union of its layers, in which later ones win', async () => {
     const layers = [
