@@ -10,8 +10,12 @@ function offsetsOf(text: string, file: string, buffer: Buffer): number[] {
     const chunk = buffer.subarray(0, (size = fs.readSync(descriptor, buffer, 0, buffer.length, start)));
     for (let at = chunk.indexOf(text); at >= 0; at = chunk.indexOf(text, at + text.length)) offsets.push(start + at);
   }
+  // A longer name, such as /corpgrid/environment, is another path. In bytecode, a single letter may follow the path itself.
+  const paths = offsets.filter(
+    (at) => !/^[a-z]{4}/.test(buffer.toString('latin1', 0, fs.readSync(descriptor, buffer, 0, 4, at + text.length))),
+  );
   fs.closeSync(descriptor);
-  return offsets;
+  return paths;
 }
 
 /**

@@ -33,12 +33,14 @@ export function environmentId({ tenant, pools }: WorkScope, { request, platform 
 }
 
 /** Whether the job could start at a time when the build, which another job has started, has to wait. */
-export function delays(build: JobSpec, job: JobSpec): boolean {
+export function delays(build: JobSpec, job: JobSpec, devices: readonly DeviceRow[]): boolean {
   const isStricter = (name: 'power' | 'owner'): boolean => job.constraints?.[name] === 'any' && build.constraints?.[name] !== 'any';
-  if (job.byAdmin === true && build.byAdmin !== true) return true;
+  const isLessRestricted = !demandsSandbox(job) && (job.byAdmin === build.byAdmin ? demandsSandbox(build) : job.byAdmin === true);
+  if (isLessRestricted && buildersOf(devices).some(({ capabilities }) => capabilities?.ownSandbox !== undefined)) return true;
   return build.priority < job.priority || isStricter('power') || isStricter('owner');
 }
 
+const demandsSandbox = (spec: JobSpec | undefined): boolean => (spec?.resources?.sandbox ?? 'weak') !== 'weak';
 const buildersOf = (devices: readonly DeviceRow[]): DeviceRow[] =>
   devices.filter(({ builder, state }) => builder === true && state !== 'revoked');
 const isOf = ({ capabilities }: DeviceRow, platform: string): boolean => capabilities !== null && platformOf(capabilities) === platform;
@@ -73,6 +75,8 @@ export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: 
     run: ['corpgrid-build'],
     shards: { count: 1 },
     limits: { ...BUILD_LIMITS, memoryMiB: buildMemoryMiB(jobs, devices) },
+    // The install scripts of such a job must not run in the grade `own` either.
+    ...(demandsSandbox(jobs[0]) && { resources: { sandbox: 'limited' } }),
     priority: Math.max(...jobs.map(({ priority }) => priority)),
     constraints: {
       power: laxest('power'),

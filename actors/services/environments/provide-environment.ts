@@ -20,7 +20,9 @@ export async function provideEnvironment(
   const parsed = JobSpec.safeParse(job);
   if (!parsed.success) throw new GridError('BAD_SPEC', explainIssues(parsed.error).message, { path: 'environment' });
   const spec = { ...parsed.data, ...(byAdmin && { byAdmin }) };
-  const { builtEnvironment: built, environmentBuild } = (await resolveEnvironment(resolver, { ...asker, spec })).spec;
+  const first = await resolveEnvironment(resolver, { ...asker, spec });
+  // As for a job, the second step replaces a build that would wait longer than this client must.
+  const { builtEnvironment: built, environmentBuild } = (await resolveEnvironment(resolver, { ...asker, spec: first.spec })).spec;
   if (environmentBuild === undefined) throw new GridError('UNREACHABLE', 'the local agent has not connected yet', { fix: 'try again' });
   if (built === undefined) return { build: environmentBuild.job };
   const archive = { ...built.archive, get: await resolver.services.objects.presignGet(built.archive, URL_TTL_SECONDS) };

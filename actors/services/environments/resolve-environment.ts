@@ -138,7 +138,9 @@ async function resolveForm(
   if (result.type === 'ready') return ready(resolver, spec, awaited, result);
   if (result.type === 'failed') return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
   const isDelayed =
-    build.state === 'running' && delays(build.spec, spec) && (await services.store.shardsOf(build.id, 0))[0]?.state === 'pending';
+    build.state === 'running' &&
+    (await services.store.shardsOf(build.id, 0))[0]?.state === 'pending' &&
+    delays(build.spec, spec, await devicesOf(resolver, job));
   if (!isDelayed) return waiting(spec, build.id);
   await services.store.deleteEnvironment(awaited.environment, build.id);
   return claimAfter(build.spec);

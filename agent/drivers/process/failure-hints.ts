@@ -82,6 +82,11 @@ const LAST_LINES = 12;
 const OWN_LIMITS = [
   [
     /Permission denied|EACCES/i,
+    /(^|['"‘ ])\/etc\/|\b(tmpfile|openpty|pseudo-terminal)\b/,
+    'the sandbox grade own closes most of /etc, terminals, and /tmp, which tmpfile() uses: `corpgrid doctor` says how to get the full sandbox',
+  ],
+  [
+    /Permission denied|EACCES/i,
     /(^|['"‘ ])(\/var)?\/tmp\b(?!\S*sandbox-|\/\w{4}\/env)/,
     'the sandbox grade own closes /tmp: write to $TMPDIR instead',
   ],

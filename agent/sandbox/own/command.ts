@@ -1,7 +1,6 @@
 import { spawn } from 'node:child_process';
-import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
-import { constants, openSync, readdirSync, readFileSync } from 'node:fs';
+import { constants, openSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { Socket } from 'node:net';
 import path from 'node:path';
 
@@ -48,12 +47,24 @@ export function tmpOf({ root, tmp }: TreeFolders): string {
   return Buffer.byteLength(tmp) <= MAX_TMP_BYTES ? tmp : `/tmp/corpgrid-${path.basename(root)}`;
 }
 
-/** Finds a command's processes after its supervisor was killed. They inherit `mark` as their limit of file locks, which Linux does not use. */
-function markedWith(mark: number): number[] {
-  const limit = new RegExp(`^Max file locks +\\d+ +${mark} `, 'm');
-  const isMarked = (pid: number): boolean =>
-    limit.test(readKernelFile(`/proc/${pid}/limits`)) && !readKernelFile(`/proc/${pid}/status`).includes('(zombie)');
-  return readdirSync('/proc').map(Number).filter(isMarked);
+const PIDS = 2 ** 22;
+
+/** A command's processes inherit this as their limit of file locks, which Linux does not use. It names their PID namespace and supervisor. */
+function markOf(supervisor: number): number {
+  return (2 ** 28 + (statSync('/proc/self/ns/pid').ino % 2 ** 28)) * PIDS + supervisor;
+}
+
+/** Kills this user's commands whose supervisor was killed, also together with an earlier agent. */
+export function killOrphans(): Promise<void> {
+  const [first, user] = [markOf(0), `\nUid:\t${process.getuid?.()}\t`];
+  const liveStatus = (pid: number): string => readKernelFile(`/proc/${pid}/status`).replace(/^.*\(zombie\).*$/s, '');
+  function isOrphan(pid: number): boolean {
+    const supervisor = Number(/^Max file locks +\d+ +(\d+) /m.exec(readKernelFile(`/proc/${pid}/limits`))?.[1]) - first;
+    return (
+      supervisor > 0 && supervisor < PIDS && liveStatus(pid).includes(user) && !liveStatus(supervisor).startsWith('Name:\tcorpgrid-superv')
+    );
+  }
+  return killAll(() => readdirSync('/proc').map(Number).filter(isOrphan));
 }
 
 export async function startCommand(
@@ -68,7 +79,7 @@ export async function startCommand(
   const stdio = Array.from({ length: hasChannel ? 5 : 3 }, () => 'pipe' as const);
   const child = spawn(perl, [...args, '-e', SUPERVISOR, arch], { env: {}, stdio, detached: true });
   if (child.pid === undefined) await once(child, 'spawn');
-  const [supervisor, gone, mark] = [Number(child.pid), endOf(child), randomInt(2 ** 40, 2 ** 48)];
+  const [supervisor, gone] = [Number(child.pid), endOf(child)];
   lowerPriority(supervisor);
   preferForOomKill(supervisor);
   let state: 'starting' | 'running' | 'ended' = 'starting';
@@ -90,7 +101,7 @@ export async function startCommand(
     };
     const filter = sharedMachineFilter(arch, facts).toString('hex');
     const nproc = Number(/\/(\d+)/.exec(readKernelFile('/proc/loadavg'))?.[1] ?? 0) + tasks + SPARE_TASKS;
-    const limits = { ...RESOURCE_LIMITS, nproc, fsize: command.maxFileBytes, locks: mark };
+    const limits = { ...RESOURCE_LIMITS, nproc, fsize: command.maxFileBytes, locks: markOf(supervisor) };
     const lists = [command.argv, Object.entries(command.env).flat(), Object.entries(limits).flat(), ruleset].flatMap(listOf);
     input.write(
       encodeMessage(['run', folders.work, folders.tmp, tmpOf(folders), stdinPath, stdoutPath, stdio.length - 1, filter, ...lists]),
@@ -116,7 +127,7 @@ export async function startCommand(
     state = 'ended';
     input.destroy();
     const reason = await gone;
-    if (end === undefined) await killAll(() => markedWith(mark));
+    if (end === undefined) await killOrphans();
     await Promise.all(relayed);
     return end ?? { kind: 'lost', reason, exceeded: null };
   }
@@ -146,6 +157,8 @@ export async function startCommand(
     kill() {
       isKilled = true;
       tell('kill');
+      // Before Landlock ABI 6, a command can stop its supervisor.
+      child.kill('SIGCONT');
     },
   };
 }

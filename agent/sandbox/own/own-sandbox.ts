@@ -12,8 +12,8 @@ import { linkOrCopy } from '../provided-files.ts';
 import { type FoundSandbox, problemOf } from '../sandbox-problem.ts';
 import type { Sandbox } from '../sandbox.ts';
 import { testOwnTree } from '../self-test.ts';
-import { openSingleUseTree, type TreeSystem } from '../single-use-tree.ts';
-import { type OwnTools, startCommand, tmpOf } from './command.ts';
+import { openSingleUseTree, type TreeFolders, type TreeSystem } from '../single-use-tree.ts';
+import { killOrphans, type OwnTools, startCommand, tmpOf } from './command.ts';
 import { landlockAbi } from './landlock.ts';
 
 /** The grade `own`: commands without namespaces, confined as far as Landlock and seccomp can (docs/reference/sandbox.md). */
@@ -35,6 +35,22 @@ async function relocateCommands(work: string, prefix: string, { entries }: TreeO
   }
 }
 
+function environmentOf(folders: TreeFolders): Record<string, string> {
+  const tmp = tmpOf(folders);
+  return {
+    ...ENVIRONMENT,
+    TZ: 'UTC',
+    HOME: tmp,
+    TMPDIR: tmp,
+    PWD: folders.work,
+    // Git must not find a repository around the agent's state folder, and fails if it cannot read /etc/gitconfig.
+    GIT_CEILING_DIRECTORIES: folders.root,
+    GIT_CONFIG_NOSYSTEM: '1',
+    // Java reads neither TMPDIR nor HOME.
+    JAVA_TOOL_OPTIONS: `"-Djava.io.tmpdir=${tmp}" "-Duser.home=${tmp}"`,
+  };
+}
+
 async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): Promise<ProcessTree> {
   const unsupported = unsupportedIn(options);
   if (unsupported !== undefined)
@@ -44,7 +60,7 @@ async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): 
   const prefix = options.environment?.folder;
   const system: TreeSystem = {
     provideFile: linkOrCopy,
-    environment: (folders) => ({ ...ENVIRONMENT, TZ: 'UTC', HOME: tmpOf(folders), TMPDIR: tmpOf(folders), PWD: folders.work }),
+    environment: environmentOf,
     async start(folders, command, grants) {
       // Node looks for both in the folders above a script, and must not find those around the agent's state folder.
       const [manifest, packages] = [path.join(folders.root, 'package.json'), `${prefix}/node_modules`];
@@ -73,6 +89,7 @@ export async function withOwnGrade(found: FoundSandbox, arch: FilteredArch, mach
   const perl = typeof installed === 'string' ? [installed] : installed.outside;
   const tools = { perl, arch, abi: await landlockAbi(perl) };
   if (tools.abi === 0 && machine.own === 'fallback') return found;
+  await killOrphans();
   const sandbox = createOwnSandbox(found.sandbox, tools);
   const failure = await problemOf(testOwnTree(sandbox, perl, tools.abi), { name: 'the grade own', subject: 'command' });
   if (failure === null) return { ...found, sandbox };

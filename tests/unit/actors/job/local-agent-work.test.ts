@@ -79,7 +79,11 @@ describe('the sandbox grade own', () => {
   });
 
   it('an admin’s job does not wait for the build that a submitter has asked for', () => {
-    expect([delays(buildFor(command()), ofAdmin()), delays(buildFor(ofAdmin()), command())]).toEqual([true, false]);
+    const own = [{ builder: true, capabilities: { ownSandbox: {} } }] as never;
+    expect([delays(buildFor(command()), ofAdmin(), own), delays(buildFor(ofAdmin()), command(), own)]).toEqual([true, false]);
+    expect(delays(buildFor(command()), ofAdmin(), [])).toBe(false);
+    const demanding = buildFor({ ...ofAdmin(), resources: { sandbox: 'strong' } });
+    expect([demanding.resources?.sandbox, delays(demanding, ofAdmin(), own)]).toEqual(['limited', true]);
   });
 
   it('an admin’s open job stays open to its tenant in a grid without that grade', async () => {

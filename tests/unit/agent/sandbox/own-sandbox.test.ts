@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { get } from 'node:http';
 import path from 'node:path';
@@ -18,6 +18,7 @@ import { packFiles } from '#tests/support/environments.ts';
 import { LANDLOCK_ABI, ownSandbox, PERL } from '#tests/support/own-sandbox.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import { killOrphans } from '#agent/sandbox/own/command.ts';
 
 const NO_HOSTS = { upstream: undefined, scopeFor: () => null, explain: () => 'no such source' };
 const sleepers = (seconds: string): number[] => processesWith(`sleep\0${seconds}`);
@@ -98,6 +99,27 @@ describe.runIf(process.platform === 'linux')('the grade own', () => {
     await expect.poll(() => sleepers(seconds)).toHaveLength(2);
     process.kill(await supervisor.promise, 'SIGKILL');
     expect([(await finished).result, sleepers(seconds)]).toMatchObject([{ machineFailed: true }, []]);
+  });
+
+  it('does not take the processes of a running command for orphans', async () => {
+    const [seconds, abort] = [uniqueSeconds(), new AbortController()];
+    const finished = run({ run: scatter(seconds), signal: abort.signal });
+    await expect.poll(() => sleepers(seconds)).toHaveLength(2);
+    await killOrphans();
+    expect(sleepers(seconds)).toHaveLength(2);
+    abort.abort();
+    await finished;
+  });
+
+  describe('in a git repository', () => {
+    const parent = path.join(folder, 'clone');
+    execFileSync('git', ['init', '-q', parent]);
+    const drivers = [0, LANDLOCK_ABI].map((abi) => commandDriver({ sandbox: ownSandbox(abi) }, parent));
+
+    it('lets git make its own repository, and hides the one around it', async () => {
+      const script = 'git rev-parse 2>/dev/null || echo none; git init -q && git rev-parse --git-dir';
+      for (const driver of drivers) expect(await driver.outputOf({ run: script })).toBe('none\n.git\n');
+    });
   });
 
   it('leaves no process and no stand-in when the agent is killed', async () => {
