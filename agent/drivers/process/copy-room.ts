@@ -38,6 +38,8 @@ export class CopyRoom {
     if (file === undefined || process.platform === 'darwin') return true;
     const trial = path.join(this.#folder, `clone-${randomUUID()}`);
     const cloning = copyFile(path.join(file.layer, file.path), trial, constants.COPYFILE_FICLONE_FORCE);
-    return cloning.then(() => true, () => false).finally(() => rm(trial, { force: true })); // prettier-ignore
+    const [{ status }] = await Promise.allSettled([cloning]);
+    await rm(trial, { force: true });
+    return status === 'fulfilled';
   }
 }

@@ -62,12 +62,12 @@ it('continues an interrupted bundle after a restart, and repairs a damaged one c
 it('gives a shard its own large file without a second hard link, and keeps its chunks', async () => {
   const { root, open } = await scene();
   const served = [await serveListed(FIRST), await serveListed(SECOND)];
-  for (const [n, { body, transfer }] of served.entries()) {
+  for (const [n, file] of served.entries()) {
     const [cache, folder] = [open(), path.join(root, `attempt-${n}`)];
     await mkdir(folder);
-    await cache.withFile({ folder, name: 'clip', mode: 0o644 }, body, transfer(), async (place) => {
+    await cache.withFile({ folder, name: 'clip', mode: 0o644 }, file.body, file.transfer(), async (place) => {
       for (const entry of n === 0 ? await cache.entries() : []) await entry.evict();
-      expect(await stat(path.join(place, 'clip'))).toMatchObject({ nlink: 1, size: body.size });
+      expect(await stat(path.join(place, 'clip'))).toMatchObject({ nlink: 1, size: file.body.size });
     });
   }
   expect(served[1]?.server.sent).toBeLessThan(3 * MIB);
