@@ -18,7 +18,10 @@ beforeAll(async () => {
 });
 afterAll(() => endWithoutLeak(grid));
 
-it.for(Object.entries(PROGRAMS))('%s', ([, program], { skip }) => {
-  skip(program.run === 'whoami' && !hasFullSandbox, 'the grade own keeps the user');
+it.for(Object.entries(PROGRAMS))('%s', ([name, program], { skip }) => {
+  skip(
+    ['the user’s name', 'tar, which records owners'].includes(name) && !hasFullSandbox,
+    'the grade own keeps the user, so nothing differs',
+  );
   return compareWithLocalRun(grid, program);
 });

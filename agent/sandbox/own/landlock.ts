@@ -15,7 +15,10 @@ export const SINCE = { files: 2, truncation: 3, ports: 4, signals: 6, socketFile
 
 /** Landlock keeps a command from the memory, variables and descriptors of other processes in /proc. */
 const MACHINE = ['/proc', '/sys/devices/system', '/sys/fs/cgroup', '/sys/kernel/mm'];
-const SETTINGS = ['passwd', 'group', 'hosts', 'nsswitch.conf', 'localtime'].map((name) => `/etc/${name}`);
+/** Landlock cannot hide a file, and programs that tolerate the absence of these fail if they are closed. */
+const SETTINGS = 'passwd group hosts nsswitch.conf localtime timezone debian_version lsb-release crypto-policies'
+  .split(' ')
+  .map((name) => `/etc/${name}`);
 const DEVICES = ['null', 'zero', 'full', 'random', 'urandom', 'tty'].map((name) => `/dev/${name}`);
 
 /** The version of this kernel's Landlock, or 0 if it has none that is usable. */

@@ -46,6 +46,7 @@ function environmentOf(folders: TreeFolders): Record<string, string> {
     // Git must not find a repository around the agent's state folder, and fails if it cannot read /etc/gitconfig.
     GIT_CEILING_DIRECTORIES: folders.root,
     GIT_CONFIG_NOSYSTEM: '1',
+    GIT_ATTR_NOSYSTEM: '1',
     // Java reads neither TMPDIR nor HOME.
     JAVA_TOOL_OPTIONS: `"-Djava.io.tmpdir=${tmp}" "-Duser.home=${tmp}"`,
   };

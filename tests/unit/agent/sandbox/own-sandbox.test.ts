@@ -56,6 +56,10 @@ describe.runIf(process.platform === 'linux')('the grade own', () => {
     expect((await run({ run: `${write}; true` })).stderr).toContain('warning: the sandbox grade own closes /tmp');
   });
 
+  it.runIf(existsSync('/usr/bin/git'))('runs git without the settings of the machine', async () => {
+    expect(await outputOf({ run: 'git config --list && git init -q && touch a && git status --short' })).toBe('?? a\n');
+  });
+
   it('names the cause when a program needs /work or TCP', async () => {
     expect(await reasonOf({ run: 'cat /work/no-such-input' })).toContain('use relative paths');
     expect(await reasonOf({ run: ['perl', '-e', 'socket S, 2, 1, 0 or die $!'] })).toContain('no TCP');
