@@ -59,7 +59,10 @@ export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSand
   }
   if (problem === undefined) return ok(`${sandbox.grade}: jobs and native programs run in the operating system’s sandbox; ${limits}`);
   const without = sandbox.grade === 'weak' || sandbox.takesPrograms ? '' : ' without native programs';
-  const offer = problem.obstacle === 'forbidden' ? ' (`--sandbox own` would run commands without protecting your files)' : '';
+  const offer =
+    platform === 'linux' && (problem.obstacle === 'forbidden' || problem.obstacle === 'selfTest')
+      ? ' (`--sandbox own` would run commands without protecting your files)'
+      : '';
   return warn(`${sandbox.grade}${without}: ${problem.reason}${offer}`, problem.fix ?? 'run only trusted jobs on this machine');
 }
 

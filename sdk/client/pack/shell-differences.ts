@@ -62,12 +62,12 @@ export function shellDifferences({ options, hardLinks }: Packing, job: FileWork,
       hasOffset() &&
       `a shard’s time zone is UTC. For yours, give ${setting('TZ', local['TZ'] || new Intl.DateTimeFormat().resolvedOptions().timeZone)}`,
     (started(/^(whoami|id|hostname)$/) !== undefined || (HOME.test(text) && !isSet('HOME') && !isSet('USER'))) &&
-      'a shard runs as the user job on the host job, and its home folder is an empty /tmp that is discarded',
+      'in the full sandbox a shard runs as the user job on the host job. Its home folder is always empty, and is discarded',
     otherModes.length > 0 &&
       `files have the mode 644 or 755 in a shard, so ${archiver} does not see the mode of ${listed(otherModes, 2)}. Set it with chmod in the command`,
     ownerReader !== undefined &&
       programs.includes(ownerReader) &&
-      `files belong to the user job in a shard, so ${ownerReader} does not see their owner${ownerReader === 'tar' ? '. Choose one with tar’s --owner and --group' : ''}`,
+      `files belong to the shard’s user, so ${ownerReader} does not see their owner${ownerReader === 'tar' ? '. Choose one with tar’s --owner and --group' : ''}`,
     hardLinks !== undefined &&
       `hard links, such as ${hardLinks}, are separate files in a shard, so a change of one does not reach the other. Symbolic links are kept`,
   ].filter((warning) => warning !== false);
