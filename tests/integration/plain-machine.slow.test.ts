@@ -114,7 +114,8 @@ it.each([
   expect(await typeReadme(shell, `CORPGRID_SYSTEM_ROOT=/laptop ${FILTER} ${command}`, withModel)).toMatch(/^corpgrid run [^]*^python /m);
   const devices: unknown = JSON.parse(await output(shell, 'corpgrid devices --json'));
   expect(devices).toMatchObject([{ power: 'battery', ownSandbox: { serves: 'admins', protectsFiles: hasLandlock } }]);
-  expect(await output(shell, 'cat ~/up.log')).not.toMatch(/^\{|warn/im);
+  // PostgreSQL's user cannot enter root's home, so the start says where root's database is.
+  expect(await output(shell, 'grep -v /var/lib/corpgrid/data- ~/up.log')).not.toMatch(/^\{|warn/im);
 });
 
 it('root runs a command with its own packages, also without Perl and without `venv`', async () => {

@@ -38,6 +38,7 @@
       Site: device.site,
       Pools: device.pools?.join(', '),
       'Serves peers at': device.peerAddresses?.join(', '),
+      Sandbox: device.ownSandbox && sandboxLabel(device),
       Trusted: device.trusted === true ? 'it decides results alone, and can receive secrets' : undefined,
       ...Object.fromEntries((device.limits ?? []).map((set) => [`Limits of ${whoseLimits(set)}`, limitWords(set).join('; ')])),
     }),
@@ -46,7 +47,7 @@
     known({
       Owner: principal && ownerLabel(principal),
       Accepts: kindsLabel(device),
-      Sandbox: sandboxLabel(device),
+      Sandbox: device.ownSandbox ? undefined : sandboxLabel(device),
       Temperature: withUnit(device.celsius, '°C'),
       'Power source': device.power,
       Joined: clock(device.enrolledAt, now.current),
