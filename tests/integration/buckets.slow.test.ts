@@ -293,12 +293,13 @@ it('refuses what cannot work before the job runs', async () => {
 });
 
 it('reads nothing that does not fit its tenant’s storage quota', async () => {
-  await front.put({ bulky: seededBytes(2 * MIB, 2) });
-  await grid.client.setTenant('default', { storageBytes: 1.5 * MIB });
+  const size = ((await grid.client.tenantStorage('default'))[0]?.usedBytes ?? 0) + 2 * MIB;
+  await front.put({ bulky: Buffer.alloc(size, 2) });
+  await grid.client.setTenant('default', { storageBytes: size - MIB });
   const refused = await (await (await sdk()).run({ run: 'true', workdir: false, inputs: 's3://grid/bulky' })).wait();
   expect(refused.failure?.message).toContain('exceed the tenant’s whole storage quota');
   const [storage] = await grid.client.tenantStorage('default');
-  await grid.client.setTenant('default', { storageBytes: Math.max(2 * MIB, (storage?.usedBytes ?? 0) + MIB) });
+  await grid.client.setTenant('default', { storageBytes: Math.max(size, (storage?.usedBytes ?? 0) + MIB) });
   const job = await (await sdk()).run({ run: 'true', workdir: false, inputs: 's3://grid/bulky' });
   await waitUntil('the job waits for room', async () => (await job.status()).reasons[0]?.reason.includes('do not fit') === true);
   expect(requests('GET', 'bulky')).toEqual([]);

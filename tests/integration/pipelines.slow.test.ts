@@ -108,14 +108,14 @@ describe('submit --out', () => {
     expect(await Promise.all(names.map((name) => read(`got/${name}`)))).toEqual(['a b\ni\n1\n', 'big\ni\n20000\n', 'y\n']);
   });
 
-  it('passes large outputs as they are, read-only when they are too large to copy', async () => {
+  it('passes large outputs as they are, and lets the step change them', async () => {
     const { submit, read } = await project({
       big: { run: 'head -c 130M /dev/zero > {index}.bin', shards: { array: '1-2' }, outputs: ['*.bin'] },
       small: { run: 'echo note > note', outputs: ['note'] },
-      all: { from: ['big', 'small'], run: 'cat *.bin note | wc -c; echo more >> 1.bin || echo refused' },
+      all: { from: ['big', 'small'], run: 'cat *.bin note | wc -c; echo more >> 1.bin; tail -c 5 1.bin' },
     });
     succeeded(await submit());
-    expect(await read('got/shard-000000')).toBe(`${260 * 2 ** 20 + 5}\nrefused\n`);
+    expect(await read('got/shard-000000')).toBe(`${260 * 2 ** 20 + 5}\nmore\n`);
   });
 
   it('with --cache runs a changed step and those after it, and nothing else', async () => {

@@ -147,7 +147,7 @@ class Workflow:
         if lacking - needed and command.title not in self._reported:
             self._reported.add(command.title)
             text = (
-                f"{command.title} and later ones run without undeclared files that are large, hidden, linked or secret-looking: {{}}. {fix}"
+                f"{command.title} and later ones run without undeclared files that are large, hidden, linked or may be secret: {{}}. {fix}"
             )
             self.warn(map(os.path.relpath, lacking - needed), text)
         places = {path: self._place(path) for path in (root, *filter(is_outside, inputs))}

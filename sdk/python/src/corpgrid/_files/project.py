@@ -27,7 +27,7 @@ class Listing:
         self.folders: dict[str, int] = {}
         """With their modification times."""
         self.withheld: set[str] = set()
-        """Hidden, secret-looking, unreadable and special files, and links to folders."""
+        """Hidden, unreadable and special files, those that may hold secrets, and links to folders."""
         for folder in sorted(folders):
             if folder not in self.folders:
                 self._add(folder)
