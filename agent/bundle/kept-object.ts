@@ -1,11 +1,12 @@
 import { createReadStream } from 'node:fs';
-import { access, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import { access, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type ByteFile, bytesFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
 import { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import { encodeListing, readFileSet } from '#runtime/files/file-set.ts';
+import { rename } from '#runtime/os/rename.ts';
 
 import type { Listed } from './fetch-listed.ts';
 

@@ -3,6 +3,8 @@ import fs from 'node:fs';
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
 import { CHUNK_BYTES } from '#runtime/environments/read-file.ts';
 
+import { renameSync } from '#runtime/programs/rename-sync.js';
+
 function offsetsOf(text: string, file: string, buffer: Buffer): number[] {
   const [descriptor, offsets] = [fs.openSync(file, 'r'), [] as number[]];
   // The chunks overlap, so that each occurrence lies within exactly one.
@@ -41,7 +43,7 @@ export function relocate(root: string, from: string, to: string, originals: stri
       const offsets = entry.isFile() ? offsetsOf(from, file, buffer) : [];
       if (offsets.length === 0) continue;
       const [original, { mode, size }] = [`${originals}/${(count += 1)}`, fs.statSync(file)];
-      fs.renameSync(file, original);
+      renameSync(file, original);
       fs.copyFileSync(original, file, fs.constants.COPYFILE_FICLONE);
       fs.chmodSync(file, mode | 0o200);
       const descriptor = fs.openSync(file, 'r+');
