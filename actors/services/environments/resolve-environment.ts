@@ -25,7 +25,7 @@ import { storedLock } from './check-environment.ts';
  * The row of the environment names the one build job, so coordinators need no lock. A coordinator that finds that job missing
  * creates it, which is idempotent. A waiting job records its build in its spec, so that it fails with that build while a later job starts
  * a new one. A job does not wait behind the stricter constraints or the lower priority of the job that asked first: if that build is not
- * running, it starts another one. The earlier build remains for the jobs that wait for it.
+ * running, it starts another one. The earlier build remains for the jobs that wait for it, and they take the first result.
  *
  * A job for several platforms takes these steps for each, and starts when all builds have ended.
  */
@@ -34,6 +34,7 @@ export type EnvironmentStoreMethods =
   | keyof BuildServices['store']
   | 'claimEnvironment'
   | 'createJob'
+  | 'findEnvironment'
   | 'findJob'
   | 'listDevices'
   | 'poolRules';
@@ -137,6 +138,10 @@ async function resolveForm(
   const result = await settleBuild(services, awaited.environment, build, at);
   if (result.type === 'ready') return ready(resolver, spec, awaited, result);
   if (result.type === 'failed') return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
+  // A later build may have finished, while no builder may ever take this one.
+  const cached = await services.store.findEnvironment(awaited.environment);
+  const found = cached && (await reuse(resolver, cached));
+  if (cached !== null && found !== null) return ready(resolver, spec, { environment: cached.id, job: cached.build }, found);
   const isDelayed =
     build.state === 'running' &&
     (await services.store.shardsOf(build.id, 0))[0]?.state === 'pending' &&

@@ -33,6 +33,28 @@ it('a job does not wait behind the stricter constraints or the lower priority of
     await grid.close();
   }));
 
+it('a job does not keep waiting for its own build when another one has delivered the environment', () =>
+  withSystem(async (stage) => {
+    const grid = await simulatedGrid(stage);
+    async function submit(id: string, priority: number) {
+      await grid.jobService.submit({ id, spec: specOf({ priority }) }, { tenant: 'default', name: 'test', role: 'submitter' });
+      await stage.host.advance(30_000);
+      return (await grid.store.findJob(id))?.spec.environmentBuild ?? expect.unreachable();
+    }
+    const id = '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e10';
+    const [own, other] = [await submit(id, 0), await submit('6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e11', 5)];
+    expect(other.job).not.toBe(own.job);
+    const archive = await grid.objects.put(Buffer.from('archive'));
+    const built = { id: archive.sha256, archive, platform: 'linux-x64', layout: 'prefix' } as const;
+    await grid.store.completeEnvironment(other.environment, other.job, built, 'dev-0000000001');
+    await stage.host.advance(30_000);
+    expect(await grid.store.findJob(id)).toMatchObject({
+      state: 'running',
+      spec: { builtEnvironment: built, environmentBuild: { ...other, builder: 'dev-0000000001' } },
+    });
+    await grid.close();
+  }));
+
 it.each([
   [3_900, 2_876],
   [2_500, 2_048],
