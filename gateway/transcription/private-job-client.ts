@@ -91,8 +91,11 @@ export class PrivateJobClient {
     if (!waits || page.results.length > 0) return null;
     const wait = await this.#repeated(() => shardsWait(this.#args, this.id));
     if (wait === undefined) return null;
-    const { status, text, build } = wait;
-    if (status === 'unplaceable') throw failure(build === undefined ? text : `the speech engine is not installed, and ${text}`);
+    const { status, text, build, lacks = [] } = wait;
+    if (status === 'unplaceable') {
+      const cause = build === undefined ? text : `the speech engine is not installed, and ${text}`;
+      throw failure([cause, ...lacks.map((lack) => lack.text)].join('; '));
+    }
     return build?.line ? `installing the speech engine (once), ${Math.round(100 * (build.progress ?? 0))} %: ${build.line}` : text;
   }
 

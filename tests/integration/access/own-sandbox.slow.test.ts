@@ -3,14 +3,18 @@ import { globSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import OpenAI, { toFile } from 'openai';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ScheduleSummary } from '#contract/schedules/schedules.ts';
+import { followJob } from '#sdk/client/follow-job.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 import { type Grid, type GridOptions, startGrid, WITHOUT_NAMESPACES } from '#tests/support/grid.ts';
+import { hubModel } from '#tests/support/hub-models.ts';
 import { installRelease } from '#tests/support/release.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { SILENT_WAV, WHISPER_TINY } from '#tests/support/speech/recordings.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 /** Whose work runs in the sandbox grade `own`, with real agents under a filter that forbids namespaces. */
@@ -67,6 +71,23 @@ describe('the local agent', () => {
     const build = async (): Promise<string> => (await submitter.job(id)).environment?.build ?? '';
     await expect.poll(build).not.toBe('');
     await expectWait(grid, await build(), ONLY_ADMINS);
+  });
+
+  it('gives a submitter’s waiting job the environment that an admin has built, and still does not run it', async () => {
+    const fields = { environment: { conda: ['zlib'] } };
+    const id = await submit(submitter, fields);
+    const environment = async () => (await submitter.job(id)).environment;
+    await expect.poll(environment).toHaveProperty('build');
+    expect(await followJob(grid.client, await submit(grid.client, fields))).toMatchObject({ state: 'done' });
+    await expect.poll(environment).toHaveProperty('hash');
+    await expectWait(grid, id, ONLY_ADMINS);
+  });
+
+  it('refuses a submitter’s transcription with the cause and the remedy', async () => {
+    expect(await grid.corpgrid('models', 'pull', await hubModel(WHISPER_TINY), '--name', 'whisper')).toMatchObject({ code: 0 });
+    const { audio } = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: key, maxRetries: 0 });
+    const file = await toFile(SILENT_WAV, 'meeting.wav');
+    await expect(audio.transcriptions.create({ model: 'whisper', file })).rejects.toThrow(ONLY_ADMINS);
   });
 
   it('runs a retry only if admins have submitted both jobs', async () => {

@@ -8,12 +8,9 @@ import { MAX_RECORDING_BYTES } from '#contract/speech/transcript.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { hubModel } from '#tests/support/hub-models.ts';
-import { WHISPER_TINY } from '#tests/support/speech/recordings.ts';
+import { SILENT_WAV, WHISPER_TINY } from '#tests/support/speech/recordings.ts';
 
 /** The requests that the coordinator refuses by itself: this grid has no machine. */
-
-/** The header of a WAV file that announces a megabyte of samples. */
-const WAV_HEADER = Buffer.from('524946462400100057415645666d74201000000001000100803e0000007d0000020010006461746100001000', 'hex');
 
 let grid: Grid;
 
@@ -27,7 +24,7 @@ afterAll(() => endWithoutLeak(grid));
 it.each([
   ['an empty file', Buffer.alloc(0), 'en', 'file', /is empty/],
   ['text', Buffer.from('Minutes of the meeting\n'), 'en', 'file', /not audio or video, but text/],
-  ['an unknown language', Buffer.concat([WAV_HEADER, Buffer.alloc(2 ** 20)]), 'xx', 'language', /'xx'/],
+  ['an unknown language', SILENT_WAV, 'xx', 'language', /'xx'/],
 ])('refuses %s, and names the cause', async (_name, bytes, language, param, cause) => {
   const { audio } = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: grid.adminKey, maxRetries: 0 });
   const sent = audio.transcriptions.create({ model: 'whisper', file: await toFile(bytes, 'meeting.wav'), language });

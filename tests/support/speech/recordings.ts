@@ -21,6 +21,10 @@ import { sentences } from './sentences.ts';
 export const SPEECH_FOLDER = path.join(CACHE_FOLDER, 'speech');
 export const WHISPER_TINY = 'openai/whisper-tiny';
 
+/** The header of a WAV file that announces a megabyte of samples. */
+const WAV_HEADER = Buffer.from('524946462400100057415645666d74201000000001000100803e0000007d0000020010006461746100001000', 'hex');
+export const SILENT_WAV = Buffer.concat([WAV_HEADER, Buffer.alloc(2 ** 20)]);
+
 const PIPER = 'piper-tts==1.8.0';
 const VOICE = 'rhasspy/piper-voices/resolve/main/en/en_US/ljspeech/medium/en_US-ljspeech-medium.onnx';
 const VOICE_RATE = 22_050;
