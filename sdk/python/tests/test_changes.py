@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from corpgrid import NotReproducibleWarning
 from corpgrid._program.changes import Changes
 from corpgrid._program.secrets import holds_secret
 
@@ -74,6 +75,19 @@ def test_a_change_is_found(watched: tuple[Any, Changes], statement: str, name: s
     exec(statement, vars(study))
     assert changes.seems_unchanged() is not is_quick
     assert changed(changes) == [name]
+
+
+def test_a_large_changed_value_is_sent_or_named(watched: tuple[Any, Changes], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._program.changes._MAX_VALUE_BYTES", 2**20)
+    study, changes = watched
+    # The bound counts the framing of the pickle too.
+    study.NAMES = bytes(2**20 - 64)
+    [(_, _, data, _)] = changes.settings()[0].changes
+    assert data is not None
+    assert pickle.loads(data) == study.NAMES
+    study.NAMES = bytes(2**20)
+    with pytest.warns(NotReproducibleWarning, match=r"study\.NAMES: it is larger than 1 MiB\. Pass it as an argument"):
+        assert changed(changes) == []
 
 
 @pytest.mark.parametrize(

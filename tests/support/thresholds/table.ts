@@ -65,6 +65,7 @@ const TIMES = 'tests/unit/sdk/client/pack/shell-differences.test.ts › keeps th
 const LOGS = 'tests/unit/agent/attempt/attempt-reporter.test.ts › keeps the head and the tail of a stream';
 const WASM = 'tests/unit/agent/drivers/wasm/warm-runner.slow.test.ts';
 const OVERLAY = 'tests/unit/agent/drivers/process/regular-inputs.test.ts › give the local result of %s';
+const SCRIPTS = 'tests/unit/sdk/client/pack/step-files.test.ts › has the file that %s reads, or names it as left out';
 const ARGUMENTS = 'sdk/python/tests/test_thresholds.py › test_arguments_of_any_size_arrive_unchanged';
 const FILES = 'sdk/python/tests/test_file_thresholds.py';
 const SIZES = 'sdk/python/tests/slow/test_file_sizes.py';
@@ -89,6 +90,12 @@ export const TESTED: readonly Tested[] = [
   ['contract/jobs/comparator.ts', 'COMPARABLE_BYTES', 'results agree only if their bytes do', 'tests/unit/contract/jobs/comparator.test.ts › never for bytes'],
   ['sdk/client/results/json-array-file.ts', 'SMALL_BYTES', 'receipts are read line by line', 'tests/support/thresholds/comparisons.ts › each row of a long CSV file'],
   ['sdk/workers/values.ts', 'MAX_CAUSES', 'an error says that it lacks causes', 'tests/unit/sdk/workers/values.test.ts › ends a chain of %i errors'],
+  ['actors/job/attempts/attempt-spec.ts', 'MESSAGE_BYTES', 'the list of a merge’s inputs is an object', 'tests/unit/actors/job/attempt-spec.test.ts › a merge of %i outputs'],
+  ['actors/job/explain/unchanged-outputs.ts', 'MAX_CHECKED_SHARDS', 'only a build tool in the command causes a warning', 'tests/unit/actors/job/unchanged-outputs.test.ts › a stale target of make'],
+  ['sdk/client/retry/retry-job.ts', 'MAX_COMPARED_BYTES', 'a retry’s note does not name the changed files', 'tests/unit/sdk/client/retry/retry-job.test.ts › says that it uses the old files'],
+  ['sdk/client/pack/step-files.ts', 'MAX_SCRIPTS', 'another step’s file stays, with a message', SCRIPTS],
+  ['sdk/client/pack/step-files.ts', 'MAX_SCRIPT_BYTES', 'another step’s file stays, with a message', SCRIPTS],
+  [`${PYTHON}/_program/changes.py`, '_MAX_VALUE_BYTES', 'a changed value stays, with a warning', 'sdk/python/tests/test_changes.py › test_a_large_changed_value'],
   [`${PYTHON}/_pickling.py`, '_SHARED_BYTES', 'a repeated argument is a file', ARGUMENTS],
   [`${PYTHON}/_pickling.py`, '_PAYLOAD_BYTES', 'a pickle is cut around the value', ARGUMENTS],
   [`${PYTHON}/_pickling.py`, '_LARGE_BYTES', 'an argument is a file', ARGUMENTS],

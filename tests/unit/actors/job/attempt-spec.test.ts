@@ -13,6 +13,7 @@ import { createUrlSigner } from '#runtime/objects/signed-url.ts';
 import type { JobRow } from '#store/rows.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import { valueOf } from '#tests/support/thresholds/table.ts';
 
 const MIB = 1_048_576;
 const SHARDS = 6_000;
@@ -22,14 +23,19 @@ function bytesOf(index: number): Uint8Array {
   return new Uint8Array(Buffer.alloc(4_096, `output ${index};`));
 }
 
-it('a merge of thousands of outputs fits into a message, and its agent reads them in their order', async () => {
+const SOURCE = 'actors/job/attempts/attempt-spec.ts';
+const MAX_IN_MESSAGE = Math.floor(valueOf(SOURCE, 'MESSAGE_BYTES') / (valueOf(SOURCE, 'ADDRESS_BYTES') + bytesOf(0).length));
+const COUNTS = [MAX_IN_MESSAGE, MAX_IN_MESSAGE + 1, SHARDS];
+
+it.each(COUNTS)('a merge of %i outputs fits into a message, and its agent reads them in their order', async (count) => {
+  const isListed = count > MAX_IN_MESSAGE;
   const objects = memoryObjects();
   const recorded: ObjectRef[] = [];
   const module = { sha256: '0'.repeat(64), size: 1 };
-  const spec = JobSpec.parse({ version: 1, name: 'sums', kind: 'wasm', module, shards: { count: SHARDS }, merge: { module } });
+  const spec = JobSpec.parse({ version: 1, name: 'sums', kind: 'wasm', module, shards: { count }, merge: { module } });
   const job = { id: '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e90', partition: 0, spec } as JobRow;
-  const lease = { job: job.id, partition: 0, index: SHARDS, shardId: 1, fence: { epoch: 1, seq: 1 }, device: 'dev-0000000001' };
-  const all = Array.from({ length: SHARDS }, (_, index) => bytesOf(index));
+  const lease = { job: job.id, partition: 0, index: count, shardId: 1, fence: { epoch: 1, seq: 1 }, device: 'dev-0000000001' };
+  const all = Array.from({ length: count }, (_, index) => bytesOf(index));
   const outputs = all.map((bytes) => ({ sha256: sha256Hex(bytes), size: bytes.length }));
   const now = (): number => 0;
   const command = await attemptSpecOf(job, lease, outputs, {
@@ -42,8 +48,8 @@ it('a merge of thousands of outputs fits into a message, and its agent reads the
       new Map(all.slice(from, to).flatMap((bytes, n) => ((from + n) % 2 === 0 ? [[sha256Hex(bytes), bytes] as const] : []))),
     record: async (ref) => void recorded.push(ref),
   });
-  expect(messageSize(command, MIB)).toBeLessThan(10_000);
-  expect(recorded).toHaveLength(1);
+  expect(messageSize(command, 8 * MIB)).toBeLessThan(isListed ? 10_000 : 8 * MIB);
+  expect(recorded).toHaveLength(isListed ? 1 : 0);
 
   const { inputList } = command;
   const list = await objects.open(inputList?.sha256 ?? '');
@@ -52,7 +58,7 @@ it('a merge of thousands of outputs fits into a message, and its agent reads the
   const folder = await temporaryFolder('inputs');
   const listed = { input: [], inputList: { sha256: inputList?.sha256 ?? '', size: inputList?.size ?? 0, bytes } };
   const parts: Body[] = [];
-  for await (const part of inputParts(listed, path.join(folder, 'inputs'), transfer)) parts.push(part);
+  for await (const part of inputParts(isListed ? listed : command, path.join(folder, 'inputs'), transfer)) parts.push(part);
   expect(parts.map(({ sha256, size }) => ({ sha256, size }))).toEqual(outputs);
   expect(parts.every((part, index) => (index % 2 === 0 ? part.bytes?.length === part.size : part.get?.method === 'GET'))).toBe(true);
   expect(sha256Hex(parts[42]?.bytes ?? new Uint8Array())).toBe(parts[42]?.sha256);

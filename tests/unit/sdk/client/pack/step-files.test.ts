@@ -5,6 +5,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
 import { bundlesOf, type Files, folderWith, refusalOf } from '#tests/support/packed-jobs.ts';
+import { valueOf } from '#tests/support/thresholds/table.ts';
 
 async function pack(jobs: object, files: Files = {}): Promise<readonly PackedJob[]> {
   const folder = await folderWith({ ...files, 'steps.json': JSON.stringify({ version: 1, jobs }) });
@@ -53,6 +54,23 @@ describe('the default working directory of a step', () => {
     const jobs = { a: { run: 'cat x.cfg y.cfg', outputs: ['*'] }, b: { from: 'a', run: 'cat {file}', shards } };
     const [, files] = await workdirsOf(jobs, { 'x.cfg': '', 'y.cfg': '', 'rows.csv': 'file\nx.cfg\n' });
     expect(files).toEqual(['rows.csv', 'x.cfg']);
+  });
+
+  describe.each([0, 1])('at %i above a bound of the search', (excess) => {
+    const bound = (name: string): number => valueOf('sdk/client/pack/step-files.ts', name) + excess;
+    // The command counts as one script.
+    const length = bound('MAX_SCRIPTS') - 1;
+    const chain = Array.from({ length }, (_, n) => [`${n}.sh`, n === length - 1 ? 'cat x.csv' : `sh ${n + 1}.sh`] as const);
+
+    it.each([
+      ['a large script', { '0.sh': 'cat x.csv'.padEnd(bound('MAX_SCRIPT_BYTES')) }],
+      ['the last of many scripts', Object.fromEntries(chain)],
+    ])('has the file that %s reads, or names it as left out', async (_, scripts) => {
+      const jobs = { a: { run: 'cat x.csv', outputs: ['out'] }, b: { from: 'a', run: 'sh 0.sh' } };
+      const [, step = expect.unreachable()] = await pack(jobs, { ...scripts, 'x.csv': 'x' });
+      expect((await bundlesOf(step))[0]?.['x.csv']).toBe(excess === 0 ? 'x' : undefined);
+      expect(step.leftOut).toEqual(excess === 0 ? [] : [{ path: 'x.csv', reason: expect.stringContaining('b does not get it') }]);
+    });
   });
 
   it('lacks the results of earlier runs, unless the step names them', async () => {

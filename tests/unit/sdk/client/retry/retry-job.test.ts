@@ -12,6 +12,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { retryJob } from '#sdk/client/retry/retry-job.ts';
 import { folderWith, packIn, rowsOf } from '#tests/support/packed-jobs.ts';
+import { valueOf } from '#tests/support/thresholds/table.ts';
 
 /** Lists the job as a coordinator does. The function that it returns writes files, and retries the job against a grid that has every object. */
 async function failed(folder: string, packed: PackedJob, steps: readonly object[] = []) {
@@ -45,6 +46,20 @@ describe('retryJob', () => {
     const retry = await failed(folder, await packIn(folder, { run: 'cat', stdin: 'data.txt' }));
     expect((await retry(true, { 'data.txt': 'new' })).notes).toContain('as submitted: the standard input;');
     expect((await retry(false)).notes).toContain('only a new job changes the standard input');
+  });
+
+  it.each([
+    [0, 'as they were submitted (since then: a.sh changed); for the present ones'],
+    [1, 'as they were submitted; for the present ones'],
+  ])('says that it uses the old files at %i bytes above what it compares', async (excess, note) => {
+    const folder = await folderWith({ 'a.sh': 'old' });
+    const packed = await packIn(folder, { run: 'sh a.sh' });
+    const size = valueOf('sdk/client/retry/retry-job.ts', 'MAX_COMPARED_BYTES') + excess;
+    const bundles = packed.spec.bundles?.map((bundle) => ({ ...bundle, object: { ...bundle.object, size } }));
+    const retry = await failed(folder, { ...packed, spec: { ...packed.spec, bundles } });
+    const { notes, changes } = await retry(false, { 'a.sh': 'new' });
+    expect(notes).toContain(note);
+    expect(changes.bundles).toBeUndefined();
   });
 
   it('names what an update leaves out', async () => {
