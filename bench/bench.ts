@@ -29,6 +29,7 @@ import { link } from './link.ts';
 import { longChat } from './long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
+import { office } from './office.ts';
 import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';
 import { prefix } from './prefix.ts';
@@ -72,6 +73,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   'long-chat': longChat,
   machine,
   'memory-ledger': memoryLedger,
+  office,
   partitions,
   pipeline,
   prefix,
@@ -83,7 +85,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   usage,
 };
 
-const USAGE = 'usage: npm run bench -- NAME [--quick] [--part 1/4]   or: npm run bench -- --list\n';
+const USAGE = 'usage: npm run bench -- NAME [--quick] [--part 1/4] [--trace FILE]   or: npm run bench -- --list\n';
 
 function listing(): string {
   const width = Math.max(...Object.keys(BENCHMARKS).map((name) => name.length));
@@ -111,7 +113,12 @@ function table({ figures, ratios, targets, absent }: Findings): string {
 async function main(): Promise<number> {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
-    options: { list: { type: 'boolean', default: false }, quick: { type: 'boolean', default: false }, part: { type: 'string' } },
+    options: {
+      list: { type: 'boolean', default: false },
+      quick: { type: 'boolean', default: false },
+      part: { type: 'string' },
+      trace: { type: 'string' },
+    },
   });
   if (values.list) {
     process.stdout.write(listing());
@@ -123,13 +130,17 @@ async function main(): Promise<number> {
     process.stderr.write(`${USAGE}\nThere are:\n${listing()}`);
     return 2;
   }
-  const { quick, part } = values;
+  const { quick, part, trace } = values;
+  if (trace !== undefined && benchmark.readsTrace === undefined) {
+    process.stderr.write(`${name} reads no trace\n${USAGE}`);
+    return 2;
+  }
   const share: BenchmarkOptions['share'] | null = part === undefined ? (work) => work : partOf(part);
   if (share === null || (part !== undefined && benchmark.inParts === undefined)) {
     process.stderr.write(`${name} has no part ${part}\n${USAGE}`);
     return 2;
   }
-  const findings = await benchmark.run({ quick, share, note: (text) => void process.stderr.write(`${text}\n`) });
+  const findings = await benchmark.run({ quick, share, trace, note: (text) => void process.stderr.write(`${text}\n`) });
   const { figures, ratios, targets } = findings;
   const missed = missedOf(findings);
   process.stdout.write(table(findings));

@@ -15,6 +15,8 @@ export interface Findings {
 export interface BenchmarkOptions {
   /** Finish within 50 s, with less precision. */
   readonly quick: boolean;
+  /** The file of `--trace`. */
+  readonly trace?: string | undefined;
   /** Prints a progress message. */
   readonly note: (text: string) => void;
   /** Selects this run's items of a list of work: all of them, unless `--part` was given. */
@@ -25,6 +27,7 @@ export interface Benchmark {
   readonly about: string;
   /** The benchmark supports `--part`, for machines that are free for only a few minutes. It passes its work through `share`. */
   readonly inParts?: true;
+  readonly readsTrace?: true;
   run(options: BenchmarkOptions): Promise<Findings>;
 }
 

@@ -3,7 +3,7 @@ import type { ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 
 import type { NewAttemptReport } from './attempt-reports.ts';
-import type { ReputationRow, VoteRow } from './rows.ts';
+import type { AttemptRow, ReputationRow, VoteRow } from './rows.ts';
 
 /** The changes to attempts and shards that a job's owner commits. shard-rules.ts defines their effects. */
 
@@ -67,8 +67,11 @@ type Operation =
       /** The vote was refused because its shard is closed. If the stored shard is still open, nothing is written. */
       readonly isLate?: boolean;
     }
+  /** The device still holds the attempt, running or suspended. A suspect or expired attempt is adopted: it becomes `leased` again. */
+  | { readonly type: 'hold'; readonly fence: Fence; readonly isSuspended: boolean; readonly at: number }
   /**
-   * Ends an attempt without a vote. If it was still leased, its shard needs one more attempt. `failed` counts as a failure of the shard.
+   * Ends an attempt without a vote. If it was still leased and has no copy, its shard needs one more attempt.
+   * `failed` counts as a failure of the shard.
    */
   | {
       readonly type: 'end';
@@ -100,4 +103,6 @@ export interface Outcome {
   readonly failures: number;
   /** The reputations after the change; absent if it updated none. */
   readonly reputations?: readonly ReputationRow[];
+  /** After `hold`: the shard's attempts that may still vote. */
+  readonly attempts?: readonly Omit<AttemptRow, 'job' | 'index'>[];
 }

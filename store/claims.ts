@@ -22,6 +22,17 @@ export interface Candidate {
   readonly again?: boolean;
   /** All attempts of the shard run on one machine class; absent if any machines may check each other. */
   readonly classBy?: ClassBy;
+  /** Its lease would be a copy of this attempt. `wanted` is then 0 if the job has reached its `maxParallel`. */
+  readonly copyOf?: number;
+}
+
+/** Asks for one more member of a group of attempts (attempt-rules.ts). */
+export interface CopyRequest {
+  readonly job: string;
+  readonly shardId: number;
+  readonly group: number;
+  /** The group's leased attempts. With another number the request is out of date: another coordinator may have served it. */
+  readonly leased: number;
 }
 
 /** Jobs of one tenant in the order in which to scan them, and the maximum number of shards to take from them together. */
@@ -41,6 +52,7 @@ export interface Lease extends AttemptKey {
   readonly partition: number;
   /** Set only if the job binds shards to a machine class. */
   readonly machineClass?: string;
+  readonly copyOf?: number | undefined;
 }
 
 export interface ClaimRequest {
@@ -56,6 +68,8 @@ export interface ClaimRequest {
   readonly limit: number;
   /** Which jobs to scan. Default: every running job, by priority and age. */
   readonly draws?: readonly Draw[];
+  /** The candidates are these shards, each named once, instead of those that need attempts. */
+  readonly copies?: readonly CopyRequest[];
   readonly at: number;
   /**
    * Must be pure and fast, because it runs inside the transaction. `remainingQuotas` has an entry for each tenant with a quota; assignments

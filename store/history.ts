@@ -30,4 +30,6 @@ export const NORMAL_EVENTS: readonly HistoryRow['event'][] = ['leased', 'voted']
 /** The reasons with which a spare attempt and a queued one are released. They are not failures either. */
 export const NOT_NEEDED = 'its shard was settled without it';
 export const RECLAIMED = 'it was taken back before it started';
-export const NORMAL_REASONS: readonly (string | null)[] = [NOT_NEEDED, RECLAIMED];
+export const OVERTAKEN = 'another attempt of its shard will finish first';
+export const GAVE_WAY = 'it was a spare copy, and other work needed its machine';
+export const NORMAL_REASONS: readonly (string | null)[] = [NOT_NEEDED, RECLAIMED, OVERTAKEN, GAVE_WAY];

@@ -50,6 +50,7 @@ import { Failures } from './migrations/2026-12-30-failures.ts';
 import { NodeReach } from './migrations/2026-12-30-node-reach.ts';
 import { StorageQuotas } from './migrations/2026-12-31-storage-quotas.ts';
 import { Schedules } from './migrations/2026-12-31-schedules.ts';
+import { Suspensions } from './migrations/2026-12-31-suspensions.ts';
 import { UnattendedRuns } from './migrations/2026-12-31-unattended-runs.ts';
 import { Peers } from './migrations/2026-12-31-peers.ts';
 import { EntityLifetimes } from './migrations/2026-12-31-entity-lifetimes.ts';
@@ -119,4 +120,5 @@ export const migrations = [
   { name: '2026-12-31-exec', class: Exec },
   { name: '2026-12-31-schedules', class: Schedules },
   { name: '2026-12-31-unattended-runs', class: UnattendedRuns },
+  { name: '2026-12-31-suspensions', class: Suspensions },
 ];

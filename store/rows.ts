@@ -64,7 +64,17 @@ export interface AttemptKey {
   readonly device: string;
 }
 
-export interface AttemptRow extends AttemptKey {
+/** What interruptions have done to an attempt. Single suspensions are not kept, because they would record a user's presence. */
+export interface Interruptions {
+  /** The fence number of the attempt that this one is a copy of. */
+  copyOf?: number | undefined;
+  /** Since when a leased attempt is suspended, or a suspect one is silent. */
+  suspendedAt?: number | undefined;
+  /** The sum of its earlier suspensions and silences. */
+  suspendedMs?: number | undefined;
+}
+
+export interface AttemptRow extends AttemptKey, Readonly<Interruptions> {
   readonly state: AttemptState;
   readonly leasedAt: number;
   readonly endedAt: number | null;

@@ -24,6 +24,7 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
+import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
 
 import { isTooLarge } from './split-by-size.ts';
 
@@ -180,6 +181,7 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
     ...(features.has(VOTE_REPORTS) ? { voteReports: true } : {}),
     ...(checkpoint !== undefined && features.has(CHECKPOINTS) ? { checkpoint } : {}),
     ...(through !== undefined && features.has(PREEMPTION) ? { through } : {}),
+    ...(features.has(LONG_SUSPENSIONS) ? { longSuspensions: true } : {}),
     ...(about !== undefined && features.has(MACHINE_LIMITS) ? { about } : {}),
   };
 }

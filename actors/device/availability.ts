@@ -7,11 +7,15 @@ import { showsOtherVitals } from './device-view.ts';
 import { SUSPECT_MS } from './device.state.ts';
 import { ResourceSeries } from './resource-series.ts';
 
+/** How often suspensions are reported again. */
+const REPORT_AGAIN_MS = 30_000;
+
 /** Applies what makes a device take more or less work: heartbeats, drains, updates of its agent, and the loss of its connection. */
 export class Availability {
   readonly update: DeviceUpdate;
   readonly resources = new ResourceSeries();
   readonly #parts: DeviceParts;
+  #reportedAt = 0;
 
   constructor(parts: DeviceParts) {
     this.#parts = parts;
@@ -24,7 +28,7 @@ export class Availability {
   }
 
   beat(message: Extract<FromAgent, { type: 'beat' }>): void {
-    const { context, args, id, status, inference, renewLease } = this.#parts;
+    const { context, args, id, status, inference, attempts, renewLease } = this.#parts;
     const { load, memoryFreeBytes } = message;
     const vitals = status.limits.beat(message.vitals, context.clock.wall());
     if (status.load !== load || (vitals && showsOtherVitals(status.condition.vitals, vitals))) status.changed();
@@ -34,6 +38,9 @@ export class Availability {
       memoryBytes: Math.max(0, args.hello.capabilities.memoryBytes - memoryFreeBytes),
     });
     if (vitals !== undefined) this.applyVitals(vitals);
+    const isDue = context.clock.now() - this.#reportedAt >= REPORT_AGAIN_MS;
+    if (isDue) this.#reportedAt = context.clock.now();
+    if (isDue || vitals !== undefined) attempts.reportSuspensions(isDue);
     inference.models.beat(message);
     args.placement().condition({ ...id, vitals: vitals ?? null, load, memoryFreeBytes });
     renewLease();
@@ -69,8 +76,9 @@ export class Availability {
   }
 
   resumed(): void {
-    const { args, id, status, inference, renewLease } = this.#parts;
+    const { args, id, status, inference, attempts, renewLease } = this.#parts;
     status.condition.isDisconnected = false;
+    attempts.returned();
     inference.stages.conditionChanged();
     args.placement().hold({ ...id, why: 'suspended', on: false });
     renewLease();

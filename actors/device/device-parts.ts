@@ -56,6 +56,8 @@ export function createParts(context: Context<typeof DeviceProtocol>, args: Devic
     },
     gate: () => status.gate,
     vitals: () => condition.vitals,
+    isConnected: () => !condition.isDisconnected,
+    wall: () => context.clock.wall(),
     jobs: args.jobs,
     placement: args.placement,
     send(message) {

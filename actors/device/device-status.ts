@@ -1,5 +1,4 @@
 import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
-import { EXEC } from '#contract/exec/exec.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
@@ -34,7 +33,7 @@ export class DeviceStatus {
     this.#gate = new DeviceGate(this.#row, assignment.rules, capabilities.ownSandbox);
     this.features = featuresOf(capabilities);
     this.slots = capabilities.kinds.some((kind) => kind !== 'inference') ? capabilities.slots : 0;
-    this.limits = new PoolLimits(this.features.has(MACHINE_LIMITS), vitals, this.#gate.membership, this.features.has(EXEC));
+    this.limits = new PoolLimits(this.features.has(MACHINE_LIMITS), vitals, this.#gate.membership, this.features);
     this.draining = new Draining(this.features, this.mustDrain);
     this.condition = new Condition(this.limits.vitals(clock.wall()), this.draining, () => clock.now());
   }

@@ -2,6 +2,7 @@ import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
+import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
 
 import { endForTenant } from './agent-features.ts';
 import { takeBack } from './attempts/stray-leases.ts';
@@ -139,11 +140,9 @@ function open(parts: DeviceParts): void {
   downlink.send(draining.turn(draining.on, args.graceSeconds));
   for (const generation of hello.generations ?? []) downlink.send({ type: 'reattach', generation });
   attempts.recall(session.attempts.map(({ fence }) => fence));
+  if (args.pools.hasChanges || status.features.has(LONG_SUSPENSIONS)) attempts.stopUnleased();
   // The device may have left a pool while it was disconnected.
-  if (args.pools.hasChanges) {
-    attempts.stopUnleased();
-    evictAdopted(parts, () => {});
-  }
+  if (args.pools.hasChanges) evictAdopted(parts, () => {});
 }
 
 function end({ args, id, inference, attempts, peers }: DeviceParts): void {

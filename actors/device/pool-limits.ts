@@ -5,6 +5,13 @@ import { limitedBy } from '#contract/agent/limited-vitals.ts';
 import { forbidsOwnerAny, type LimitSet, limitsNothing } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Membership } from '#contract/pools/pool-rules.ts';
+import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
+import { EXEC } from '#contract/exec/exec.ts';
+
+const LATER_LIMITS = [
+  ['exec', EXEC],
+  ['suspendedMemoryMiB', LONG_SUSPENSIONS],
+] as const;
 
 /**
  * The limits of one device's pools. An agent with the feature `machine-limits` enforces them, and repeats them in its vitals. Until then,
@@ -12,14 +19,14 @@ import type { Membership } from '#contract/pools/pool-rules.ts';
  */
 export class PoolLimits {
   readonly #isEnforcedByAgent: boolean;
-  readonly #knowsExec: boolean;
+  readonly #features: ReadonlySet<string>;
   #sets: readonly LimitSet[] = [];
   #reported: Vitals;
   /** What the agent was last sent; at first, what it has from an earlier session. */
   #sent: readonly LimitSet[];
 
-  constructor(isEnforcedByAgent: boolean, vitals: Vitals, membership: Membership, knowsExec = false) {
-    this.#knowsExec = knowsExec;
+  constructor(isEnforcedByAgent: boolean, vitals: Vitals, membership: Membership, features: ReadonlySet<string> = new Set()) {
+    this.#features = features;
     this.#isEnforcedByAgent = isEnforcedByAgent;
     this.#reported = vitals;
     this.#sent = this.#repeated();
@@ -28,8 +35,8 @@ export class PoolLimits {
 
   assign({ pools, rules }: Membership): void {
     const sets: LimitSet[] = pools.map((pool) => ({ ...rules.limits?.get(pool), pool }));
-    // An agent without exec may not know that limit, and would then never repeat its set.
-    if (!this.#knowsExec) for (const set of sets) delete set.exec;
+    // An agent that does not know a limit would never repeat its set.
+    for (const [name, feature] of LATER_LIMITS) if (!this.#features.has(feature)) for (const set of sets) delete set[name];
     this.#sets = sets.filter((set) => !limitsNothing(set));
   }
 

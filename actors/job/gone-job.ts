@@ -21,6 +21,8 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
   return {
     leased: ignore,
     attempt: ignore,
+    recall: ignore,
+    paced: ignore,
     leaseEvent: ignore,
     appendForCalls: ignore,
     checkpoint: ignore,

@@ -57,11 +57,11 @@ export class JobLeases {
   }
 
   reported(reports: readonly AttemptReport[]): void {
-    for (const { attempt, held, device } of reports) {
+    for (const { attempt, held } of reports) {
       this.#unclaimed.delete(attempt.fence.seq);
-      if (held) this.#parts.shards.adopted({ index: attempt.index, fence: attempt.fence, device });
-      else this.#expire(attempt, 'its agent restarted, or dropped it from its queue when it reconnected');
+      if (!held) this.#expire(attempt, 'its agent restarted, or dropped it from its queue when it reconnected');
     }
+    this.#parts.shards.held(reports.filter(({ held }) => held));
   }
 
   /** An expired attempt may still vote. */

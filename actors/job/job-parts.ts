@@ -97,6 +97,8 @@ export async function openJob(context: JobContext, args: JobArgs, active: Active
       const appended = job.row.spec.open && (await inputs.take(leases.map(({ index }) => index)));
       return Promise.all(leases.map((lease) => commandOf(lease, appended?.get(lease.index))));
     });
-  const shards = context.spawn({ id: 'shards', actor: args.shard, restart: 'transient', args: { ...shared, commandsOf } });
+  const openShards = (): number => job.shards.states.length - job.shards.finished - job.shards.count('blocked');
+  const shardArgs = { ...shared, commandsOf, placement: args.placement, openShards };
+  const shards = context.spawn({ id: 'shards', actor: args.shard, restart: 'transient', args: shardArgs });
   return { context, args, job, results, trust, commands, inputs, quorum, shards };
 }

@@ -11,7 +11,7 @@ import type { Store } from '#store/store.ts';
 
 import { JobProgress } from './views/job-progress.ts';
 import { jobSummary } from './views/job-view.ts';
-import type { JobProtocol } from './job.protocol.ts';
+import type { JobProtocol, Pace } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
 
 /** The live feed is notified about a job at most this often. */
@@ -38,6 +38,7 @@ export class JobRecord {
   byTrusted: number | undefined;
   shards: ShardTable;
   progress: JobProgress;
+  pace: Pace | undefined;
   /** Resolves when the warnings so far are stored, or the store has failed. */
   warningsStored = Promise.resolve();
   /** By topic. The job's `warning` has one line for each. */

@@ -23,6 +23,7 @@ export function jobRoutes(cluster: GridCluster): JobRoutes {
     votes: (votes) => tell(votes.message.job, 'votes', votes),
     offer: (offer) => tell(offer.job, 'offer', offer),
     attempt: (event) => tell(event.job, 'attempt', event),
+    recall: (order) => tell(order.job, 'recall', order),
     leaseEvent: (event) => tell(event.job, 'leaseEvent', event),
     checkpoint: (event) => tell(event.job, 'checkpoint', event),
     failedFiles: (event) => tell(event.job, 'failedFiles', event),

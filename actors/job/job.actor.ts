@@ -54,6 +54,8 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
     },
     leaseEvent: (event) => calls.reported(event),
     report: (reports) => leases.reported(reports),
+    recall: (order) => void shards.recall(order),
+    paced: (pace) => void (job.pace = pace),
     quorum: () => quorum,
     attempt(event) {
       // An agent must not escape the count of failures by claiming that its attempt was entered.

@@ -1,4 +1,12 @@
-import type { AttemptEvent, AttemptReport, CheckpointEvent, FailedFilesEvent, LeaseEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import type {
+  AttemptEvent,
+  AttemptRecall,
+  AttemptReport,
+  CheckpointEvent,
+  FailedFilesEvent,
+  LeaseEvent,
+  PlacedLease,
+} from '#actors/job/jobs.protocol.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
@@ -9,6 +17,7 @@ import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { AppendedShard, ShardOutcome } from '#store/appended-shards.ts';
+import type { Plan } from '#actors/services/scheduling/plan.ts';
 
 import type { Delivered } from './open/cursor.ts';
 
@@ -21,6 +30,15 @@ export interface FailedShard {
   readonly failure?: ShardFailure | undefined;
   /** An object that the last attempt found damaged. */
   readonly damagedObject?: string | undefined;
+}
+
+/** What the ShardActor's last review has found. */
+export interface Pace extends Pick<Plan, 'suspended' | 'atLeastMs'> {
+  /** The shards that need an attempt and have none. */
+  readonly waiting: number;
+  readonly copies: number;
+  /** A shard that keeps losing its progress. */
+  readonly losing?: { readonly index: number; readonly times: number; readonly lostMs: number } | undefined;
 }
 
 /** The requests of an open job's client. A `tenant` of null matches any. */
@@ -81,6 +99,8 @@ export const JobProtocol = protocol('job', {
   checkpoint: tell<CheckpointEvent>(),
   failedFiles: tell<FailedFilesEvent>(),
   report: tell<AttemptReport[]>(),
+  recall: tell<AttemptRecall>(),
+  paced: tell<Pace>(),
   /** From the QuorumActor: votes that are durable and count, and the results that they decided. */
   decided: tell<{
     readonly counted: readonly { readonly index: number; readonly fence: Fence }[];

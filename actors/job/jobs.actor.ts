@@ -116,6 +116,9 @@ export const jobsActor = defineActor({
       attempt(event) {
         live.get(event.job)?.attempt(event);
       },
+      recall(order) {
+        live.get(order.job)?.recall(order);
+      },
       leaseEvent(event) {
         live.get(event.job)?.leaseEvent(event);
       },

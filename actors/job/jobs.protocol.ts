@@ -25,6 +25,7 @@ import type { Lease } from '#store/claims.ts';
 import type { HistoryQuery } from '#store/history.ts';
 import type { AttemptRow } from '#store/rows.ts';
 import type { JobRow } from '#store/rows.ts';
+import type { Suspension } from '#actors/services/scheduling/estimates.ts';
 
 import type { LogRequest } from './views/read-logs.ts';
 
@@ -34,6 +35,7 @@ export interface PlacedLease {
   readonly device: DeviceRef;
   /** The device runs programs in the sandbox grade `own`. */
   readonly hasOwnSandbox?: boolean;
+  readonly hasUser?: boolean;
 }
 
 /** A vote from a device, with the key that authenticated its session. */
@@ -109,13 +111,25 @@ export interface AttemptEvent {
   readonly damagedObject?: string | undefined;
   /** How long the attempt ran, if its agent has reported that. */
   readonly seconds?: number | undefined;
+  /** For a silence: the session that it concerns. */
+  readonly sessionEpoch?: number;
 }
 
-/** A new session's report on whether its device still holds an attempt. If not, the attempt is lost. */
+/** A session's report on whether its device still holds an attempt. If not, the attempt is lost. */
 export interface AttemptReport {
   readonly attempt: Pick<AttemptRow, 'fence' | 'job' | 'index'>;
   readonly held: boolean;
   readonly device: DeviceRef;
+  readonly session: { readonly device: string; readonly sessionEpoch: number };
+  readonly hasUser: boolean;
+  readonly suspension?: Suspension | undefined;
+}
+
+/** Placement asks for the release of attempts: `spare` copies that give way, or a suspended group that should `move`. */
+export interface AttemptRecall {
+  readonly job: string;
+  readonly fences: readonly Fence[];
+  readonly why: 'spare' | 'move';
 }
 
 /** All jobs of this coordinator's partitions. It starts JobActors and routes their messages, and never waits. */
@@ -133,6 +147,7 @@ export const JobsProtocol = protocol('jobs', {
   /** Logs, progress and usage. They are stored also after the job has ended. */
   attemptReport: tell<NewAttemptReport & { readonly warnings?: readonly ShardWarning[] }>(),
   report: tell<AttemptReport[]>(),
+  recall: tell<AttemptRecall>(),
   /** After a database outage the outcome of the last commits is unknown, so every job is read again. */
   reload: tell(),
   /** This coordinator now owns these partitions at these epochs, and starts their jobs. */

@@ -5,11 +5,14 @@ import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { SingleAppend } from '#store/appended-shards.ts';
 import type { Candidate, ClaimRequest, Draw, Lease } from '#store/claims.ts';
 import { partitionOf } from '#store/rules/partition.ts';
+import { hasUser } from '#actors/services/scheduling/estimates.ts';
+import type { Timer } from '#runtime/actor/actor.ts';
 
 import type { DeviceSessions } from './device-sessions.ts';
 import { assignModelHosts } from './model-room.ts';
 import type { PlacementContext } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
+import type { Wanted } from './spare-copies.ts';
 
 /**
  * The states of the loop. In all but `idle` a claim is in flight, and the state says what that claim has not seen.
@@ -65,7 +68,7 @@ export class ClaimLoop {
   readonly #placement: PlacementState;
   readonly #sessions: DeviceSessions;
   readonly #claimAfter: (ms: number) => void;
-  readonly #rescanAfter: (ms: number) => void;
+  #rescans: Timer | undefined;
   #state: LoopState = 'idle';
   /** Until then, requests wait to be batched. Monotonic, ms. */
   #batchUntil = Number.NEGATIVE_INFINITY;
@@ -79,10 +82,6 @@ export class ClaimLoop {
     this.#sessions = sessions;
     // A claim in flight has started after the request, so it has missed nothing.
     this.#claimAfter = singleTimer(context, () => (this.isClaiming ? undefined : this.claim()));
-    this.#rescanAfter = singleTimer(context, () => {
-      this.rescan();
-      if (placement.jobs.size > 0) this.scheduleRescan();
-    });
   }
 
   get isClaiming(): boolean {
@@ -132,7 +131,7 @@ export class ClaimLoop {
       if (lease !== null) placement.identify(lease.shardId);
       return lease === null ? [] : [lease];
     };
-    this.#claimDrawn(draws, at, claim, (leases) => answer(leases.length > 0));
+    this.#claimDrawn(draws, at, claim, { delivered: (leases) => answer(leases.length > 0) });
   }
 
   /** Puts everything that was set aside back into the rounds. */
@@ -143,7 +142,12 @@ export class ClaimLoop {
 
   /** Schedules the next rescan, which repeats while there are jobs. */
   scheduleRescan(): void {
-    this.#rescanAfter(RESCAN_MS);
+    this.#rescans ??= this.#context.every(RESCAN_MS, () => {
+      this.rescan();
+      if (this.#placement.jobs.size > 0) return;
+      this.#rescans?.cancel();
+      this.#rescans = undefined;
+    });
   }
 
   /** Asks devices for the queued attempts that should not wait there, and for the leased workers that must give way. */
@@ -166,10 +170,22 @@ export class ClaimLoop {
     const at = clock.wall();
     const draws = this.#draws(at);
     if (draws.length > 0) return this.#claimDrawn(draws, at, (request) => this.#args.services.store.claim(request));
+    if (this.#claimCopies()) return;
     if (placement.hasMoreToSee()) self.turnEnded();
     if (!placement.ahead.isActive) return;
     this.reclaim();
     this.#batchUntil = clock.now() + REST * (clock.now() - startedAt);
+  }
+
+  /** Starts a round for copies, if there are wishes and spare machines for them. */
+  #claimCopies(): boolean {
+    const at = this.#context.clock.wall();
+    const copies = this.#placement.copies.wanted(at);
+    if (copies.length === 0) return false;
+    const draws = [{ jobs: [...new Set(copies.map(({ job }) => job))], limit: copies.length }];
+    const devices = [...new Set(copies.flatMap(({ free, busy }) => [free, busy]))].flat().map(({ device }) => device);
+    this.#claimDrawn(draws, at, (request) => this.#args.services.store.claim({ ...request, devices, copies }), { copies });
+    return true;
   }
 
   #draws(at: number): Draw[] {
@@ -181,7 +197,7 @@ export class ClaimLoop {
     draws: readonly Draw[],
     at: number,
     claim: (request: ClaimRequest) => Promise<readonly Lease[]>,
-    delivered?: (leases: readonly Lease[]) => void,
+    { delivered, copies }: { delivered?: (leases: readonly Lease[]) => void; copies?: readonly Wanted[] } = {},
   ): void {
     const { services, isAlone } = this.#args;
     const [context, placement, sessions] = [this.#context, this.#placement, this.#sessions];
@@ -200,7 +216,8 @@ export class ClaimLoop {
       at,
       place(candidates, rooms) {
         seen = candidates;
-        const assignments = placement.place(candidates, { at, random: () => context.random(), limit: BATCH, rooms });
+        const options = { at, random: () => context.random(), limit: BATCH, rooms };
+        const assignments = copies ? placement.placeCopies(candidates, copies, options) : placement.place(candidates, options);
         for (const { device } of assignments) charged.add(device);
         // Sent before the commit, because a model may ask for the memory meanwhile.
         sessions.tellPromised(charged);
@@ -214,7 +231,7 @@ export class ClaimLoop {
       const now = context.clock.now();
       this.#batchUntil = now + (placement.isCrowded() ? Math.max(BATCH_MS, Math.min(now - startedAt, CROWDED_BATCH_MS)) : BATCH_MS);
       if (result.ok && !isAlone()) placement.noteSkippedShards();
-      if (result.ok) placement.settle(result.value, draws, seen);
+      if (result.ok) placement.settle(result.value, copies ? [] : draws, seen);
       else placement.settle([]);
       sessions.tellPromised(charged);
       this.#deliver(result.ok ? result.value : [], scopes);
@@ -222,6 +239,9 @@ export class ClaimLoop {
       // PostgreSQL may be restarting. The rescan tries again.
       if (!result.ok) return services.log.warn({ error: result.error }, 'claim failed');
       this.reclaim();
+      for (const recall of placement.copies.takeRecalls()) this.#args.jobs().recall(recall);
+      // Now it is known which jobs have nothing to place. On a busy grid no later round may be empty.
+      if (copies === undefined && !this.#isUrgent) this.#claimCopies();
       // Capacity or shards that arrived meanwhile may be what the jobs just set aside were waiting for.
       if (state === 'missedChanges') placement.retrySetAside();
       else if (state === 'missedCapacity') placement.aside.retryStuck();
@@ -243,8 +263,9 @@ export class ClaimLoop {
       );
       // The session ended while the claim was under way: the stopped ref makes its ShardActor release the attempt.
       const ref = live ?? departed.get(device);
-      const hasOwnSandbox = this.#placement.nodes.get(device)?.ownSandbox !== undefined;
-      if (ref !== undefined) for (const lease of ofDevice) placed.push({ lease, device: ref, hasOwnSandbox });
+      const node = this.#placement.nodes.get(device);
+      const machine = { hasOwnSandbox: node?.ownSandbox !== undefined, hasUser: node !== undefined && hasUser(node.vitals) };
+      if (ref !== undefined) for (const lease of ofDevice) placed.push({ lease, device: ref, ...machine });
     }
     if (placed.length > 0) this.#args.jobs().leased(placed);
   }

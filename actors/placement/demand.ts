@@ -22,6 +22,7 @@ import { type JobScope, jobScopeOf } from '#contract/pools/job-scope.ts';
 import { MIB } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { programOf } from '#store/program.ts';
+import { isVerified } from '#actors/services/scheduling/job-rules.ts';
 
 /** The resources and properties that one attempt of a job needs from its machine. */
 export interface Demand {
@@ -55,6 +56,7 @@ export interface Demand {
   readonly classBy: ClassBy | null;
   /** The number of attempts that a new shard needs. */
   readonly attempts: number;
+  readonly isVerified?: boolean;
   readonly needsDistinctOwners: boolean;
   readonly needsProcessTree: boolean;
   readonly isLongCommand: boolean;
@@ -116,6 +118,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     constraints: constraintsOf(spec),
     classBy: classByOf(spec),
     attempts: quorumOf(spec),
+    isVerified: isVerified(spec),
     needsDistinctOwners: needsDistinctOwners(spec),
     needsProcessTree: needsProcessTree(spec),
     isLongCommand: isLongCommand(spec.run),

@@ -23,10 +23,16 @@ export interface Round {
   /** The most shards of one draw. */
   readonly limit: number;
   readonly at: number;
+  /** The machine of each spare copy that would give way to the job. */
+  readonly sparesFor: (job: OpenJob) => readonly FleetNode[];
 }
 
 /** Decides how many shards of which jobs a round examines. `queueing` are the machines whose queues may take them, or yield to them. */
-export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at }: Round): { draws: Draw[]; queueing: Set<FleetNode> } {
+export function drawsOf(
+  fleet: Fleet,
+  ahead: LeaseAhead,
+  { room, limit, at, sparesFor }: Round,
+): { draws: Draw[]; queueing: Set<FleetNode> } {
   const { aside, reservation } = fleet;
   const asking = [...fleet.jobs.values()].filter((job) => !aside.has(job.job) && fleet.tenants.isWorthAsking(job));
   const byTenant = Map.groupBy(asking, ({ tenant }) => tenant);
@@ -39,14 +45,16 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at }: Ro
   const tenants = [...byTenant].flatMap(([tenant, ofTenant]) => {
     const jobs: OpenJob[] = [];
     const rivals: string[] = [];
-    let [seen, missed] = [0, 0];
+    let [seen, missed, displaced] = [0, 0, 1];
     for (const job of ofTenant.sort(byUrgency)) {
       if (seen - missed === JOBS_PER_DRAW || missed === misses) break;
       seen += 1;
       const hasRoom = room > 0 && fleet.anyRoom(job, at);
       const wanted = ahead.wanted(job, at);
       const nodes = wanted.length > 0 ? wanted.map(({ queue }) => queue.node) : hasRoom ? [] : ahead.displacedBy(job, at);
-      for (const node of nodes) queueing.add(node);
+      const spares = sparesFor(job);
+      displaced = Math.min(limit, Math.max(displaced, spares.length));
+      for (const node of [...nodes, ...spares]) queueing.add(node);
       if (hasRoom) reservation.foundRoom(job);
       if (wanted.length > 0) {
         const attempts = wanted.reduce((sum, queue) => sum + queue.room, hasRoom ? room : 0);
@@ -54,12 +62,15 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at }: Ro
       } else if (hasRoom) jobs.push(job);
       else if (nodes.length > 0) rivals.push(job.job);
       else {
-        missed += 1;
-        aside.markStuck(job.job);
+        if (spares.length > 0) rivals.push(job.job);
+        else {
+          missed += 1;
+          aside.markStuck(job.job);
+        }
         if (room > 0 && reservation.foundNone(job, at, () => fleet.able(job, at).some((n) => couldServe(n, job.demand)))) waited.push(job);
       }
     }
-    if (rivals.length > 0) forQueues.push({ jobs: rivals, limit: 1 });
+    if (rivals.length > 0) forQueues.push({ jobs: rivals, limit: displaced });
     if (missed === seen && seen < ofTenant.length) aside.isThrough = false;
     const [first] = jobs;
     return first === undefined ? [] : [{ tenant, jobs, demand: first.demand, usage: { ...fleet.tenants.usageOf(tenant) }, limit: 0 }];
@@ -72,5 +83,6 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at }: Ro
   // Draw more than the tenant's share: some shards may not fit, and must not leave capacity unused.
   const spare = SPARE + Math.min(fleet.failed.size, limit);
   const forSlots = tenants.map(({ jobs, limit: n }) => ({ jobs: jobs.map(({ job }) => job), limit: n + spare }));
-  return { draws: [...(asked === null ? [] : [{ jobs: [asked.job], limit: 1 }]), ...forSlots, ...forQueues], queueing };
+  const others = forQueues.map((draw) => ({ ...draw, jobs: draw.jobs.filter((job) => job !== asked?.job) }));
+  return { draws: [...(asked === null ? [] : [{ jobs: [asked.job], limit: 1 }]), ...forSlots, ...others], queueing };
 }

@@ -10,6 +10,7 @@ import { PoolIndex } from './pool-index.ts';
 import { Reservation } from './reservation.ts';
 import { SetAside } from './set-aside.ts';
 import { TenantShares } from './tenant-shares.ts';
+import { Outlooks } from './outlooks.ts';
 
 /** How many votes may be unrecorded while their machines take new work: enough for a few commits. */
 export const MAX_VACATED = 2_000;
@@ -27,6 +28,7 @@ export class Fleet {
   readonly reservation = new Reservation();
   readonly total: Usage = noUsage();
   readonly held: HeldRoom;
+  readonly outlooks: Outlooks;
   /** Monotonic, ms. */
   readonly now: () => number;
   /** The node on which the job last found capacity. */
@@ -36,6 +38,7 @@ export class Fleet {
 
   constructor(now: () => number = () => 0) {
     this.now = now;
+    this.outlooks = new Outlooks(now);
     this.held = new HeldRoom(this.tenants, now);
   }
 
@@ -98,7 +101,7 @@ export class Fleet {
   }
 
   hasRoom(node: FleetNode, job: OpenJob, at: number): boolean {
-    return roomBlock(node, job.demand) === null && this.mayUse(node, job, at);
+    return roomBlock(node, job.demand) === null && this.mayUse(node, job, at) && this.outlooks.block(node, job) === null;
   }
 
   mayUse(node: FleetNode, job: OpenJob, at: number): boolean {

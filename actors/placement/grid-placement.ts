@@ -46,6 +46,8 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
   return {
     open: (job) => tell((placement) => placement.open(job)),
     closed: (job) => tell((placement) => placement.closed(job)),
+    outlook: (outlook) => tell((placement) => placement.outlook(outlook)),
+    adopted: (of) => tell((placement) => placement.adopted(of)),
     wake: (job) => tell((placement) => placement.wake(job)),
     lost: (job) => tell((placement) => placement.lost(job)),
     appended: (job) => tell((placement) => placement.appended(job)),

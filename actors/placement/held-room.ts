@@ -27,6 +27,8 @@ export interface Held extends QueueEntry {
   queue?: DeviceQueue | undefined;
   /** The attempt has voted and holds no more resources. */
   vacated: boolean;
+  /** It keeps its resources, but is no part of its tenant's share. */
+  isSuspended?: boolean;
 }
 
 /** The resources of an assignment that is not a lease yet. */
@@ -62,6 +64,22 @@ export class HeldRoom {
   /** Attempts that left their slot with a vote that is not recorded yet. */
   get vacated(): number {
     return this.#vacated;
+  }
+
+  /** Undefined unless the attempt is held here and has not voted. */
+  working(fence: Fence): Held | undefined {
+    const held = this.#leases.get(fenceText(fence));
+    return held?.vacated === false ? held : undefined;
+  }
+
+  hasOtherJob(node: FleetNode, job: string): boolean {
+    return this.#on(node).some((held) => held.job !== job);
+  }
+
+  /** Applies the machine's vitals to the shares of tenants. */
+  readSuspended(node: FleetNode): void {
+    const suspended = new Set(node.vitals.suspended);
+    for (const held of this.#on(node)) this.#setSuspended(held, suspended.has(held.fence.seq));
   }
 
   /** The number of attempts per job that are not queued, on these devices or on all. */
@@ -154,6 +172,16 @@ export class HeldRoom {
     for (const ofJob of this.queues.values()) ofJob.delete(device);
   }
 
+  #on({ device }: FleetNode): Held[] {
+    return [...(this.#fencesOf.get(device) ?? [])].flatMap((key) => this.#leases.get(key) ?? []);
+  }
+
+  #setSuspended(held: Held, isSuspended: boolean): void {
+    if (held.open === null || held.claim === null || held.vacated || (held.isSuspended ?? false) === isSuspended) return;
+    held.isSuspended = isSuspended;
+    this.#tenants.add(held.open, isSuspended ? -1 : 1);
+  }
+
   #hold({ fence, job, index, gpus }: Attempt, place: Pick<Held, 'node' | 'open' | 'claim' | 'bars'>): Held {
     const key = fenceText(fence);
     const held: Held = { fence, job, index, gpus, ...place, vacated: false };
@@ -176,6 +204,7 @@ export class HeldRoom {
     held.open = job;
     held.claim = charge(held.node, job.demand, held.gpus);
     this.#tenants.add(job, 1);
+    this.#setSuspended(held, held.node.vitals.suspended?.includes(held.fence.seq) === true);
   }
 
   #forget(key: string): void {
@@ -188,6 +217,7 @@ export class HeldRoom {
   }
 
   #refund(key: string, held: Held, hasResult: boolean): void {
+    this.#setSuspended(held, false);
     this.#uncharged.get(held.job)?.delete(key);
     this.dropWorkerLease(held);
     if (held.queue?.remove(held, hasResult) === false) return;

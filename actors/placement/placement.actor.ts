@@ -1,4 +1,5 @@
 import { defineActor } from '#runtime/actor/actor.ts';
+import { isWantedBack } from '#contract/agent/vitals.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
 import { demandOf } from './demand.ts';
@@ -69,8 +70,11 @@ export const placementActor = defineActor({
         node.lastSeenAt = clock.now();
         readLoad(node, beat);
         if (vitals === null) return;
+        const before = node.vitals;
         readVitals(node, vitals);
-        if (placement.ahead.isActive) loop.claim();
+        if ((before.suspended ?? vitals.suspended) !== undefined) placement.held.readSuspended(node);
+        if (isWantedBack(before) && !isWantedBack(vitals)) loop.rescan();
+        else if (placement.ahead.isActive) loop.claim();
       },
       taken({ share, ...session }) {
         const node = sessions.nodeOf(session);
@@ -99,6 +103,19 @@ export const placementActor = defineActor({
       closed(job) {
         placement.closeJob(job);
         loop.reclaim();
+      },
+      outlook(outlook) {
+        const { job, wishes, spares, tooSlow } = outlook;
+        if (!placement.jobs.has(job) && spares.length === 0) return;
+        const isFreer = tooSlow.length < (placement.outlooks.of(job)?.tooSlow.length ?? 0) || spares.length > 0;
+        placement.outlooks.set(outlook);
+        if (isFreer) placement.aside.retryStuck();
+        placement.copies.isDue ||= wishes.length > 0;
+        if ((isFreer || wishes.length > 0) && !loop.isClaiming) loop.claim();
+      },
+      returned: ({ job, device }) => placement.outlooks.returned(job, device),
+      adopted({ job, device }) {
+        if (placement.outlooks.adopted(job, device)) context.self.wake(job);
       },
       wake(job) {
         placement.wanting(job);

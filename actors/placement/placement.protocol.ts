@@ -11,6 +11,7 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { SingleAppend } from '#store/appended-shards.ts';
 import type { JobRow } from '#store/rows.ts';
+import type { Outlook } from '#actors/services/scheduling/wishes.ts';
 
 import type { TakenMemory } from './fleet-node.ts';
 import type { Attempt } from './held-room.ts';
@@ -88,6 +89,10 @@ export const PlacementProtocol = protocol('placement', {
   /** A job is running. Sent again after its actor restarts, and when its priority changes. */
   open: tell<Pick<JobRow, 'id' | 'tenant' | 'spec' | 'submittedAt' | 'priority'>>(),
   closed: tell<string>(),
+  outlook: tell<Outlook>(),
+  /** The device has returned with attempts of the job. It gets no further ones until they are `adopted`. */
+  returned: tell<{ job: string; device: string }>(),
+  adopted: tell<{ job: string; device: string }>(),
   /** A shard of this job may need an attempt. */
   wake: tell<string>(),
   /** Like `wake`, for an attempt that was lost with its device or handed back: the claim does not wait to be batched. */
@@ -125,6 +130,8 @@ export type GridPlacement = Pick<
   PlacementRef,
   | 'open'
   | 'closed'
+  | 'outlook'
+  | 'adopted'
   | 'wake'
   | 'lost'
   | 'appended'

@@ -16,6 +16,7 @@ import { LeaseAhead } from './lease-ahead.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
 import type { Preferences } from './score.ts';
 import { addAttempt, barsOf, fillingOf, type ShardRequest } from './shard-request.ts';
+import { SpareCopies, type Wanted } from './spare-copies.ts';
 
 /**
  * The transitions of placement.
@@ -29,6 +30,7 @@ import { addAttempt, barsOf, fillingOf, type ShardRequest } from './shard-reques
  */
 export class PlacementState extends Fleet {
   readonly ahead = new LeaseAhead(this);
+  readonly copies = new SpareCopies(this);
   readonly #provisional: Provisional[] = [];
   /** Jobs that the last placement found no capacity for. */
   readonly #unplaced = new Set<string>();
@@ -83,6 +85,7 @@ export class PlacementState extends Fleet {
 
   /** The job gets no new attempts; its running ones keep their resources. */
   closeJob(job: string): void {
+    this.outlooks.closed(job);
     const known = this.jobs.get(job);
     if (known === undefined) return;
     this.jobs.delete(job);
@@ -117,6 +120,8 @@ export class PlacementState extends Fleet {
   /** Like `retrySetAside`, and forgets what the queues know of other jobs. */
   rescan(): void {
     this.retrySetAside();
+    this.outlooks.expire();
+    this.copies.isDue = true;
     this.ahead.forget();
     this.held.dropEmptyQueues();
   }
@@ -179,8 +184,10 @@ export class PlacementState extends Fleet {
     this.reservation.review(at, isOf);
     const room = this.freeSlots(limit);
     this.#drawnFor = room;
-    if (room <= 0 && !this.ahead.isActive) return [];
-    const { draws, queueing } = drawsOf(this, this.ahead, { room, limit, at });
+    const spares = this.copies.spares();
+    if (room <= 0 && !this.ahead.isActive && spares.length === 0) return [];
+    const sparesFor = (job: OpenJob): FleetNode[] => this.copies.displacedBy(job, spares, at);
+    const { draws, queueing } = drawsOf(this, this.ahead, { room, limit, at, sparesFor });
     this.#queueing = queueing;
     return draws;
   }
@@ -215,6 +222,7 @@ export class PlacementState extends Fleet {
     tenants.sort((a, b) => this.tenants.servedAt(a.tenant) - this.tenants.servedAt(b.tenant));
     const assigned = this.#provisional;
     const left: ShardRequest[] = [];
+    const spares = this.copies.spares();
     while (tenants.length > 0 && assigned.length < limit) {
       const turn = least(tenants, (t) => this.shareOf(t.tenant, t.usage));
       const entry = turn.queue.list[turn.queue.next++];
@@ -232,7 +240,7 @@ export class PlacementState extends Fleet {
       const requestOf = (): ShardRequest => this.#requestOf(candidate, job, at, beginnings.get(job.job));
       if (nodes.length === 0) {
         this.#unplaced.add(job.job);
-        if (this.ahead.isActive) left.push(requestOf());
+        if (this.ahead.isActive || spares.length > 0) left.push(requestOf());
         if (job !== large || assigned.length > 0 || this.tenants.isOverQuota(job)) continue;
         const { bars } = requestOf();
         const able = this.able(job, at).filter((node) => shardBlock(node, bars) === null);
@@ -242,7 +250,7 @@ export class PlacementState extends Fleet {
       }
       const request = requestOf();
       if (this.#wouldCut(request, limit - assigned.length)) break;
-      this.#placeShard(request, nodes, random);
+      this.#placeShard(request, nodes, { at, random });
       if (request.placed < candidate.wanted) left.push(request);
       if (request.placed > 0) continue;
       this.#unplaced.add(job.job);
@@ -250,9 +258,25 @@ export class PlacementState extends Fleet {
       if (request.bars.devices.size === 0 && request.bars.large === undefined && job.demand.classBy === null) mayRun.set(job.job, []);
     }
     for (const job of beginnings.keys()) this.ahead.forget(job);
+    if (spares.length > 0) this.copies.giveWay(left, spares, at);
     // If the round was cut short, there are still free slots, and the next one starts at once.
     if (tenants.length === 0 && this.ahead.isActive) this.ahead.enqueue(left, assigned, { at, random, limit });
     return assigned.map(({ shardId, node, claim }) => ({ shardId, device: node.device, ...(claim === null && { queued: true }) }));
+  }
+
+  /** Like `place`, for the shards that want copies. */
+  placeCopies(candidates: readonly Candidate[], wanted: readonly Wanted[], { at, random, rooms }: PlaceOptions): Assignment[] {
+    for (const assigned of this.#provisional.splice(0)) this.#unassign(assigned);
+    for (const [tenant, room] of rooms ?? []) this.tenants.setRoom(tenant, room);
+    const [ofShards, taken] = [new Map(wanted.map((one) => [one.shardId, one])), new Set<FleetNode>()];
+    for (const candidate of candidates) {
+      const [job, one] = [this.jobs.get(candidate.job), ofShards.get(candidate.shardId)];
+      if (job === undefined || one === undefined) continue;
+      const request = this.#requestOf(candidate, job, at, undefined);
+      const node = this.copies.serve(one, request, { at, random, taken });
+      if (node !== undefined) this.#assign(request, node);
+    }
+    return this.#provisional.map(({ shardId, node }) => ({ shardId, device: node.device }));
   }
 
   /** The last placement was of one new shard, which now has this id. */
@@ -288,7 +312,11 @@ export class PlacementState extends Fleet {
     const bars = alike === undefined ? asked : { ...asked, alike };
     return [...this.nodes.values()].map(
       (node) =>
-        this.reputations.block(node, job, at) ?? shardBlock(node, bars) ?? this.reservation.block(node, job) ?? roomBlock(node, job.demand),
+        this.reputations.block(node, job, at) ??
+        shardBlock(node, bars) ??
+        this.reservation.block(node, job) ??
+        roomBlock(node, job.demand) ??
+        this.outlooks.block(node, job),
     );
   }
 
@@ -315,15 +343,17 @@ export class PlacementState extends Fleet {
     return this.record.beginning(job.demand, this.able(job, at), this.nodes);
   }
 
-  #placeShard(request: ShardRequest, nodes: readonly FleetNode[], random: () => number): void {
+  #placeShard(request: ShardRequest, nodes: readonly FleetNode[], { at, random }: PlaceOptions): void {
     const { candidate, job, bars } = request;
     const { demand } = job;
     const environments = new Map(demand.environments.map(({ platform, id }) => [platform as string, cacheKeyOf(job.tenant, id)]));
+    const speedOf = this.outlooks.speedScores(job, candidate.index, at);
     const preferencesOf = (node: FleetNode): Preferences => ({
       credibility: this.reputations.credibility(node, demand),
       coresPerGpu: this.#coresPerGpu,
       environment: environments.get(node.platform),
       hasWorker: this.#workers.get(job)?.has(node) === true,
+      speed: speedOf(node),
     });
     const isNew = candidate.barred.length === 0 && candidate.again !== true;
     for (let n = 0; n < candidate.wanted; n++) {
@@ -334,16 +364,22 @@ export class PlacementState extends Fleet {
       const node = this.#next(job, place, bars) ?? chosen();
       if (node === undefined) return;
       if (place !== null) this.#filling?.set(place, node);
-      addAttempt(request, node);
-      if (demand.hasWorker === true && demand.followsWorker !== true)
-        this.#workers.set(job, (this.#workers.get(job) ?? new WeakSet()).add(node));
-      const claim = charge(node, bars.large ?? demand);
-      node.freeSlots -= 1;
-      this.tenants.add(job, 1);
-      this.tenants.take(job);
-      if (job.demand.gpus > 0) this.#coresPerGpu += (job.demand.cores / job.demand.gpus - this.#coresPerGpu) * 0.01;
-      this.#provisional.push({ shardId: candidate.shardId, node, job, claim });
+      this.#assign(request, node);
     }
+  }
+
+  #assign(request: ShardRequest, node: FleetNode): void {
+    const { candidate, job, bars } = request;
+    const { demand } = job;
+    addAttempt(request, node);
+    if (demand.hasWorker === true && demand.followsWorker !== true)
+      this.#workers.set(job, (this.#workers.get(job) ?? new WeakSet()).add(node));
+    const claim = charge(node, bars.large ?? demand);
+    node.freeSlots -= 1;
+    this.tenants.add(job, 1);
+    this.tenants.take(job);
+    if (demand.gpus > 0) this.#coresPerGpu += (demand.cores / demand.gpus - this.#coresPerGpu) * 0.01;
+    this.#provisional.push({ shardId: candidate.shardId, node, job, claim });
   }
 
   /**

@@ -11,6 +11,8 @@ export interface Preferences {
   readonly environment?: string | undefined;
   /** The machine has started a persistent worker of the job. */
   readonly hasWorker?: boolean;
+  /** See `speedScore`. */
+  readonly speed?: number;
 }
 
 /** The prior that the quorum assumes for a new device. */
@@ -21,6 +23,7 @@ export const NEW_DEVICE_CREDIBILITY = 0.8;
  *
  * | part | weight | why |
  * |---|---|---|
+ * | half the expected time, by speed, user and hours | 6 | long shards go to servers, and a job's last shards to fast machines |
  * | credibility of the device for the app | 4 | a vote of a trusted device needs no second one |
  * | has a persistent worker of the job | 3 | no second start-up |
  * | near the data (site) | 2 | less data to transfer |
@@ -38,7 +41,7 @@ export function score(node: FleetNode, demand: Demand, preferences: Preferences)
   const near = constraints.nearSites !== undefined && node.site !== null && constraints.nearSites.includes(node.site) ? 1 : 0;
   const idle = 1 - Math.min(1, node.load);
   const cool = vitals.celsius === null ? 0.5 : Math.min(1, Math.max(0, (constraints.maxCelsius - vitals.celsius) / 50));
-  let value = 4 * preferences.credibility + 2 * near + idle + 0.5 * cool;
+  let value = 6 * (preferences.speed ?? 0) + 4 * preferences.credibility + 2 * near + idle + 0.5 * cool;
   if (preferences.environment !== undefined && vitals.environments?.includes(preferences.environment) === true) value += 2;
   if (preferences.hasWorker === true) value += 3;
   if (vitals.power === 'mains') value += 0.5;

@@ -1,6 +1,7 @@
 import { groupsOf, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { ActiveJob, VoteRow } from '#store/rows.ts';
+import { groupOf } from '#store/rules/attempt-rules.ts';
 
 import { OpenShards, type OpenShard } from './open-shards.ts';
 import { classOf, type BallotVote, type ShardBallot } from './quorum.state.ts';
@@ -44,10 +45,10 @@ export class Ballots {
     this.leases = this.#leases;
     this.open = new OpenShards(states, touched);
     for (const { index, wanted } of touched) if (wanted !== firstVotes) this.#planned.set(index, wanted);
-    for (const attempt of attempts) {
-      this.leased(attempt);
-      if (attempt.state === 'leased') this.#planned.set(attempt.index, (this.#planned.get(attempt.index) ?? firstVotes) + 1);
-    }
+    for (const attempt of attempts) this.leased(attempt);
+    // An attempt and its copies cast one vote.
+    const groups = new Map(attempts.filter(({ state }) => state === 'leased').map((attempt) => [groupOf(attempt), attempt.index]));
+    for (const index of groups.values()) this.#planned.set(index, (this.#planned.get(index) ?? firstVotes) + 1);
     for (const vote of votes) {
       this.leased(vote);
       this.cast.set(fenceText(vote.fence), vote.signature);

@@ -1,104 +1,65 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
-import type { Timer } from '#runtime/actor/actor.ts';
 
 import type { LiveAttempt } from './shard.state.ts';
 
-/** Watches live attempts. Attempts that start together share a deadline, and those of one session share a watch. */
-export interface Watching {
-  /** Calls back when the session ends; returns a function that unsubscribes. */
-  watch(device: DeviceRef, ended: () => void): () => void;
-  deadline(passed: () => void): Timer;
-}
+/** Calls back when the session ends; returns a function that unsubscribes. */
+type Watch = (device: DeviceRef, ended: () => void) => () => void;
 
-interface Session {
-  readonly unwatch: () => void;
-  readonly attempts: Set<Held>;
-}
-
-interface Start {
-  readonly deadline: Timer;
-  readonly attempts: Set<Held>;
-}
-
-interface Held {
-  readonly attempt: LiveAttempt;
-  readonly session: Session;
-  readonly start: Start;
-}
-
-/** Attempts that are under way, by fence and by shard. */
+/** Attempts that are under way, by fence and by shard. Those of one session share a watch. */
 export class LiveAttempts {
-  readonly #watching: Watching;
-  readonly #onEnd: (attempt: LiveAttempt, why: 'session' | 'deadline') => void;
-  readonly #byFence = new Map<string, Held>();
-  readonly #byShard = new Map<number, LiveAttempt[]>();
-  readonly #sessions = new Map<DeviceRef, Session>();
+  readonly #watch: Watch;
+  readonly #onSessionEnd: (attempt: LiveAttempt) => void;
+  readonly #byFence = new Map<string, LiveAttempt>();
+  readonly #byShard = new Map<number, readonly LiveAttempt[]>();
+  readonly #sessions = new Map<DeviceRef, { readonly unwatch: () => void; readonly attempts: Set<LiveAttempt> }>();
 
-  /** `onEnd` is called for attempts whose session ended or whose deadline passed. They are kept until `forget`. */
-  constructor(watching: Watching, onEnd: (attempt: LiveAttempt, why: 'session' | 'deadline') => void) {
-    this.#watching = watching;
-    this.#onEnd = onEnd;
+  /** The attempts of a session that has ended are kept until `forget`. */
+  constructor(watch: Watch, onSessionEnd: (attempt: LiveAttempt) => void) {
+    this.#watch = watch;
+    this.#onSessionEnd = onSessionEnd;
   }
 
   get(fence: Fence): LiveAttempt | undefined {
-    return this.#byFence.get(fenceText(fence))?.attempt;
+    return this.#byFence.get(fenceText(fence));
   }
 
   of(index: number): readonly LiveAttempt[] {
     return this.#byShard.get(index) ?? [];
   }
 
-  all(): LiveAttempt[] {
-    return Array.from(this.#byFence.values(), ({ attempt }) => attempt);
+  /** The other members of its group. */
+  copiesOf({ index, fence, stored }: LiveAttempt): LiveAttempt[] {
+    return this.of(index).filter((other) => other.fence !== fence && stored !== undefined && other.stored?.group === stored.group);
   }
 
-  /** Attempts that begin now, in one session. */
-  begin(device: DeviceRef, leases: readonly { readonly index: number; readonly fence: Fence }[]): void {
-    const held = new Set<Held>();
-    const start = { attempts: held, deadline: this.#watching.deadline(() => this.#tell(held, 'deadline')) };
-    for (const { index, fence } of leases) {
-      this.forget(fence);
-      const session = this.#sessions.get(device) ?? this.#watch(device);
-      const one: Held = { attempt: { index, fence, device, state: 'leased' }, session, start };
-      session.attempts.add(one);
-      held.add(one);
-      this.#byFence.set(fenceText(fence), one);
-      const ofShard = this.#byShard.get(index);
-      if (ofShard === undefined) this.#byShard.set(index, [one.attempt]);
-      else ofShard.push(one.attempt);
-    }
+  all(): LiveAttempt[] {
+    return [...this.#byFence.values()];
+  }
+
+  /** Replaces an attempt with the same fence. */
+  add(attempt: LiveAttempt): void {
+    const { index, fence, device } = attempt;
+    this.forget(fence);
+    this.#byFence.set(fenceText(fence), attempt);
+    this.#byShard.set(index, [...this.of(index), attempt]);
+    const session = this.#sessions.get(device);
+    if (session !== undefined) return void session.attempts.add(attempt);
+    const attempts = new Set([attempt]);
+    this.#sessions.set(device, { attempts, unwatch: this.#watch(device, () => [...attempts].forEach((one) => this.#onSessionEnd(one))) });
   }
 
   forget(fence: Fence): void {
-    const key = fenceText(fence);
-    const held = this.#byFence.get(key);
-    if (held === undefined) return;
-    const { attempt, session, start } = held;
-    this.#byFence.delete(key);
-    const ofShard = this.of(attempt.index);
-    if (ofShard.length > 1)
-      this.#byShard.set(
-        attempt.index,
-        ofShard.filter((other) => other !== attempt),
-      );
+    const attempt = this.get(fence);
+    if (attempt === undefined) return;
+    this.#byFence.delete(fenceText(fence));
+    const others = this.of(attempt.index).filter((other) => other !== attempt);
+    if (others.length > 0) this.#byShard.set(attempt.index, others);
     else this.#byShard.delete(attempt.index);
-    start.attempts.delete(held);
-    if (start.attempts.size === 0) start.deadline.cancel();
-    session.attempts.delete(held);
-    if (session.attempts.size > 0) return;
+    const session = this.#sessions.get(attempt.device);
+    session?.attempts.delete(attempt);
+    if (session?.attempts.size !== 0) return;
     session.unwatch();
     this.#sessions.delete(attempt.device);
-  }
-
-  #watch(device: DeviceRef): Session {
-    const attempts = new Set<Held>();
-    const session = { attempts, unwatch: this.#watching.watch(device, () => this.#tell(attempts, 'session')) };
-    this.#sessions.set(device, session);
-    return session;
-  }
-
-  #tell(attempts: ReadonlySet<Held>, why: 'session' | 'deadline'): void {
-    for (const { attempt } of Array.from(attempts)) this.#onEnd(attempt, why);
   }
 }

@@ -1,5 +1,11 @@
-import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { AttemptEvent, CheckpointEvent, FailedFilesEvent, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import type {
+  AttemptEvent,
+  AttemptRecall,
+  AttemptReport,
+  CheckpointEvent,
+  FailedFilesEvent,
+  PlacedLease,
+} from '#actors/job/jobs.protocol.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
@@ -7,8 +13,9 @@ import type { Ref } from '#runtime/actor/ref.ts';
 /** Attempts of a job's shards, from the first lease of each shard to its provisional result. */
 export const ShardProtocol = protocol('shard', {
   leased: tell<PlacedLease[]>(),
-  /** An attempt from before a restart, which its device still held when it reconnected. */
-  adopted: tell<{ index: number; fence: Fence; device: DeviceRef }>(),
+  /** Attempts that their devices hold: after a restart or a silence, and when they are suspended or resumed. */
+  held: tell<AttemptReport[]>(),
+  recall: tell<AttemptRecall>(),
   attempt: tell<AttemptEvent>(),
   /** From a device that runs an attempt of it. */
   checkpoint: tell<CheckpointEvent>(),

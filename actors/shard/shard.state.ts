@@ -1,5 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { Fence } from '#contract/primitives.ts';
+import type { Suspension } from '#actors/services/scheduling/estimates.ts';
 
 /**
  * The states of an attempt.
@@ -11,16 +12,61 @@ import type { Fence } from '#contract/primitives.ts';
  *   leased, suspect ──agent's report──▶ released   after a drain or a shutdown; not a failure
  *   leased, suspect ──user's restart──▶ released   likewise
  *   leased ──shard accepted──▶ released            other attempts were faster, so this one is stopped
+ *   leased ──the job's plan──▶ released            a spare copy is not needed, or a suspended attempt moves
+ *   suspect, expired ──its device returns──▶ leased    the attempt is adopted
  *   leased, suspect, expired ──vote──▶ voted       decided by the QuorumActor
  *
  * Every transition except `voted` is committed through the ledger, which also requests the replacement. The store ignores a transition of
- * an attempt that has already ended, so a repeated event is harmless.
+ * an attempt that has already ended, so a repeated event is harmless. A leased attempt is running or suspended.
  */
 export interface LiveAttempt {
   readonly index: number;
   readonly fence: Fence;
   readonly device: DeviceRef;
+  /** The epoch of the session that reported it. The events of earlier sessions no longer apply. */
+  readonly sessionEpoch?: number | undefined;
+  readonly hasUser: boolean;
   state: 'leased' | 'suspect';
+  /** Unknown for an adopted attempt until the store has answered. */
+  stored?: { readonly shardId: number; readonly device: string; readonly group: number } | undefined;
+  /** The progress of the checkpoint from which it resumed, in ms. */
+  readonly savedMs: number;
+  clock: AttemptClock;
+  /** The hash of the declared outputs that it may upload after a failure. */
+  failedFiles?: string;
+}
+
+/** The coordinator's own measurement of an attempt. Times are monotonic, in ms. */
+export interface AttemptClock {
+  /** When the attempt started, resumed or was suspended. */
+  readonly since: number;
+  /** The sums until then. */
+  readonly ranMs: number;
+  readonly suspendedMs: number;
+  readonly suspension?: Suspension | undefined;
+}
+
+export function ranMs(clock: AttemptClock, now: number): number {
+  return clock.ranMs + (clock.suspension === undefined ? now - clock.since : 0);
+}
+
+export function suspendedMs(clock: AttemptClock, now: number): number {
+  return clock.suspendedMs + (clock.suspension === undefined ? 0 : now - clock.since);
+}
+
+export function progressMs({ savedMs, clock }: LiveAttempt, now: number): number {
+  return savedMs + ranMs(clock, now);
+}
+
+/** `endsInMs` of the clock's suspension counts from `since`. */
+export function clockAfter(clock: AttemptClock, suspension: Suspension | undefined, now: number): AttemptClock {
+  if ((clock.suspension === undefined) !== (suspension === undefined))
+    return { since: now, ranMs: ranMs(clock, now), suspendedMs: suspendedMs(clock, now), suspension };
+  return { ...clock, suspension: suspension && shifted(suspension, now - clock.since) };
+}
+
+export function shifted({ isHeat, endsInMs }: Suspension, ms: number): Suspension {
+  return { isHeat, endsInMs: endsInMs === undefined || endsInMs + ms <= 0 ? undefined : endsInMs + ms };
 }
 
 export type EndState = 'suspect' | 'expired' | 'failed' | 'released';

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
-import { RESULT_LOG_BYTES, SAMPLE_EVERY_MS } from '#contract/agent/attempt-report.ts';
+import { type ResourceSample, RESULT_LOG_BYTES, SAMPLE_EVERY_MS } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { defineActor, type Timer } from '#runtime/actor/actor.ts';
@@ -33,6 +33,7 @@ export interface AttemptArgs extends ExecutionArgs {
   readonly isQueued?: boolean;
   readonly owner: AttemptOwner;
   readonly onStarted?: (process: RunningProcess) => void;
+  readonly onMemory?: (bytes: number) => void;
   readonly signer: VoteSigner;
   readonly gridUrl: () => string;
   readonly peerService?: { readonly downloads: Transfer['peers'] } | undefined;
@@ -124,6 +125,11 @@ export const attemptActor = defineActor({
       });
     }
 
+    function sampled(sample: ResourceSample | undefined): void {
+      if (sample !== undefined) args.onMemory?.(sample.memoryBytes);
+      reporter.sample(sample);
+    }
+
     async function finish(): Promise<FinishedAttempt> {
       const result = await execute(args, {
         files,
@@ -139,7 +145,7 @@ export const attemptActor = defineActor({
           // A build starts several commands in turn.
           sampling?.cancel();
           const measure = resourceMeter(process, () => context.clock.now());
-          sampling = context.every(SAMPLE_EVERY_MS, () => context.pipe(measure(), (read) => void (read.ok && reporter.sample(read.value))));
+          sampling = context.every(SAMPLE_EVERY_MS, () => context.pipe(measure(), (read) => void (read.ok && sampled(read.value))));
         },
         checkpoints: {
           made: (file, steps) => void context.self.checkpointMade({ file, steps }),

@@ -19,6 +19,8 @@ export interface Work {
   unfinished(): number;
   /** Leaves out the memory of idle workers, which the grid may use. */
   available(readings: Readings): Readings;
+  /** See `suspended` in the vitals. */
+  suspended(): number[];
   /** Called at each heartbeat. */
   tick(): void;
 }
@@ -70,6 +72,17 @@ export class Heartbeat {
     if (decides && this.#uplink.isConnected) this.#send();
   }
 
+  /** The vitals with the suspended attempts. */
+  get stated(): Vitals {
+    const suspended = this.#work.suspended();
+    return suspended.length === 0 ? this.vitals : { ...this.vitals, suspended };
+  }
+
+  /** Reports at once that attempts were suspended or resumed. */
+  reportSuspended(): void {
+    if (this.#uplink.isConnected && !isDeepStrictEqual(this.stated.suspended, this.#reported?.suspended)) this.#send();
+  }
+
   #beat(): void {
     this.#pace(this.#work.unfinished() === 0);
     this.#work.tick();
@@ -88,7 +101,7 @@ export class Heartbeat {
   #send(): void {
     const { load, memoryFreeBytes: freeBytes } = this.#readLoad();
     const { memoryFreeBytes, gpuUsedBytes } = this.#work.available({ memoryFreeBytes: freeBytes, gpuUsedBytes: this.vitals.gpuUsedBytes });
-    const vitals = { ...this.vitals, gpuUsedBytes };
+    const vitals = { ...this.stated, gpuUsedBytes };
     const usual = { type: 'beat', load, memoryFreeBytes, running: this.#work.running() } as const;
     if (this.#uplink.send(isDeepStrictEqual(vitals, this.#reported) ? usual : { ...usual, vitals })) this.#reported = vitals;
   }

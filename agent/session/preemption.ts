@@ -1,14 +1,20 @@
 import type { Timer } from '#runtime/actor/actor.ts';
+import { MAX_SUSPENSION_MS } from '#contract/agent/agent-link.ts';
 
-/** How long an attempt may be suspended: in total for the machine's user, and at a time for heat. */
-export const MAX_SUSPENSION_MS = 120_000;
-/** The time for a last checkpoint when the user has paused the machine. */
+/** How long an attempt of an older coordinator may be suspended: in total for the machine's user, and at a time for heat. */
+export const SHORT_SUSPENSION_MS = 120_000;
+/** The time for a last checkpoint before a release. */
 const LAST_CHECKPOINT_MS = 5_000;
 /** A checkpoint is made this long before the grid's result timeout. */
 const ENDING_MS = 30_000;
 
 /** Why an attempt is suspended: the machine is needed by its user or is on battery, or it has to cool down. */
 type Cause = 'wanted' | 'hot';
+
+export const RELEASED_FOR: Readonly<Record<Cause, string>> = {
+  wanted: 'its machine was reclaimed by its user',
+  hot: 'its machine was too hot',
+};
 
 export interface PreemptionOptions {
   /** Monotonic, ms. */
@@ -21,63 +27,76 @@ export interface PreemptionOptions {
   /** Whether the attempt makes a checkpoint when it is suspended. */
   readonly leavesCheckpoint: boolean;
   readonly checkpointNow: () => void;
-  /** The grid's timeout for the result, in milliseconds from now. The grid is not told about suspensions. */
-  readonly resultTimeoutMs: number;
+  /** Only for an older coordinator, which knows of no suspensions: its timeout for the result, in milliseconds from now. */
+  readonly resultTimeoutMs: number | undefined;
   /** Releases the attempt, so that its shard continues elsewhere. */
-  readonly release: () => void;
+  readonly release: (reason: string) => void;
 }
 
 /**
  * Suspends, resumes and releases one attempt, because the machine's user has priority.
  *
  *   running ──the user returns──▶ suspended ──the user leaves──▶ running
- *   suspended ──MAX_SUSPENSION_MS used up──▶ released, with the checkpoint that it made when it was suspended
+ *   running, suspended ──a pause, or the user needs its memory──▶ leaving ──a last checkpoint can have reached the grid──▶ released
+ *   suspended ──its time is used up──▶ released
  *
- * Suspensions for heat do not add up, because a machine that its own work heats is suspended repeatedly and still finishes. If it does
- * not cool down within MAX_SUSPENSION_MS, something else is heating it, and the attempt is released.
- *
- * All suspensions together may exceed the grid's result timeout. The grid then leases the shard again, while this attempt continues and
- * may still finish first. If it supports checkpoints it makes one shortly before, so that the new attempt can resume from there.
- *
- * When the user pauses the machine, the attempt is released as soon as a last checkpoint can have reached the grid.
+ * The coordinator ends long suspensions; the agent's own bound covers a lost connection. An older coordinator leases the shard again after
+ * its result timeout, so its attempts get only SHORT_SUSPENSION_MS, and make a checkpoint shortly before that timeout. Their suspensions for
+ * heat do not add up, because a machine that its own work heats is suspended repeatedly and still finishes.
  */
 export class Preemption {
   readonly #options: PreemptionOptions;
-  #left = MAX_SUSPENSION_MS;
   readonly #ending: Timer | null;
-  #suspension: { readonly cause: Cause; readonly since: number; timer: Timer; leaving: boolean } | null = null;
+  #left = SHORT_SUSPENSION_MS;
+  #ranMs = 0;
+  /** When it started, or when its cause last changed. */
+  #since: number;
+  #suspension: { readonly cause: Cause; timer: Timer; leavingFor?: string } | null = null;
 
   constructor(options: PreemptionOptions) {
     this.#options = options;
-    const { after, leavesCheckpoint, checkpointNow, resultTimeoutMs } = options;
-    this.#ending = leavesCheckpoint ? after(resultTimeoutMs - ENDING_MS, checkpointNow) : null;
+    const { now, after, leavesCheckpoint, checkpointNow, resultTimeoutMs } = options;
+    this.#since = now();
+    this.#ending = leavesCheckpoint && resultTimeoutMs !== undefined ? after(resultTimeoutMs - ENDING_MS, checkpointNow) : null;
   }
 
   get isSuspended(): boolean {
     return this.#suspension !== null;
   }
 
+  /** The times of an attempt that is suspended for the machine's user; null for any other. */
+  get kept(): { readonly ranMs: number; readonly suspendedMs: number } | null {
+    return this.#suspension?.cause === 'wanted' ? { ranMs: this.#ranMs, suspendedMs: this.#options.now() - this.#since } : null;
+  }
+
+  /** The reason of the release that waits for a last checkpoint. */
+  get leavingFor(): string | undefined {
+    return this.#suspension?.leavingFor;
+  }
+
   /** Suspends or resumes the attempt. @param cause null if it may run */
   update(cause: Cause | null): void {
-    const { now, after, suspend, resume, release } = this.#options;
+    const { now, after, suspend, resume, release, resultTimeoutMs } = this.#options;
     const before = this.#suspension;
     if (cause === (before?.cause ?? null)) return;
     before?.timer.cancel();
-    if (before?.cause === 'wanted') this.#left = Math.max(0, this.#left - (now() - before.since));
-    const timeoutMs = cause === 'hot' ? MAX_SUSPENSION_MS : this.#left;
-    this.#suspension = cause === null ? null : { cause, since: now(), timer: after(timeoutMs, release), leaving: false };
+    if (before === null) this.#ranMs += now() - this.#since;
+    if (before?.cause === 'wanted') this.#left = Math.max(0, this.#left - (now() - this.#since));
+    this.#since = now();
+    const timeoutMs = resultTimeoutMs === undefined ? MAX_SUSPENSION_MS : cause === 'hot' ? SHORT_SUSPENSION_MS : this.#left;
+    this.#suspension = cause === null ? null : { cause, timer: after(timeoutMs, () => release(RELEASED_FOR[cause])) };
     if (before === null) suspend();
     else if (cause === null) resume();
   }
 
-  /** Releases the attempt after a last checkpoint, because the machine is paused. */
-  leave(): void {
+  /** Releases the attempt after a last checkpoint. */
+  leave(reason: string): void {
     const { after, release, leavesCheckpoint } = this.#options;
     this.update('wanted');
-    if (this.#suspension === null || this.#suspension.leaving) return;
+    if (this.#suspension === null || this.#suspension.leavingFor !== undefined) return;
     this.#suspension.timer.cancel();
-    this.#suspension.timer = after(leavesCheckpoint ? LAST_CHECKPOINT_MS : 0, release);
-    this.#suspension.leaving = true;
+    this.#suspension.timer = after(leavesCheckpoint ? LAST_CHECKPOINT_MS : 0, () => release(reason));
+    this.#suspension.leavingFor = reason;
   }
 
   /** Cancels the timers when the attempt has ended. */

@@ -11,12 +11,13 @@ import { fenceText, type Fence, MIB } from '#contract/primitives.ts';
 import { AttemptQueue } from './attempt-queue.ts';
 import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
-import { Preemption } from './preemption.ts';
+import { Preemption, RELEASED_FOR } from './preemption.ts';
 import type { SessionArgs } from './session-args.ts';
 import type { RunningShard, SessionContext } from './session.protocol.ts';
 import type { AttemptName, Uplink } from './uplink.ts';
 import { excessOf, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
 import { WorkerSeats } from './worker-seats.ts';
+import { NEEDED_MEMORY, toRelease } from './kept-memory.ts';
 
 /** Why a paused machine hands work back. */
 export function pauseReason({ outsideHours }: Vitals): string {
@@ -33,6 +34,8 @@ interface Held {
   /** Wall clock, ms. */
   startedAt?: number;
   process?: RunningProcess;
+  /** From the last sample of its process. */
+  memoryBytes?: number;
   /** It was entered, and its job verifies results: no vote, failure or checkpoint of it may reach the grid. */
   runsAgain?: boolean;
 }
@@ -232,14 +235,13 @@ export class SessionAttempts {
   }
 
   checkpoint(message: CheckpointMessage): void {
-    const { uplink, drain, heartbeat } = this.#parts;
+    const { uplink, drain } = this.#parts;
     const held = this.#held.get(fenceText(message.fence));
     if (held === undefined || held.runsAgain === true) return;
     uplink.send(message);
     if (message.event !== 'stored') return;
     if (drain.closing) this.release(held.command, 'the machine is drained; it left a checkpoint');
-    else if (heartbeat.vitals.paused !== undefined && held.preemption !== undefined)
-      this.release(held.command, `${pauseReason(heartbeat.vitals)}; it left a checkpoint`);
+    else if (held.preemption?.leavingFor !== undefined) this.release(held.command, `${held.preemption.leavingFor}; it left a checkpoint`);
   }
 
   /** Called when the vitals, the drain or the connection have changed. */
@@ -251,6 +253,34 @@ export class SessionAttempts {
       if (drain.on || !uplink.isConnected) held.lease?.recall();
     }
     for (const job of this.#queue.jobs()) this.#advance(job);
+    this.#parts.heartbeat.reportSuspended();
+    this.reviewSuspended();
+  }
+
+  /** The fence numbers of the suspended attempts that the coordinator is told of. */
+  suspended(): number[] {
+    const kept = this.#queue
+      .running()
+      .filter(({ command, preemption }) => command.longSuspensions === true && preemption?.isSuspended === true);
+    return kept.map(({ command }) => command.fence.seq);
+  }
+
+  /** Releases the suspended attempts whose memory may not be kept. Memory that the user needs does not wait for a checkpoint. */
+  reviewSuspended(): void {
+    const kept = this.#queue.running().flatMap(({ command, preemption, memoryBytes }) => {
+      if (preemption?.kept == null) return [];
+      const bytes = memoryBytes ?? reservedBy([command]).memoryMiB * MIB;
+      return { ...preemption.kept, command, preemption, bytes, gpus: command.gpus?.map(({ index }) => index) ?? [] };
+    });
+    if (kept.length === 0) return;
+    const { capabilities, readLoad } = this.#args;
+    const machine = { ...capabilities, vitals: this.#parts.heartbeat.vitals, freeBytes: readLoad().memoryFreeBytes || null };
+    for (const { attempt, reason } of toRelease(kept, machine)) {
+      // One that is still ending is chosen again, so that no other is released for the same memory.
+      if (!this.has(attempt.command.fence)) continue;
+      if (reason === NEEDED_MEMORY) this.release(attempt.command, reason);
+      else attempt.preemption.leave(reason);
+    }
   }
 
   #leaseFor({ fence, process }: AttemptSpec): WorkerLease | undefined {
@@ -302,9 +332,9 @@ export class SessionAttempts {
       resume: () => void ref.resume(),
       leavesCheckpoint: command.checkpoint !== undefined,
       checkpointNow: () => void ref.checkpointNow(),
-      resultTimeoutMs: resultTimeoutMs(command.limits, command.process?.worker),
-      release: () => {
-        if (this.has(command.fence)) this.release(command, 'its machine was reclaimed by its user');
+      resultTimeoutMs: command.longSuspensions === true ? undefined : resultTimeoutMs(command.limits, command.process?.worker),
+      release: (reason) => {
+        if (this.has(command.fence)) this.release(command, reason);
       },
     });
     this.#preempt(held);
@@ -314,11 +344,13 @@ export class SessionAttempts {
     const { command } = held;
     const { fence, job, shard } = command;
     const onStarted = (process: RunningProcess): void => void (held.process = process);
+    const onMemory = (bytes: number): void => void (held.memoryBytes = bytes);
+    const own = { command, isQueued, onStarted, onMemory, calls: held.lease };
     const ref = this.#context.spawn({
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,
       restart: 'temporary',
-      args: { ...this.#args, command, isQueued, onStarted, owner: this.#owner, signer: this.#signer, seats: this.seats, calls: held.lease },
+      args: { ...this.#args, ...own, owner: this.#owner, signer: this.#signer, seats: this.seats },
     });
     // A crash of the attempt's actor is a failed attempt, never a silent one.
     this.#context.watch(ref, ({ reason }) => {
@@ -331,7 +363,9 @@ export class SessionAttempts {
   #preempt({ preemption, command }: Held): void {
     const { vitals, isTooHot } = this.#parts.heartbeat;
     const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : null;
-    if (vitals.paused !== undefined || (cause !== null && command.process?.worker?.leavesAtOnce === true)) preemption?.leave();
+    const staysOutsideHours = vitals.outsideHours === true && command.longSuspensions === true;
+    if (vitals.paused !== undefined && !staysOutsideHours) preemption?.leave(pauseReason(vitals));
+    else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASED_FOR[cause]);
     else preemption?.update(cause);
   }
 }

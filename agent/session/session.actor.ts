@@ -35,7 +35,9 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
     running: () => attempts.started().length,
     unfinished,
     available: (readings) => attempts.seats.withoutIdle(readings),
+    suspended: () => attempts.suspended(),
     tick() {
+      attempts.reviewSuspended();
       void args.journal.tidy();
       if (uplink.isConnected) results.outbox.send();
     },
@@ -57,7 +59,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   function hello(): AgentHello {
     const { held, ...gpus } = attempts.inventory();
     const stages = args.modelArgs.stages?.stock.inventory();
-    const state = { vitals: heartbeat.vitals, held: [...held, ...results.fences()], epochs: args.epochs.all(), generations: logs.ids() };
+    const state = { vitals: heartbeat.stated, held: [...held, ...results.fences()], epochs: args.epochs.all(), generations: logs.ids() };
     return { capabilities: args.capabilities, ...state, ...gpus, ...erasures.inventory(), ...(stages && { stages }) };
   }
 

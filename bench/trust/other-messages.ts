@@ -8,6 +8,8 @@ const UNASKED = { ...OF_SHARDS, quorum: unasked, control: unasked, summary: unas
 const IGNORED = { leased: ignore, attempt: ignore, checkpoint: ignore, jobEnded: ignore, reopened: ignore, shardFailed: ignore };
 const UNHEARD = {
   entered: unasked,
+  recall: ignore,
+  paced: ignore,
   warn: ignore,
   shardWarned: ignore,
   progress: ignore,

@@ -81,6 +81,20 @@ export function describeHours(hours: string): string {
     .join(', ');
 }
 
+/** The next period outside one of the valid `hours`, if there is one. It serves estimates, and ignores changes of the clocks. */
+export function nextClosing(hours: readonly string[], now: number): { readonly at: number; readonly until: number } | undefined {
+  const [all, date] = [hours.map(periodsOf), new Date(now)];
+  const minute = date.getDay() * DAY + date.getHours() * 60 + date.getMinutes();
+  const isOpenIn = (wait: number): boolean =>
+    all.every((periods) => periods.some(({ start, length }) => (minute + wait - start + 2 * WEEK) % WEEK < length));
+  const edges = all.flat().flatMap(({ start, length }) => [start, start + length]);
+  const waits = edges.map((edge) => (edge - minute + WEEK) % WEEK || WEEK).sort((a, b) => a - b);
+  const closes = waits.find((wait) => !isOpenIn(wait));
+  if (closes === undefined) return undefined;
+  const timeOf = (wait: number): number => (Math.floor(now / MINUTE_MS) + wait) * MINUTE_MS;
+  return { at: timeOf(closes), until: timeOf(waits.find((wait) => wait > closes && isOpenIn(wait)) ?? WEEK) };
+}
+
 /**
  * Null if the time is within each of the valid `hours`. Otherwise `until` is the next time that is, or null if they do not overlap.
  *

@@ -1,4 +1,4 @@
-import { outsideHours } from './hours.ts';
+import { nextClosing, outsideHours } from './hours.ts';
 import { type LimitSet, limitsNothing } from './machine-limits.ts';
 import type { Vitals } from './vitals.ts';
 
@@ -13,5 +13,7 @@ export function limitedBy(vitals: Vitals, sets: readonly LimitSet[], now: number
   const limited = { ...vitals, limits: [...(vitals.limits ?? []), ...added] };
   const hours = added.flatMap((set) => set.hours ?? []);
   const paused = vitals.paused === undefined ? outsideHours(hours, now) : null;
-  return paused === null ? limited : { ...limited, owner: 'present', paused, outsideHours: true };
+  if (paused !== null) return { ...limited, owner: 'present', paused, outsideHours: true };
+  const closes = vitals.paused === undefined ? nextClosing(hours, now) : undefined;
+  return { ...limited, ...(closes && { closes }) };
 }

@@ -19,6 +19,8 @@ export const MachineLimits = z.object({
   cores: z.number(CORES).int(CORES).min(1, CORES).max(MAX_LIMIT_CORES, CORES).optional(),
   /** Main memory. */
   memoryMiB: MiB.optional(),
+  /** The main memory that suspended attempts may keep. With 0 an attempt is released when it is suspended. */
+  suspendedMemoryMiB: z.number(SIZE).int(SIZE).min(0, SIZE).max(MAX_LIMIT_MIB, SIZE).optional(),
   /** The size of the agent's caches and of its attempts' files, and the disk space that attempts may reserve. */
   diskMiB: MiB.optional(),
   /** When the machine works, in its local time, such as `Mon-Fri 19:00-07:00,Sat-Sun`. */
@@ -42,6 +44,7 @@ const { shape } = MachineLimits;
 export const LimitsChange = z.strictObject({
   cores: shape.cores.nullish(),
   memoryMiB: shape.memoryMiB.nullish(),
+  suspendedMemoryMiB: shape.suspendedMemoryMiB.nullish(),
   diskMiB: shape.diskMiB.nullish(),
   hours: shape.hours.nullish(),
   ownerAny: shape.ownerAny.nullish(),
@@ -98,10 +101,11 @@ export function whoseLimits({ pool, admin }: LimitSet): string {
 }
 
 /** One phrase for each limit. */
-export function limitWords({ cores, memoryMiB, diskMiB, hours, ownerAny, exec }: MachineLimits): string[] {
+export function limitWords({ cores, memoryMiB, suspendedMemoryMiB: kept, diskMiB, hours, ownerAny, exec }: MachineLimits): string[] {
   return [
     ...(cores === undefined ? [] : [cores === 1 ? '1 core' : `${cores} cores`]),
     ...(memoryMiB === undefined ? [] : [`${mibWords(memoryMiB)} of memory`]),
+    ...(kept === undefined ? [] : [`${kept === 0 ? 'no' : `${mibWords(kept)} of`} memory for suspended work`]),
     ...(diskMiB === undefined ? [] : [`${mibWords(diskMiB)} of disk`]),
     ...(hours === undefined ? [] : [`hours ${describeHours(hours)}`]),
     ...(ownerAny === 'forbid' ? ['no jobs while in use (owner: any is forbidden)'] : []),

@@ -7,8 +7,11 @@
 /** Every input of a command is a regular file that the command may change, at any count and size. */
 export const REGULAR_INPUTS = 'regular-inputs';
 
+/** The agent keeps suspended attempts when a command permits that, lists them in its vitals, and knows the limit of their memory. */
+export const LONG_SUSPENSIONS = 'long-suspensions';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
-const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS]];
+const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS, LONG_SUSPENSIONS]];
 
 export const PROTOCOL_LEVEL = LEVELS.length;
 

@@ -32,6 +32,10 @@ export const Vitals = z.object({
   paused: Pause.optional(),
   /** The cause of `paused` is not a command of the user, but the hours in `limits`. */
   outsideHours: z.literal(true).optional(),
+  /** Within its hours: the next period outside them, in ms since 1970. */
+  closes: z.object({ at: z.number().nonnegative(), until: z.number().nonnegative() }).optional(),
+  /** The fence numbers of the suspended attempts whose commands had `longSuspensions`; absent if there are none. */
+  suspended: z.array(z.number().int().nonnegative()).max(8192).optional(),
   /** The limits in force; absent if there are none. */
   limits: LimitSets.optional(),
   /** The cache keys of the environments that the machine used last; absent if it has none. */

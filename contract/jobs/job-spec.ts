@@ -261,6 +261,8 @@ const Fields = z.strictObject({
   cache: z.boolean().optional(),
   /** Attempts of this job that may run at the same time. */
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
+  /** False: a suspended or overdue shard gets no spare copy. */
+  copies: z.boolean().optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),
   /** Higher first, among the jobs of one tenant. */

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { JobId } from '../primitives.ts';
 
-const BUSY = ['reserved', 'emptying', 'slots', 'cores', 'memory', 'limitReached', 'disk', 'vram', 'models'] as const;
+const BUSY = ['slow', 'reserved', 'emptying', 'slots', 'cores', 'memory', 'limitReached', 'disk', 'vram', 'models'] as const;
 
 /** Why a device may not run a shard now. The first reason that applies is reported, in the order of placement's checks. */
 export const DEVICE_REASONS = [
@@ -100,6 +100,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   class: 'are in a different class than the devices that voted, or their class is too small for a quorum',
   spread: 'are at a site that is already running this shard',
   sameOwner: 'have the same owner as a device that works or has voted on it (constraints.distinctOwners)',
+  slow: 'are so slow for this job that its other machines will finish its last shards sooner',
   reserved: 'are reserved for a larger waiting job',
   emptying: 'accept no other work until this job fits on them',
   slots: 'have no free slot',

@@ -24,6 +24,8 @@ export interface Scheduler {
 }
 
 export interface Host {
+  /** For simulations of weeks: stretches the repeating timers of actors, such as heartbeats and polls, to this period. */
+  readonly minPeriodMs?: number | undefined;
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   /** Uniform in [0, 1). Not for secrets. */

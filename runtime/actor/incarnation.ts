@@ -154,7 +154,8 @@ export class Incarnation implements Life {
     return this.arm(new ActorTimer(this.#cell, callback, { ms, repeats: false, forget: (timer) => this.#ties?.timers.delete(timer) }));
   }
 
-  every(ms: number, callback: () => void | Promise<void>): Timer {
+  every(periodMs: number, callback: () => void | Promise<void>): Timer {
+    const ms = Math.max(periodMs, this.#cell.kernel.host.minPeriodMs ?? -Infinity);
     return this.arm(new ActorTimer(this.#cell, callback, { ms, repeats: true, forget: (timer) => this.#ties?.timers.delete(timer) }));
   }
 

@@ -211,6 +211,11 @@ export const ShardAttempt = defineEntity({
     /** The time that was counted as used and as lost when it stopped without a vote. */
     usedMs: p.double().nullable(),
     lostMs: p.double().nullable(),
+    /** See `Interruptions` in rows.ts, and attempt-rules.ts. */
+    copyOf: p.bigint('number').nullable(),
+    suspendedAt: p.bigint('number').nullable(),
+    suspendedMs: p.bigint('number').nullable(),
+    replacedAfter: p.bigint('number').nullable(),
   },
   indexes: [
     { name: 'shard_attempts_of_shard', properties: ['shard'] },

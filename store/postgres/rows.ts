@@ -7,7 +7,7 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
 
 import { poolsField } from '../pools.ts';
-import type { AttemptRow, Decided, DeviceRow, JobRow, ShardRow } from '../rows.ts';
+import type { AttemptRow, Interruptions, Decided, DeviceRow, JobRow, ShardRow } from '../rows.ts';
 import { storableFailure } from '../rules/storable-text.ts';
 
 /**
@@ -96,7 +96,8 @@ export function shardRow(r: ShardRecord): ShardRow {
   };
 }
 
-export const ATTEMPT_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.device, a.state, a.leased_at, a.ended_at, a.reason, a.failure, a.machine_class`;
+export const ATTEMPT_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.device, a.state, a.leased_at, a.ended_at, a.reason, a.failure, a.machine_class,
+  a.copy_of, a.suspended_at, a.suspended_ms`;
 
 export interface AttemptRecord {
   epoch: number;
@@ -111,6 +112,17 @@ export interface AttemptRecord {
   reason: string | null;
   failure: ShardFailure | null;
   machine_class: string | null;
+  copy_of: number | null;
+  suspended_at: number | null;
+  suspended_ms: number | null;
+}
+
+export function interruptionsOf(r: Pick<AttemptRecord, 'copy_of' | 'suspended_at' | 'suspended_ms'>): Interruptions {
+  return {
+    ...(r.copy_of !== null && { copyOf: r.copy_of }),
+    ...(r.suspended_at !== null && { suspendedAt: r.suspended_at }),
+    ...(r.suspended_ms !== null && { suspendedMs: r.suspended_ms }),
+  };
 }
 
 export function attemptRow(r: AttemptRecord): AttemptRow {
@@ -124,6 +136,7 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
     leasedAt: r.leased_at,
     endedAt: r.ended_at,
     reason: r.reason,
+    ...interruptionsOf(r),
     ...(r.failure && { failure: r.failure }),
     ...(r.machine_class === null ? {} : { machineClass: r.machine_class }),
   };

@@ -2,7 +2,7 @@ import { classByOf, maxErrorOf, type JobSpec } from '#contract/jobs/job-spec.ts'
 import type { AttemptState } from '#contract/jobs/job-states.ts';
 
 import type { Quotas } from './quota.ts';
-import { BARRING_ATTEMPT_STATES } from './shard-rules.ts';
+import { BARRING_ATTEMPT_STATES } from './attempt-rules.ts';
 import type { AttemptRow, DeviceRow } from '../rows.ts';
 import type { Assignment, Candidate, ClaimRequest } from '../claims.ts';
 
@@ -73,7 +73,7 @@ export function withinParallelCapacity(candidates: readonly Candidate[], capacit
     if (capacity === undefined) return candidate;
     const wanted = Math.min(candidate.wanted, capacity);
     left.set(candidate.job, capacity - wanted);
-    return wanted === 0 ? [] : { ...candidate, wanted };
+    return wanted === 0 && candidate.copyOf === undefined ? [] : { ...candidate, wanted };
   });
 }
 

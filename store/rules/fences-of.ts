@@ -4,5 +4,5 @@ import type { Change } from '../changes.ts';
 
 /** The fences of the attempts that these changes refer to. */
 export function fencesOf(changes: readonly Change[]): readonly Fence[] {
-  return changes.flatMap((change) => ('shardId' in change ? [] : [change.type === 'end' ? change.fence : change.vote.fence]));
+  return changes.flatMap((change) => ('shardId' in change ? [] : ['fence' in change ? change.fence : change.vote.fence]));
 }

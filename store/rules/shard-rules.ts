@@ -10,7 +10,8 @@ import { applyUpdate, type ReputationUnderChange } from './reputation-rules.ts';
 import { storableText } from './storable-text.ts';
 import type { Decided, ReputationRow, VoteRow } from '../rows.ts';
 import type { Change, ReputationUpdates, Outcome } from '../changes.ts';
-import type { CountedAttempt, Result, Stop } from './usage-rules.ts';
+import { type CountedAttempt, type Result, type Stop, stopOf } from './usage-rules.ts';
+import { adoptionOf, type GroupedAttempt, groupOf, isCovered, othersInGroup, setSuspended } from './attempt-rules.ts';
 
 /**
  * The effect of each change on a shard and its attempts. Both stores run this code, PostgreSQL with the shards' rows locked.
@@ -20,12 +21,13 @@ import type { CountedAttempt, Result, Stop } from './usage-rules.ts';
  * sealing the job `sealed`. It becomes `failed` when too many of its attempts have failed. There is one backward transition: in a job that
  * uses reputation, a provisional shard returns to `voting` for an audit, or because its voters have lost reputation.
  *
- * Invariant while a shard is open (pending, leased, voting): wanted + leased attempts + counted votes >= quorum.
+ * Invariant while a shard is open (pending, leased, voting): wanted + groups with a leased attempt + counted votes >= quorum. A group is
+ * an attempt with its copies (attempt-rules.ts).
  *
  * An attempt starts as `leased` and ends as `voted`, `refused`, `failed` or `released`. A lost session makes it `suspect`, which raises the
  * shard's `wanted` by one, only once whatever follows. An `expired` attempt has timed out but may still vote. The vote of a suspect or
  * expired attempt counts, and the replacement attempt is still needed unless that vote accepts the shard. A refused vote ends its attempt,
- * and the shard needs another one.
+ * and the shard needs another one. A suspect or expired attempt whose device returns with it becomes `leased` again.
  */
 
 /** A shard while changes are applied to it. */
@@ -43,23 +45,24 @@ export interface ShardUnderChange {
 }
 
 /** An attempt while changes are applied to it. */
-export interface AttemptUnderChange extends CountedAttempt {
-  readonly fence: Fence;
+export interface AttemptUnderChange extends CountedAttempt, GroupedAttempt {
   readonly shardId: number;
-  state: AttemptState;
   endedAt: number | null;
   reason: string | null;
   /** Set by these changes. A stored one is not read, and stays. */
   failure?: ShardFailure | undefined;
   /** What these changes did to it that counts as usage. A result takes precedence. */
   result?: Result;
-  stop?: Stop;
+  stop?: Stop | undefined;
+  /** It was adopted, so what it was counted for before these changes is reversed. */
+  reversed?: CountedAttempt['counted'];
 }
 
 /** The rows that a batch of changes may read or write. The store that creates the working set writes back what was touched. */
 export interface WorkingSet {
   shard(id: number): ShardUnderChange | undefined;
   attempt(fence: Fence): AttemptUnderChange | undefined;
+  attemptsOf(shardId: number): readonly AttemptUnderChange[];
   /** Devices whose votes count for the shard. */
   voters(shardId: number): ReadonlySet<string>;
   touch(shard: ShardUnderChange, attempt: AttemptUnderChange | null): void;
@@ -79,9 +82,6 @@ export const FINISHED_SHARD_STATES: readonly ShardState[] = ['provisional', 'fai
 export const STARTED_SHARD_STATES: readonly ShardState[] = ['leased', 'voting'];
 /** States in which an attempt may still vote. */
 export const VOTING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'expired'];
-/** The states in which an attempt bars its device from another lease of the same shard: it is live, or it has voted. */
-export const BARRING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'voted', 'refused'];
-
 const UNKNOWN: Outcome = { applied: false, shardState: null, failures: 0 };
 
 /** Applies one change atomically. */
@@ -93,6 +93,8 @@ export function applyChange(workingSet: WorkingSet, change: Change): Outcome {
       return applyRefusal(workingSet, change);
     case 'end':
       return applyEnd(workingSet, change);
+    case 'hold':
+      return applyHold(workingSet, change);
     case 'reopen':
       return applyReopening(workingSet, change);
     case 'accept':
@@ -103,6 +105,7 @@ export function applyChange(workingSet: WorkingSet, change: Change): Outcome {
 type VoteChange = Extract<Change, { type: 'vote' }>;
 type RefuseChange = Extract<Change, { type: 'refuse' }>;
 type EndChange = Extract<Change, { type: 'end' }>;
+type HoldChange = Extract<Change, { type: 'hold' }>;
 type ReopenChange = Extract<Change, { type: 'reopen' }>;
 type AcceptChange = Extract<Change, { type: 'accept' }>;
 
@@ -116,6 +119,15 @@ function applyVote(workingSet: WorkingSet, change: VoteChange): Outcome {
   if (!mayVote(attempt) || !isOpen(shard) || voters.has(attempt.device)) return outcome(false, shard);
   if (voters.size < (change.restsOn ?? 0)) return { ...outcome(false, shard), forgotten: true };
 
+  const ofShard = workingSet.attemptsOf(shard.id);
+  // A device could otherwise fall silent and return until an accomplice replaces it, and then vote beside that one.
+  const needsAdoption = attempt.state !== 'leased' && !shard.coreOnly && othersInGroup(attempt, ofShard).length > 0;
+  if (needsAdoption && !adopt(workingSet, found, vote.at)) return outcome(false, shard);
+  for (const other of othersInGroup(attempt, ofShard).filter(mayVote)) {
+    if (other.state === 'leased') other.stop = stopOf(other, vote.at, true);
+    close(other, 'released', NOT_NEEDED, vote.at);
+    workingSet.touch(shard, other);
+  }
   close(attempt, 'voted', null, vote.at);
   attempt.result = { at: vote.at, seconds: change.seconds, shards: 1 };
   if (decision === 'accept') {
@@ -193,8 +205,8 @@ function applyRefusal(workingSet: WorkingSet, change: RefuseChange): Outcome {
   if (!found) return { ...UNKNOWN, applied: true };
   const { shard, attempt } = found;
   if (ends) {
-    if (attempt.state === 'leased' && isOpen(shard)) shard.wanted += 1;
-    if (attempt.state === 'leased') attempt.stop = { at: vote.at, isInterruption: false };
+    if (isOpen(shard)) requestReplacement(workingSet, found);
+    if (attempt.state === 'leased') attempt.stop = stopOf(attempt, vote.at, false);
     close(attempt, 'refused', vote.refusal, vote.at);
     workingSet.touch(shard, attempt);
   }
@@ -209,7 +221,7 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
   if (!live || attempt.state === change.state) return outcome(false, shard);
 
   if (isOpen(shard)) {
-    if (attempt.state === 'leased') shard.wanted += 1;
+    requestReplacement(workingSet, found);
     if (change.state === 'failed') {
       shard.failures += 1;
       if (change.pause !== undefined) shard.retryAt = change.at + pauseAfter(shard.failures, change.pause);
@@ -221,13 +233,49 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
     }
   }
   const { at, seconds } = change;
-  const isInterruption = change.state !== 'failed' && change.reason !== NOT_NEEDED;
-  if (attempt.state === 'leased' && change.reason !== RECLAIMED) attempt.stop = { at, seconds, isInterruption };
+  if (attempt.state === 'leased' && change.reason !== RECLAIMED)
+    attempt.stop = { ...stopOf(attempt, at, change.state !== 'failed'), seconds };
+  if (attempt.state === 'leased') attempt.replacedAfter = Math.max(...workingSet.attemptsOf(shard.id).map(({ fence }) => fence.seq));
   if (attempt.state === 'suspect' && change.state === 'failed' && seconds !== undefined) attempt.result = { at, seconds, shards: 0 };
   if (change.state === 'failed' && change.failure !== undefined) attempt.failure = mapTexts(change.failure, storableText);
-  close(attempt, change.state, storableText(change.reason), change.state === 'suspect' ? null : change.at);
+  close(attempt, change.state, storableText(change.reason), at);
   workingSet.touch(shard, attempt);
   return outcome(true, shard);
+}
+
+/** The attempt is about to end without a counted vote. */
+function requestReplacement(workingSet: WorkingSet, { shard, attempt }: Found): void {
+  if (attempt.state === 'leased' && !isCovered(attempt, workingSet.attemptsOf(shard.id))) shard.wanted += 1;
+}
+
+function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, at }: HoldChange): Outcome {
+  const found = find(workingSet, partition, fence);
+  if (!found) return UNKNOWN;
+  const { shard, attempt } = found;
+  const isHeld = isOpen(shard) && mayVote(attempt) && (attempt.state === 'leased' || adopt(workingSet, found, at));
+  if (isHeld && isSuspended !== (attempt.suspendedAt !== undefined)) {
+    setSuspended(attempt, isSuspended, at);
+    workingSet.touch(shard, attempt);
+  }
+  const attempts = workingSet.attemptsOf(shard.id).filter(mayVote);
+  return { ...outcome(isHeld, shard), attempts: attempts.map((one) => ({ ...one })) };
+}
+
+/** Makes a silent attempt `leased` again, if it has a place. Its silence counts as a suspension, because its machine may have slept. */
+function adopt(workingSet: WorkingSet, { shard, attempt }: Found, at: number): boolean {
+  const adoption = adoptionOf(attempt, workingSet.attemptsOf(shard.id), shard);
+  if (adoption === null) return false;
+  if (adoption === 'wanted') shard.wanted -= 1;
+  for (const copy of adoption === 'wanted' ? [] : adoption) {
+    copy.copyOf = groupOf(attempt);
+    workingSet.touch(shard, copy);
+  }
+  attempt.suspendedAt = attempt.endedAt ?? attempt.suspendedAt;
+  setSuspended(attempt, false, at);
+  attempt.reversed ??= attempt.counted;
+  Object.assign(attempt, { state: 'leased', reason: null, endedAt: null, stop: undefined, counted: undefined });
+  workingSet.touch(shard, attempt);
+  return true;
 }
 
 function pauseAfter(failures: number, { firstMs, maxMs }: { readonly firstMs: number; readonly maxMs: number }): number {
@@ -250,10 +298,11 @@ function belongs({ shard, attempt }: Found, vote: VoteRow): boolean {
   return attempt.device === vote.device && shard.id === vote.shardId && shard.job === vote.job;
 }
 
-function close(attempt: AttemptUnderChange, state: AttemptState, reason: string | null, endedAt: number | null): void {
+function close(attempt: AttemptUnderChange, state: AttemptState, reason: string | null, at: number): void {
+  setSuspended(attempt, state === 'suspect', at);
   attempt.state = state;
   attempt.reason = reason;
-  attempt.endedAt = endedAt;
+  attempt.endedAt = state === 'suspect' ? null : at;
 }
 
 function isOpen(shard: ShardUnderChange): boolean {

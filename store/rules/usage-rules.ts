@@ -4,11 +4,12 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { isPrivateJob } from '#contract/jobs/private-job.ts';
 
 import type { Candidate } from '../claims.ts';
+import type { Interruptions } from '../rows.ts';
 
 /**
  * How much time an attempt counts for. Both stores apply these rules in the transaction that ends the attempt, so it counts exactly once
  * (decision 0066). An attempt is counted when it leaves the state `leased`. If it was counted as lost and then has a `Result`, the loss
- * is reversed.
+ * is reversed, and likewise when it is adopted. Suspended time counts as neither used nor lost.
  */
 
 /** Time that a device spent on a job. It is multiplied by the job's cores and GPUs when it is added to the totals. */
@@ -24,8 +25,11 @@ export interface TimeEntry {
 
 /** How an attempt left the state `leased` without a counted vote. */
 export interface Stop {
+  /** When it last ran. */
   readonly at: number;
-  /** The machine interrupted it. A failure, a cancellation and another attempt's result are no interruptions. */
+  /** Its suspensions before that. */
+  readonly suspendedMs?: number | undefined;
+  /** Its machine or another attempt's result interrupted it. A failure and a cancellation are no interruptions. */
   readonly isInterruption: boolean;
   /** The run time that its agent measured. */
   readonly seconds?: number | undefined;
@@ -43,12 +47,16 @@ export interface CountedAttempt {
   /** It was leased into a device's queue, so the lease does not tell whether or when it started. */
   readonly queued?: boolean | undefined;
   /** What it was counted for when it stopped. */
-  readonly counted?: Pick<TimeEntry, 'usedMs' | 'lostMs'> | undefined;
+  counted?: Pick<TimeEntry, 'usedMs' | 'lostMs'> | undefined;
 }
 
 /** The jobs whose leases of this claim count as queued. They do so together, because leases may share a row. */
 export function queuedJobs(leases: readonly { readonly candidate: Candidate; readonly queued?: true }[]): ReadonlySet<string> {
   return new Set(leases.flatMap(({ queued, candidate }) => (queued === true ? candidate.job : [])));
+}
+
+export function stopOf({ suspendedAt, suspendedMs }: Interruptions, at: number, isInterruption: boolean): Stop {
+  return { at: suspendedAt ?? at, suspendedMs, isInterruption };
 }
 
 /** Whether the attempt's run time is known or can be estimated. */
@@ -65,7 +73,7 @@ export function entryOfStop(
 ): TimeEntry {
   // The grid may have been down for much longer than an attempt can run.
   const ms = Math.min(runTime(attempt, stop), resultTimeoutMs(job.limits, job.worker));
-  const usedMs = stop.isInterruption ? Math.min(ms, Math.max(0, (checkpointAt ?? 0) - attempt.leasedAt)) : ms;
+  const usedMs = stop.isInterruption ? Math.min(ms, Math.max(0, (checkpointAt ?? 0) - attempt.leasedAt - (stop.suspendedMs ?? 0))) : ms;
   return { job: job.id, device: attempt.device, at: timeOfStop(attempt, ms), shards: 0, usedMs, lostMs: ms - usedMs };
 }
 
@@ -73,6 +81,12 @@ export function entriesOfResult(job: string, attempt: CountedAttempt, result: Re
   const { device, counted: { usedMs, lostMs } = { usedMs: 0, lostMs: 0 } } = attempt;
   const rest = { job, device, at: result.at, shards: result.shards, usedMs: Math.max(0, runTime(attempt, result) - usedMs), lostMs: 0 };
   return lostMs === 0 ? [rest] : [rest, { job, device, at: timeOfStop(attempt, usedMs + lostMs), shards: 0, usedMs: 0, lostMs: -lostMs }];
+}
+
+/** Reverses what an adopted attempt was counted for when it became silent. */
+export function entriesOfAdoption(job: string, attempt: CountedAttempt, { usedMs, lostMs } = { usedMs: 0, lostMs: 0 }): TimeEntry[] {
+  const ms = usedMs + lostMs;
+  return ms === 0 ? [] : [{ job, device: attempt.device, at: timeOfStop(attempt, ms), shards: 0, usedMs: -usedMs, lostMs: -lostMs }];
 }
 
 /** One entry for each job, device and day. A private job gets none, because its request to a model counts as tokens. */
@@ -94,8 +108,8 @@ export function mergeEntries(entries: readonly TimeEntry[]): TimeEntry[] {
 }
 
 /** A device cannot claim more time than it held the lease. */
-function runTime({ leasedAt }: CountedAttempt, { at, seconds = Number.POSITIVE_INFINITY }: Pick<Stop, 'at' | 'seconds'>): number {
-  return Math.max(0, Math.min(at - leasedAt, seconds * 1_000));
+function runTime({ leasedAt }: CountedAttempt, { at, seconds = Infinity, suspendedMs = 0 }: Omit<Stop, 'isInterruption'>): number {
+  return Math.max(0, Math.min(at - leasedAt - suspendedMs, seconds * 1_000));
 }
 
 /** Derived from what the attempt stores, so that a reversal falls on the same day. */

@@ -140,6 +140,16 @@ export class Scene {
     return { type: 'end', partition: lease.partition, epoch: this.epoch(lease.job), fence: lease.fence, state, reason, at: 4_000 };
   }
 
+  hold(lease: Lease, isSuspended: boolean, at: number): Change {
+    return { type: 'hold', partition: lease.partition, epoch: this.epoch(lease.job), fence: lease.fence, isSuspended, at };
+  }
+
+  /** Asks for a copy of the attempt, whose group has `leased` members. */
+  copy({ job, shardId, fence }: Lease, device: string, leased = 1): Promise<readonly Lease[]> {
+    const copies = [{ job, shardId, group: fence.seq, leased }];
+    return this.store.claim({ epochs: this.epochs, devices: [device], limit: 1, at: 2_000, copies, place: greedy([device]) });
+  }
+
   /** Commits one change by itself. */
   async one(change: Change): Promise<Outcome> {
     const [outcome] = await this.store.commit([change]);

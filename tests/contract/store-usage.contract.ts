@@ -37,7 +37,7 @@ export function storeUsageContract(open: OpenStore): void {
       await expectTotal(scene, { shards: 3, coreSeconds: 7, gpuSeconds: 3.5 });
     });
 
-    it('count interruptions as lost, and failures, spare attempts and cancelled work as used', async () => {
+    it('count interruptions and needless attempts as lost, and failures and cancelled work as used', async () => {
       const scene = await Scene.open(open);
       await scene.runningJob({ shards: { count: 7 }, trust: { quorum: 1 } });
       const [killed, drained, failed, spare, reclaimed, refused] = (await scene.claim(['a'])) as [Lease, Lease, Lease, Lease, Lease, Lease];
@@ -51,9 +51,23 @@ export function storeUsageContract(open: OpenStore): void {
         scene.refuse(refused),
       ];
       for (const _repeated of [1, 2]) await scene.store.commit(changes);
-      await expectTotal(scene, { coreSeconds: 0.5 + 2 + 1, lostCoreSeconds: 2 + 2 });
+      await expectTotal(scene, { coreSeconds: 0.5 + 1, lostCoreSeconds: 2 + 2 + 2 });
       for (const _repeated of [1, 2]) await scene.move(['running'], 'cancelled');
-      await expectTotal(scene, { coreSeconds: 3.5 + 7, lostCoreSeconds: 4 });
+      await expectTotal(scene, { coreSeconds: 1.5 + 7, lostCoreSeconds: 6 });
+    });
+
+    it('count no suspended time, and no loss for an adopted attempt', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ shards: { count: 3 }, trust: { quorum: 1 } });
+      const [released, adopted, cancelled] = (await scene.claim(['a'])) as [Lease, Lease, Lease];
+      await scene.store.commit([scene.hold(released, true, 2_250), scene.hold(released, false, 3_000), scene.hold(cancelled, true, 3_000)]);
+      await scene.store.commit([scene.hold(released, true, 3_250), scene.end(released, 'released'), scene.end(adopted, 'expired')]);
+      await expectTotal(scene, { lostCoreSeconds: 0.5 + 2 });
+      for (const _repeated of [1, 2]) await scene.one(scene.hold(adopted, false, 8_000));
+      await scene.move(['running'], 'cancelled');
+      await expectTotal(scene, { coreSeconds: 3 + 1, lostCoreSeconds: 0.5 });
+      const attempts = await scene.store.attemptsOf(JOB, null);
+      expect(attempts.map(({ suspendedAt, suspendedMs }) => suspendedAt ?? suspendedMs)).toEqual([1_500, 4_000, 6_000]);
     });
 
     it('keep the work before a checkpoint, and reverse a loss on its own day when the attempt still votes', async () => {

@@ -25,6 +25,7 @@ import { storeTrustQueriesContract } from './store-trust-queries.contract.ts';
 import { storeTrustContract } from './store-trust.contract.ts';
 import { storeUsageContract } from './store-usage.contract.ts';
 import type { OpenStore } from './store-scene.ts';
+import { storeCopiesContract } from './store-copies.contract.ts';
 
 /** The contract of every store. Each test opens its own. */
 export function storeContract(open: OpenStore): void {
@@ -54,4 +55,5 @@ export function storeContract(open: OpenStore): void {
   storeErasuresContract(open);
   storeNoticesContract(open);
   storeUsageContract(open);
+  storeCopiesContract(open);
 }

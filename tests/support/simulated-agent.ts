@@ -20,8 +20,10 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient, type LinkClient } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { VirtualHost } from '#runtime/simulation/virtual-host.ts';
+import type { LinkLimits } from '#runtime/link/limits.ts';
+import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
 
-import { simulatedAttempt, type AttemptWorld } from './simulated-attempt.ts';
+import { type SimulatedProgram, simulatedAttempt, type AttemptWorld } from './simulated-attempt.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { virtualProcess, type VirtualProcess } from './virtual-process.ts';
 
@@ -40,7 +42,8 @@ const CAPABILITIES: Capabilities = {
   kinds: ['wasm'],
   gpus: [],
   models: [],
-  features: ['checkpoints', 'stop-epochs', 'recall', 'batches', 'queues'],
+  features: ['checkpoints', 'stop-epochs', 'recall', 'batches', 'queues', 'gives-way'],
+  level: PROTOCOL_LEVEL,
 };
 
 function noFiles(): never {
@@ -77,7 +80,8 @@ export interface AgentWorld {
   readonly address: () => string;
   /** Replace those of a plain WASM machine; `features` are added. */
   readonly capabilities?: Partial<Capabilities>;
-  readonly attempt: Omit<AttemptWorld, 'onObeyed' | 'files'>;
+  readonly linkLimits?: Partial<LinkLimits>;
+  readonly attempt: Omit<AttemptWorld, 'onObeyed' | 'files' | 'programs'>;
   readonly onObeyed: (agent: SimulatedAgent, command: AttemptSpec) => void;
   /** Called when the grid has accepted this vote as durable, or refused it. The agent then no longer resends it on its own. */
   readonly onSettled: (agent: SimulatedAgent, vote: VoteMessage, isAccepted: boolean) => void;
@@ -109,6 +113,11 @@ export class SimulatedAgent {
   #life: { readonly process: VirtualProcess; readonly system: System; readonly session: SessionRef } | null = null;
   #lives = 0;
   refusedForGood = false;
+  /** Default: all of it. */
+  memoryFreeBytes: number | undefined;
+  readonly programs: SimulatedProgram[] = [];
+  readonly #asleep: SimulatedProgram[] = [];
+  #vitals = VITALS;
 
   constructor(id: string, key: KeyPair, world: AgentWorld) {
     this.id = id;
@@ -138,9 +147,9 @@ export class SimulatedAgent {
       restart: 'permanent',
       args: {
         capabilities: { ...CAPABILITIES, ...own, features: [...(CAPABILITIES.features ?? []), ...(own.features ?? [])] },
-        vitals: VITALS,
+        vitals: this.#vitals,
         watchVitals: () => () => undefined,
-        readLoad: () => ({ load: 0, memoryFreeBytes: own.memoryBytes ?? CAPABILITIES.memoryBytes }),
+        readLoad: () => ({ load: 0, memoryFreeBytes: this.memoryFreeBytes ?? own.memoryBytes ?? CAPABILITIES.memoryBytes }),
         key: this.key,
         gridUrl: () => 'http://grid',
         epochs: this.#openEpochs(process),
@@ -152,7 +161,12 @@ export class SimulatedAgent {
         workFolder: '',
         upload: async (file, put) => this.#world.attempt.upload(this.disk.outputs.get(file) ?? new Uint8Array(), put),
         log: silent,
-        attempt: simulatedAttempt({ ...this.#world.attempt, files, onObeyed: (command) => this.#world.onObeyed(this, command) }),
+        attempt: simulatedAttempt({
+          ...this.#world.attempt,
+          files,
+          programs: this.programs,
+          onObeyed: (command) => this.#world.onObeyed(this, command),
+        }),
         models: noModels,
         modelArgs: {
           host: process.host,
@@ -180,7 +194,7 @@ export class SimulatedAgent {
                 return message;
               },
               lane: laneOfReport,
-              limits: AGENT_LINK_LIMITS,
+              limits: { ...AGENT_LINK_LIMITS, ...this.#world.linkLimits },
               entropy: random,
               ...events,
             }),
@@ -198,7 +212,20 @@ export class SimulatedAgent {
   }
 
   senses(change: Partial<Vitals>): void {
-    this.#life?.session.vitals({ ...VITALS, ...change });
+    this.#vitals = { ...VITALS, ...change };
+    this.#life?.session.vitals(this.#vitals);
+  }
+
+  /** Unlike a frozen agent, a sleeping machine does not run its programs either. */
+  sleep(): void {
+    this.#asleep.push(...this.programs.filter(({ state }) => state === 'running'));
+    for (const program of this.#asleep) program.become('suspended');
+    this.process?.freeze();
+  }
+
+  wake(): void {
+    for (const program of this.#asleep.splice(0)) program.become('running');
+    this.process?.thaw();
   }
 
   /** Simulates a power failure or SIGKILL: everything that was not on the disk is lost. */
@@ -206,6 +233,7 @@ export class SimulatedAgent {
     const incarnation = this.#life;
     if (incarnation === null) return;
     this.#life = null;
+    for (const program of this.programs) program.become('stopped');
     this.#world.onEnd(incarnation.system);
     incarnation.process.kill();
     this.#world.network.died(incarnation.process, silently);

@@ -5,7 +5,7 @@ import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
 import { fenceText, INLINE_LIMIT, type Fence, type ObjectRef, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
-import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
+import { type Context, type Timer, defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 export interface AttemptWorld {
@@ -19,6 +19,40 @@ export interface AttemptWorld {
   readonly files: Map<string, Uint8Array>;
   /** Called for each command that the agent starts to run. */
   readonly onObeyed: (command: AttemptSpec) => void;
+  /** Receives each program that starts. */
+  readonly programs: SimulatedProgram[];
+}
+
+/** A program that needs some time, which does not pass while it is suspended. */
+export class SimulatedProgram {
+  readonly command: AttemptSpec;
+  state: 'running' | 'suspended' | 'finished' | 'stopped' = 'suspended';
+  readonly #now: () => number;
+  readonly #arm: () => Timer;
+  #timer: Timer | undefined;
+  #ranMs = 0;
+  #since = 0;
+
+  constructor(context: Context<typeof AttemptProtocol>, command: AttemptSpec, durationMs: number, finished: () => void) {
+    this.command = command;
+    this.#now = () => context.clock.now();
+    this.#arm = () => context.after(durationMs - this.#ranMs, () => (this.become('finished'), finished()));
+  }
+
+  get ranMs(): number {
+    return this.#ranMs + (this.state === 'running' ? this.#now() - this.#since : 0);
+  }
+
+  get isLive(): boolean {
+    return this.state === 'running' || this.state === 'suspended';
+  }
+
+  become(state: SimulatedProgram['state']): void {
+    if (!this.isLive) return;
+    [this.#ranMs, this.#since, this.state] = [this.ranMs, this.#now(), state];
+    this.#timer?.cancel();
+    if (state === 'running') this.#timer = this.#arm();
+  }
 }
 
 /** The checkpoint that an attempt makes halfway. Its bytes are unique to the attempt. */
@@ -32,6 +66,8 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
     protocol: AttemptProtocol,
     start(context, { command, owner, signer, isQueued, calls }: AttemptArgs) {
       const { fence, job, shard } = command;
+      let program: SimulatedProgram | undefined;
+      context.onStop(() => program?.become('stopped'));
 
       function fail(reason: string): void {
         owner.failed({ fence, job, shard, reason });
@@ -50,7 +86,7 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
             shard,
             output,
             ...(isSmall ? { bytes } : {}),
-            seconds: 0.1,
+            seconds: (program?.ranMs ?? 0) / 1_000,
             ...signed.value,
           };
           if (!isSmall) world.files.set(fenceText(fence), bytes);
@@ -73,11 +109,13 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
       }
 
       function compute(order: AttemptSpec, durationMs: number, then: typeof end): void {
-        context.after(durationMs, () => {
+        program = new SimulatedProgram(context, order, durationMs, () => {
           const made = world.compute(order);
           if (made instanceof Promise) context.pipe(made, (result) => then(result.ok ? result.value : { fails: String(result.error) }));
           else then(made);
         });
+        program.become('running');
+        world.programs.push(program);
       }
 
       function serve(lease: LeasedCalls): void {
@@ -105,8 +143,8 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
         start,
         checkpointMade: () => undefined,
         checkpointNow: () => undefined,
-        suspend: () => undefined,
-        resume: () => undefined,
+        suspend: () => program?.become('suspended'),
+        resume: () => program?.become('running'),
         uploadCheckpoint({ put }) {
           context.pipe(put === null ? Promise.resolve() : world.upload(bytes, put), (result) => {
             if (result.ok) tellCheckpoint('stored');

@@ -133,7 +133,6 @@ export class SimulatedDevice {
     const session: LinkSession<FromAgent, ToAgent> = {
       id: `${this.id}-${generation}`,
       peer: this.id,
-      hello,
       send: (message) => {
         if (!open) return 'closed';
         // Like the real link, throw for a message that cannot be sent.

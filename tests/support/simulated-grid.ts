@@ -60,7 +60,7 @@ export interface SimulatedGrid {
 
 /** The real actors on the in-memory store, in virtual time. Devices are simulated at the level of link messages. */
 export async function simulatedGrid(
-  { host, system }: Stage,
+  { host, system }: Pick<Stage, 'host' | 'system'>,
   { commitMs = 0, maxQueued = 10_000, watchers = {} }: { commitMs?: number; maxQueued?: number; watchers?: Partial<Audience> } = {},
 ): Promise<SimulatedGrid> {
   const random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(host.random() * 256));

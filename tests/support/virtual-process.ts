@@ -42,6 +42,7 @@ export function virtualProcess(parent: VirtualHost, name: string, drift = 0): Vi
   const process: Omit<VirtualProcess, 'state'> & { state: VirtualProcess['state'] } = {
     name,
     host: {
+      minPeriodMs: parent.minPeriodMs,
       clock: {
         now: () => (rate === 1 ? clock.now() : born + (clock.now() - born) * rate),
         wall: () => clock.wall() + skew,

@@ -1,4 +1,4 @@
-import type { AttemptEvent, IncomingVote, JobRoutes } from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent, AttemptReport, IncomingVote, JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
 import { type AgentHello, type FromAgent, type AttemptSpec, objectsOfAttempt, type ToAgent } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, type AttemptReportMessage } from '#contract/agent/attempt-report.ts';
@@ -14,6 +14,7 @@ import type { LeasedAttempt } from '#store/open-work.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { AttemptRow } from '#store/rows.ts';
 import { REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
+import { hasUser, suspensionOf } from '#actors/services/scheduling/estimates.ts';
 
 import { commandFor, lacksChunks, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
 import { attemptEndOf } from './attempt-ends.ts';
@@ -43,6 +44,8 @@ export interface DeviceAttemptsOptions {
   readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from' | 'trusted'>;
   readonly gate: () => DeviceGate;
   readonly vitals: () => Vitals;
+  readonly isConnected: () => boolean;
+  readonly wall: () => number;
   readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
   readonly send: (message: ToAgent) => void;
@@ -71,11 +74,14 @@ export class DeviceAttempts {
   readonly #batcher: CommandBatcher;
   readonly #votes: VoteRelay;
   readonly #reports: ReportRelay | null;
+  /** The fence numbers that the agent last listed as suspended. */
+  #suspended: ReadonlySet<number>;
 
   constructor(options: DeviceAttemptsOptions) {
     const { self, sessionEpoch, hello, features, voter, jobs, placement, send, after } = options;
     const { device } = voter;
     this.#options = options;
+    this.#suspended = new Set(hello.vitals.suspended);
     this.#held = new HeldAttempts(hello.held);
     this.#epochs = new SeenEpochs(hello.epochs);
     this.#batcher = createCommandBatcher({ features, send, after });
@@ -96,14 +102,34 @@ export class DeviceAttempts {
 
   /** At the start of a session: holds the stored leases that the agent still has, and reports all of them to their jobs. */
   adopt(leased: readonly AttemptRow[]): void {
-    const { hello, self, jobs } = this.#options;
+    const { hello, jobs } = this.#options;
     const atAgent = new Set(hello.held.map(fenceText));
-    const found = leased.map((attempt) => ({ attempt, held: atAgent.has(fenceText(attempt.fence)), device: self }));
+    const found = leased.map((attempt) => ({ ...this.#reportOf(attempt), held: atAgent.has(fenceText(attempt.fence)) }));
     for (const { attempt, held } of found) {
       const { job, index, fence } = attempt;
       if (held) this.#hold({ job, index, fence, gpus: hello.heldGpus?.[fenceText(fence)] });
     }
+    this.#awaitAdoption();
     if (found.length > 0) jobs().report(found);
+  }
+
+  /** The session has resumed, and its attempts may have become suspect meanwhile. The agent has ended the leases of workers. */
+  returned(): void {
+    this.#awaitAdoption();
+    this.#report(this.#held.all().filter(({ isLease }) => isLease !== true));
+  }
+
+  /**
+   * Reports the attempts that were suspended or resumed. With `again` it reports all that ever were suspended, because a report or a stop
+   * can be lost between coordinators.
+   */
+  reportSuspensions(again: boolean): void {
+    const before = this.#suspended;
+    this.#suspended = new Set(this.#options.vitals().suspended);
+    if (before.size + this.#suspended.size === 0 && !again) return;
+    const held = this.#held.all().filter(({ voted }) => voted !== true);
+    for (const attempt of held) if (before.has(attempt.fence.seq) || this.#suspended.has(attempt.fence.seq)) attempt.wasSuspended = true;
+    this.#report(held.filter(({ fence: { seq }, wasSuspended }) => (again ? wasSuspended : before.has(seq) !== this.#suspended.has(seq))));
   }
 
   /**
@@ -320,15 +346,30 @@ export class DeviceAttempts {
   /** A job has restarted: reports its attempts, and repeats the messages that it has not answered. */
   reportTo(job: string): void {
     if (this.#held.size === 0) return;
-    const { jobs, self } = this.#options;
-    const held = this.#held.all().filter((attempt) => attempt.job === job);
-    if (held.length > 0) jobs().report(held.map((attempt) => ({ attempt, held: true, device: self })));
+    if (this.#options.isConnected()) this.#report(this.#held.all().filter((attempt) => attempt.job === job));
     this.#votes.repeat(job);
   }
 
   /** Reports one event for every held attempt that is `chosen` to its job. */
   notifyJobs(event: AttemptEvent['event'], reason: string, chosen: (attempt: HeldAttempt) => boolean = () => true): void {
-    for (const { job, index, fence } of this.#held.all().filter(chosen)) this.#options.jobs().attempt({ job, index, fence, event, reason });
+    const { jobs, sessionEpoch } = this.#options;
+    for (const { job, index, fence } of this.#held.all().filter(chosen)) jobs().attempt({ job, index, fence, event, reason, sessionEpoch });
+  }
+
+  #awaitAdoption(): void {
+    const jobs = new Set(this.#held.all().flatMap(({ job, isLease }) => (isLease === true ? [] : job)));
+    for (const job of jobs) this.#options.placement().returned({ job, device: this.#options.voter.device });
+  }
+
+  #report(attempts: readonly HeldAttempt[]): void {
+    if (attempts.length > 0) this.#options.jobs().report(attempts.map((attempt) => this.#reportOf(attempt)));
+  }
+
+  #reportOf({ job, index, fence }: AttemptReport['attempt']): AttemptReport {
+    const { self, voter, sessionEpoch, vitals, wall } = this.#options;
+    const suspension = this.#suspended.has(fence.seq) ? suspensionOf(vitals(), wall()) : undefined;
+    const session = { device: voter.device, sessionEpoch };
+    return { attempt: { job, index, fence }, held: true, device: self, session, hasUser: hasUser(vitals()), suspension };
   }
 
   #reported(message: AttemptReportMessage): void {

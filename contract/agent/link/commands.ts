@@ -136,6 +136,8 @@ export const AttemptSpec = z.strictObject({
    * agents with the feature `gives-way`.
    */
   through: z.array(Disturbance).max(2).optional(),
+  /** The coordinator reads `suspended` in the vitals, and ends long suspensions itself. For agents with the feature `long-suspensions`. */
+  longSuspensions: z.literal(true).optional(),
   /** Whose work it is, for the machine's user, and what placement has reserved for it. For agents with the feature `machine-limits`. */
   about: z
     .object({
@@ -161,11 +163,14 @@ export function objectsOfAttempt({ input, framed, process }: AttemptSpec): { rea
 
 /**
  * How long the grid waits for an attempt's result before it leases the shard again, in milliseconds. It exceeds the module's time limit, to
- * allow for transfers and suspensions.
+ * allow for transfers, and for the suspensions that older agents do not report.
  */
 export function resultTimeoutMs({ timeoutSeconds }: Limits, worker?: WorkerSettings): number {
   return (timeoutSeconds + (worker?.startSeconds ?? 0)) * 1_000 + 300_000;
 }
+
+/** No suspension lasts longer. A machine whose hours are one night in a week still continues its attempts. */
+export const MAX_SUSPENSION_MS = 7 * 24 * 3_600_000;
 
 /** The fields that differ between the shards of a job. */
 const OF_SHARD = {

@@ -1,7 +1,7 @@
 import { sql } from 'kysely';
 
 import { BINDING_ATTEMPT_STATES } from '../../rules/claim-rules.ts';
-import { BARRING_ATTEMPT_STATES } from '../../rules/shard-rules.ts';
+import { BARRING_ATTEMPT_STATES } from '../../rules/attempt-rules.ts';
 import type { ClaimRequest } from '../../claims.ts';
 import { numbers } from '../arrays.ts';
 import { stateList } from '../rows.ts';

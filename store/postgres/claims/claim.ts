@@ -13,6 +13,7 @@ import { holdParallelCapacity } from './parallel-capacity.ts';
 import { isJobId } from '../rows.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 import { nextFences, writeLeases } from './write-leases.ts';
+import { lockCopied } from './lock-copied.ts';
 
 /**
  * Leases shards of running jobs, ordered by priority, then submission time, then shard.
@@ -44,7 +45,8 @@ export async function claim(db: Database, asked: ClaimRequest): Promise<readonly
       tx,
       [...running.values()].flatMap(({ id, isLimited }) => (isLimited ? id : [])),
     );
-    const claimable = await lockClaimable(tx, request, { running, capacities, devices, asking, at });
+    const copies = request.copies?.filter(({ job }) => running.has(job));
+    const claimable = await (copies ? lockCopied(tx, copies) : lockClaimable(tx, request, { running, capacities, devices, asking, at }));
     if (claimable.length === 0) return [];
     // Request the most fences that could be needed now, to save a round trip later. Unused ones cost nothing.
     const fences = nextFences(
@@ -112,11 +114,20 @@ async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jo
     else if (state !== 'pending') ofAny.push(id);
   }
   const barred = new Map([...(await barredOfAnyMachine(tx, ofAny)), ...(await barredOfChosen(tx, ofChosen, asking))]);
-  return claimable.flatMap(({ id: shardId, job, index, wanted, state }) => {
+  return claimable.flatMap(({ id: shardId, job, index, wanted, state, copyOf }) => {
     const held = jobs.get(job);
     if (held === undefined) return [];
     const { partition, priority, app, class_by: classBy } = held;
-    const candidate = { shardId, job, partition, index, wanted, priority, barred: barred.get(shardId) ?? NOBODY };
+    const candidate = {
+      shardId,
+      job,
+      partition,
+      index,
+      wanted,
+      priority,
+      barred: barred.get(shardId) ?? NOBODY,
+      ...(copyOf !== undefined && { copyOf }),
+    };
     if (takesAny(held)) return candidate;
     const again = app !== null && state === 'voting' ? { again: true } : {};
     return { ...candidate, ...again, ...(classBy === null ? {} : { classBy }) };

@@ -2,7 +2,8 @@ import { sql } from 'kysely';
 
 import type { ShardState } from '#contract/jobs/job-states.ts';
 
-import { BARRING_ATTEMPT_STATES, OPEN_SHARD_STATES } from '../../rules/shard-rules.ts';
+import { BARRING_ATTEMPT_STATES } from '../../rules/attempt-rules.ts';
+import { OPEN_SHARD_STATES } from '../../rules/shard-rules.ts';
 import type { ClaimRequest } from '../../claims.ts';
 import { words } from '../arrays.ts';
 import { type AskingDevices, isBarred } from './barred.ts';
@@ -18,6 +19,7 @@ export interface ClaimableShard {
   readonly state: ShardState;
   /** The shard has no row yet. */
   readonly isUnbegun: boolean;
+  readonly copyOf?: number;
 }
 
 export interface LockScope {

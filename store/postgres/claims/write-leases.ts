@@ -21,17 +21,18 @@ export function writeLeases(
   { epochs, at, fences }: Claiming,
 ): readonly Lease[] {
   const written = leases.map(({ candidate, device, machineClass }, n): Lease => {
-    const { shardId, job, partition, index } = candidate;
+    const { shardId, job, partition, index, copyOf } = candidate;
     const epoch = epochs.get(partition);
     const seq = fences[n];
     if (epoch === undefined || seq === undefined) throw new Error(`The lease of shard ${shardId} has no fence.`);
-    return { fence: { epoch, seq }, job, partition, shardId, index, device, ...(machineClass === undefined ? {} : { machineClass }) };
+    const lease = { fence: { epoch, seq }, job, partition, shardId, index, device };
+    return { ...lease, ...(machineClass !== undefined && { machineClass }), ...(copyOf !== undefined && { copyOf }) };
   });
   const unbegun = claimable.filter(({ isUnbegun }) => isUnbegun);
   const { chunks, others } = inChunks(written, new Map(unbegun.map((shard) => [shard.id, shard.wanted])));
   const chunked = new Set(chunks.flatMap(({ shards }) => shards.map(({ shardId }) => shardId)));
   const taken = new Map<number, number>();
-  for (const { shardId } of written) taken.set(shardId, (taken.get(shardId) ?? 0) + 1);
+  for (const { shardId, copyOf } of written) if (copyOf === undefined) taken.set(shardId, (taken.get(shardId) ?? 0) + 1);
   const queued = words([...queuedJobs(leases)]);
   const parts = [
     ...newAttempts(others, at, queued),
@@ -59,7 +60,7 @@ function newAttempts(leases: readonly Lease[], at: number, queued: string): RawB
   if (leases.length === 0) return [];
   return [
     sql`attempts as (
-      insert into shard_attempts (epoch, seq, job_id, shard_id, shard_index, device, machine_class, state, leased_at, queued)
+      insert into shard_attempts (epoch, seq, job_id, shard_id, shard_index, device, machine_class, copy_of, state, leased_at, queued)
       select *, 'leased', ${at}::bigint, job = any(${queued}::uuid[]) from unnest(
         ${numbers(leases.map(({ fence }) => fence.epoch))}::bigint[],
         ${numbers(leases.map(({ fence }) => fence.seq))}::bigint[],
@@ -67,7 +68,8 @@ function newAttempts(leases: readonly Lease[], at: number, queued: string): RawB
         ${numbers(leases.map(({ shardId }) => shardId))}::bigint[],
         ${numbers(leases.map(({ index }) => index))}::int[],
         ${leases.map(({ device }) => device)}::text[],
-        ${leases.map(({ machineClass }) => machineClass ?? null)}::text[]
+        ${leases.map(({ machineClass }) => machineClass ?? null)}::text[],
+        ${numbers(leases.map(({ copyOf }) => copyOf ?? null))}::bigint[]
       ) n (epoch, seq, job)
     )`,
   ];

@@ -7,7 +7,7 @@ import { partitionOf } from '../../rules/partition.ts';
 import { STARTED_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../../rules/shard-rules.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { unfoldWhere } from '../shards/chunks.ts';
-import { countRunning } from '../shards/count-attempts.ts';
+import { countRunning, endSuspension } from '../shards/count-attempts.ts';
 import { eraseAfterJob } from '../devices/erasures.ts';
 import { holdEpochs } from '../hold-epochs.ts';
 import { notifyOfJob } from '../notices.ts';
@@ -85,7 +85,8 @@ async function stopShards(tx: Tx, { id, to, reason, at }: JobMove, maxFailures: 
   await unfoldRunning(tx, id);
   await countRunning(tx, id, at);
   await sql`
-    update shard_attempts a set state = 'released', ended_at = coalesce(a.ended_at, ${at}::bigint), reason = coalesce(${reason}, ${`job ${to}`})
+    update shard_attempts a set state = 'released', ended_at = coalesce(a.ended_at, ${at}::bigint), reason = coalesce(${reason}, ${`job ${to}`}),
+      ${endSuspension(at)}
     from job_shards s
     where s.job_id = ${id} and s.state <> 'pending' and a.shard_id = s.id and a.state in (${stateList(VOTING_ATTEMPT_STATES)})
   `.execute(tx);

@@ -11,7 +11,7 @@ import type { ManifestRow } from '../../rows.ts';
 import { FINISHED_SHARD_STATES } from '../../rules/shard-rules.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { unfoldWhere } from '../shards/chunks.ts';
-import { countRunning } from '../shards/count-attempts.ts';
+import { countRunning, endSuspension } from '../shards/count-attempts.ts';
 import { eraseAfterJob } from '../devices/erasures.ts';
 import { holdEpochs } from '../hold-epochs.ts';
 import { notifyOfJob } from '../notices.ts';
@@ -59,7 +59,7 @@ async function endLiveAttempts(tx: Tx, { job, sealedAt }: ManifestRow): Promise<
     update shard_attempts set
       state = case state when 'suspect' then 'expired' else 'released' end,
       reason = case state when 'suspect' then reason else ${NOT_NEEDED} end,
-      ended_at = ${sealedAt}::bigint
+      ended_at = ${sealedAt}::bigint, ${endSuspension(sealedAt)}
     where job_id = ${job} and state in ('leased', 'suspect')
   `.execute(tx);
 }

@@ -3,10 +3,20 @@ import { sql, type RawBuilder } from 'kysely';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 
 import type { AttemptUnderChange } from '../../rules/shard-rules.ts';
-import { entriesOfResult, entryOfStop, hasRunTime, mergeEntries, type Stop, type TimeEntry } from '../../rules/usage-rules.ts';
+import {
+  entriesOfAdoption,
+  entriesOfResult,
+  stopOf,
+  entryOfStop,
+  hasRunTime,
+  mergeEntries,
+  type Stop,
+  type TimeEntry,
+} from '../../rules/usage-rules.ts';
 import { numbers, words } from '../arrays.ts';
 import type { PostgresWorkingSet } from './read-working-set.ts';
 import type { Tx } from '../transaction.ts';
+import { type AttemptRecord, interruptionsOf } from '../rows.ts';
 
 /** Applies usage-rules.ts. The attempts' shards must be locked. */
 
@@ -15,22 +25,29 @@ export async function countEnded(tx: Tx, workingSet: PostgresWorkingSet): Promis
   const results: TimeEntry[] = [];
   const stopped = new Map<number, AttemptUnderChange>();
   for (const attempt of workingSet.touchedAttempts) {
-    const { result, stop, shardId, fence } = attempt;
-    if (result !== undefined) results.push(...entriesOfResult(workingSet.shard(shardId)?.job ?? '', attempt, result));
+    const { result, stop, shardId, fence, reversed } = attempt;
+    const job = workingSet.shard(shardId)?.job ?? '';
+    if (reversed !== undefined) results.push(...entriesOfAdoption(job, attempt, reversed));
+    if (result !== undefined) results.push(...entriesOfResult(job, attempt, result));
     else if (stop !== undefined && hasRunTime(attempt, stop)) stopped.set(fence.seq, attempt);
   }
   appendEntries(tx, results);
   if (stopped.size === 0) return;
   const shards = numbers(Array.from(stopped.values(), ({ shardId }) => shardId));
-  await countStops(tx, sql`a.shard_id = any(${shards}::bigint[])`, (seq) => stopped.get(seq)?.stop);
+  await countStops(tx, sql`a.shard_id = any(${shards}::bigint[])`, ({ seq }) => stopped.get(seq)?.stop);
 }
 
 /** Counts the attempts that still run when their job ends. Call it before they are released. */
 export function countRunning(tx: Tx, job: string, at: number): Promise<void> {
-  return countStops(tx, sql`a.job_id = ${job} and a.state = 'leased' and not a.queued`, () => ({ at, isInterruption: false }));
+  return countStops(tx, sql`a.job_id = ${job} and a.state = 'leased' and not a.queued`, (row) => stopOf(interruptionsOf(row), at, false));
 }
 
-interface StoppedRecord {
+/** `setSuspended` as assignments, for attempts that end with their job. */
+export function endSuspension(at: number): RawBuilder<unknown> {
+  return sql`suspended_at = null, suspended_ms = nullif(coalesce(suspended_ms, 0) + greatest(0, ${at}::bigint - suspended_at), 0)`;
+}
+
+interface StoppedRecord extends Pick<AttemptRecord, 'copy_of' | 'suspended_at' | 'suspended_ms'> {
   epoch: number;
   seq: number;
   job: string;
@@ -39,9 +56,9 @@ interface StoppedRecord {
   checkpointAt: number | null;
 }
 
-async function countStops(tx: Tx, where: RawBuilder<unknown>, stopOf: (seq: number) => Stop | undefined): Promise<void> {
+async function countStops(tx: Tx, where: RawBuilder<unknown>, stopOfRow: (row: StoppedRecord) => Stop | undefined): Promise<void> {
   const attempts = await sql<StoppedRecord>`
-    select a.epoch, a.seq, a.job_id as job, a.device, a.leased_at as "leasedAt", (
+    select a.epoch, a.seq, a.job_id as job, a.device, a.leased_at as "leasedAt", a.copy_of, a.suspended_at, a.suspended_ms, (
       select at from checkpoints c where (c.job_id, c.shard_index, c.device, c.seq) = (a.job_id, a.shard_index, a.device, a.seq)
     ) as "checkpointAt"
     from shard_attempts a where ${where}
@@ -52,8 +69,8 @@ async function countStops(tx: Tx, where: RawBuilder<unknown>, stopOf: (seq: numb
     select id, spec -> 'limits' as limits, spec -> 'worker' as worker from jobs where id = any(${words([...ofJob.keys()])}::uuid[])
   `.execute(tx);
   const counted = jobs.rows.flatMap((job) =>
-    (ofJob.get(job.id) ?? []).flatMap(({ epoch, seq, checkpointAt, ...attempt }) => {
-      const stop = stopOf(seq);
+    (ofJob.get(job.id) ?? []).flatMap((attempt) => {
+      const [{ epoch, seq, checkpointAt }, stop] = [attempt, stopOfRow(attempt)];
       return stop === undefined
         ? []
         : { epoch, seq, ...entryOfStop({ ...job, worker: job.worker ?? undefined }, attempt, stop, checkpointAt) };

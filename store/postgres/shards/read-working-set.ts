@@ -9,7 +9,7 @@ import type { VoteRow } from '../../rows.ts';
 import type { Change } from '../../changes.ts';
 import { numbers, words } from '../arrays.ts';
 import { type ChunkUnderChange, lockChunks } from './lock-chunks.ts';
-import { type AttemptRecord, shardColumns, type ShardRecord, shardRow } from '../rows.ts';
+import { type AttemptRecord, interruptionsOf, shardColumns, type ShardRecord, shardRow } from '../rows.ts';
 import { type AuditChange, lockReputations } from '../devices/reputations.ts';
 import type { Tx } from '../transaction.ts';
 
@@ -48,6 +48,7 @@ export async function readWorkingSet(tx: Tx, changes: readonly Change[]): Promis
     withRows.map(({ id }) => id),
     attempts,
   );
+  const ofShards = Map.groupBy(attempts.values(), ({ shardId }) => shardId);
   const reputations = await lockReputations(tx, changes);
   const touchedShards = new Set<ShardUnderChange>();
   const updated = new Set<ReputationUnderChange>();
@@ -70,6 +71,7 @@ export async function readWorkingSet(tx: Tx, changes: readonly Change[]): Promis
       const attempt = attempts.get(fence.seq);
       return attempt?.fence.epoch === fence.epoch ? attempt : undefined;
     },
+    attemptsOf: (shardId) => ofShards.get(shardId) ?? [],
     voters: votersOf,
     chunkOf: (shardId) => chunks.get(shardId),
     touchedChunks: () => [...new Set(Array.from(touchedShards, ({ id }) => chunks.get(id) ?? []).flat())],
@@ -100,7 +102,7 @@ export async function readWorkingSet(tx: Tx, changes: readonly Change[]): Promis
 function isAbout(change: Change, shards: ReadonlyMap<number, unknown>, attempts: ReadonlyMap<number, unknown>): boolean {
   if (change.type === 'vote') return shards.has(change.vote.shardId);
   if ('shardId' in change) return shards.has(change.shardId);
-  return attempts.has(change.type === 'end' ? change.fence.seq : change.vote.fence.seq);
+  return attempts.has('fence' in change ? change.fence.seq : change.vote.fence.seq);
 }
 
 /** A vote names its shard. If that is not its attempt's shard, the attempt is not found and nothing changes. */
@@ -140,6 +142,7 @@ interface CountedRecord extends Omit<AttemptRecord, 'job_id' | 'shard_index' | '
   queued: boolean;
   used_ms: number | null;
   lost_ms: number | null;
+  replaced_after: number | null;
 }
 
 /** Adds the attempts of these shards to `attempts`. Returns the devices with a counted vote, by shard. */
@@ -153,13 +156,15 @@ async function readAttempts(
   // The lateral join forces one index lookup per shard. With stale statistics the planner would scan the whole table.
   const { rows } = await sql<CountedRecord>`
     select a.* from unnest(${numbers(shardIds)}::bigint[]) shard (id) cross join lateral (
-      select epoch, seq, shard_id, device, state, ended_at, reason, leased_at, queued, used_ms, lost_ms
+      select epoch, seq, shard_id, device, state, ended_at, reason, leased_at, queued, used_ms, lost_ms,
+        copy_of, suspended_at, suspended_ms, replaced_after
       from shard_attempts where shard_id = shard.id offset 0
     ) a
   `.execute(tx);
-  for (const { epoch, seq, shard_id: shardId, device, state, ended_at: endedAt, reason, leased_at: leasedAt, queued, ...ms } of rows) {
-    const counted = { usedMs: ms.used_ms ?? 0, lostMs: ms.lost_ms ?? 0 };
-    attempts.set(seq, { fence: { epoch, seq }, shardId, device, state, endedAt, reason, leasedAt, queued, counted });
+  for (const { epoch, seq, shard_id: shardId, device, state, ended_at: endedAt, reason, leased_at: leasedAt, queued, ...rest } of rows) {
+    const counted = { usedMs: rest.used_ms ?? 0, lostMs: rest.lost_ms ?? 0 };
+    const interruptions = { ...interruptionsOf(rest), replacedAfter: rest.replaced_after ?? undefined };
+    attempts.set(seq, { fence: { epoch, seq }, shardId, device, state, endedAt, reason, leasedAt, queued, counted, ...interruptions });
     if (state === 'voted') voters.get(shardId)?.add(device);
   }
   return voters;

@@ -34,6 +34,7 @@ export function fold({ id, shards, devices }: ChunkUnderChange, signed: Readonly
     const [first] = device.attempts;
     if (first === undefined || !device.attempts.every((a) => a.state === first.state && a.endedAt === first.endedAt && a.reason === null))
       return null;
+    if (device.attempts.some(({ suspendedAt, suspendedMs }) => (suspendedAt ?? suspendedMs) !== undefined)) return null;
     if (first.state === 'leased' || device.voted !== null) continue;
     const cast = first.state === 'voted' ? votesTogether(device, signed) : null;
     if (cast === null) return null;

@@ -71,7 +71,9 @@ function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: 
   tx.send(sql`
     update shard_attempts a
     set state = c.state, ended_at = c.ended_at, reason = c.reason, signature_seq = c.signature, place = c.place, sha256 = c.sha256,
-      size = c.size, bytes = c.bytes, failure = coalesce(c.failure::jsonb, a.failure)
+      size = c.size, bytes = c.bytes, failure = coalesce(c.failure::jsonb, a.failure), copy_of = c.copy_of, suspended_at = c.suspended_at,
+      suspended_ms = c.suspended_ms, replaced_after = c.replaced_after,
+      used_ms = case when not c.is_reversed then a.used_ms end, lost_ms = case when not c.is_reversed then a.lost_ms end
     from unnest(
       ${numbers(attempts.map(({ fence }) => fence.epoch))}::bigint[],
       ${numbers(attempts.map(({ fence }) => fence.seq))}::bigint[],
@@ -83,8 +85,14 @@ function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: 
       ${numbers(rows.map((row) => row.signed?.place?.index ?? null))}::smallint[],
       ${words(rows.map((row) => row.signed?.vote.output.sha256 ?? null))}::text[],
       ${numbers(rows.map((row) => row.signed?.vote.output.size ?? null))}::bigint[],
-      ${byteas(rows.map((row) => row.signed?.vote.bytes ?? null))}::bytea[]
-    ) c (epoch, seq, state, ended_at, reason, failure, signature, place, sha256, size, bytes)
+      ${byteas(rows.map((row) => row.signed?.vote.bytes ?? null))}::bytea[],
+      ${numbers(attempts.map(({ copyOf }) => copyOf ?? null))}::bigint[],
+      ${numbers(attempts.map(({ suspendedAt }) => suspendedAt ?? null))}::bigint[],
+      ${numbers(attempts.map(({ suspendedMs }) => suspendedMs ?? null))}::bigint[],
+      ${numbers(attempts.map(({ replacedAfter }) => replacedAfter ?? null))}::bigint[],
+      ${words(attempts.map(({ reversed }) => String(reversed !== undefined)))}::boolean[]
+    ) c (epoch, seq, state, ended_at, reason, failure, signature, place, sha256, size, bytes,
+      copy_of, suspended_at, suspended_ms, replaced_after, is_reversed)
     where a.epoch = c.epoch and a.seq = c.seq
   `);
 }

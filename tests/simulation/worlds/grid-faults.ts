@@ -74,6 +74,30 @@ const FAULTS: readonly (readonly [weight: number, name: string, fault: Fault])[]
     },
   ],
   [
+    4,
+    'a user returns',
+    (grid, forMs) => {
+      const agent = anyAgent(grid);
+      // Some need the memory of the suspended attempts.
+      agent.memoryFreeBytes = grid.chance() < 0.2 ? 1 : undefined;
+      agent.senses({ owner: 'present' });
+      // Only a long visit gives the shards of verified jobs a copy.
+      after(grid, grid.chance() < 0.1 ? 170_000 : 3 * forMs, () => {
+        agent.memoryFreeBytes = undefined;
+        agent.senses({ owner: 'away' });
+      });
+    },
+  ],
+  [
+    2,
+    'a machine sleeps until its session has ended',
+    (grid, forMs) => {
+      const agent = anyAgent(grid);
+      agent.sleep();
+      after(grid, 5_000 + forMs, () => agent.wake());
+    },
+  ],
+  [
     3,
     'connections break',
     (grid) => grid.network.cut(grid.chance() < 0.7 ? anyAgent(grid).id : anyCoordinator(grid).name, grid.chance() < 0.5 ? 5 : 4_000),
@@ -197,7 +221,7 @@ function heal(grid: Grid): void {
   databaseIsBack(grid);
   for (const agent of grid.agents) {
     agent.disk.full = false;
-    agent.process?.thaw();
+    agent.wake();
     agent.start();
   }
 }

@@ -111,12 +111,14 @@ export class GridPromises {
         this.#accepted.set(shard.id, output);
       }
 
-      let leased = 0;
+      // An attempt and its copies fill one place, and cast one vote.
+      const [groups, voted] = [new Set<number>(), new Set<number>()];
       let votes = 0;
       let agreeing = 0;
       const live = new Set<string>();
       for (const attempt of tables.attemptsOfShard.get(shard.id) ?? []) {
-        if (attempt.state === 'leased') leased += 1;
+        const group = attempt.copyOf ?? attempt.fence.seq;
+        if (attempt.state === 'leased') groups.add(group);
         if (attempt.reason === RECLAIMED && this.#started.has(`${attempt.device} ${fenceText(attempt.fence)}`))
           this.#violations.add(`shard ${shard.index} was taken back from the queue of ${attempt.device}, which has started it`);
         if (attempt.state === 'leased' || attempt.state === 'suspect') {
@@ -126,8 +128,11 @@ export class GridPromises {
         const vote = tables.voters.get(`${shard.id} ${attempt.device}`);
         if (vote === undefined || vote.fence.seq !== attempt.fence.seq || vote.fence.epoch !== attempt.fence.epoch) continue;
         votes += 1;
+        if (voted.has(group)) this.#violations.add(`shard ${shard.index} has the votes of an attempt and of its copy`);
+        voted.add(group);
         if (vote.output.sha256 === output) agreeing += 1;
       }
+      const leased = groups.size;
       if (accepted && agreeing < quorum)
         this.#violations.add(`shard ${shard.index} was accepted with ${agreeing} votes that agree; the job asks for ${quorum}`);
       if (shard.wanted < 0) this.#violations.add(`shard ${shard.index} was leased more often than requested: wanted is ${shard.wanted}`);

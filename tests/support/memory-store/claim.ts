@@ -14,11 +14,12 @@ import {
 import { NO_QUOTAS, Quotas } from '#store/rules/quota.ts';
 import { OPEN_SHARD_STATES, type ShardUnderChange } from '#store/rules/shard-rules.ts';
 import type { JobRow } from '#store/rows.ts';
-import type { Candidate, ClaimRequest, Draw, Lease } from '#store/claims.ts';
+import type { Candidate, ClaimRequest, CopyRequest, Draw, Lease } from '#store/claims.ts';
 import { programOf } from '#store/program.ts';
 import { DEFAULT_POLICY, isFull, type TenantPolicy } from '#store/tenant-policy.ts';
 import { bySubmission } from './jobs.ts';
 import { queuedJobs } from '#store/rules/usage-rules.ts';
+import { groupOf } from '#store/rules/attempt-rules.ts';
 import { addAttempt, attemptsOfShard, checkEpoch, hasRow, type MemoryJob, type Tables } from './tables.ts';
 import { storageLevelOf } from './tenant-storage.ts';
 import type { Connection, Transaction } from './transaction.ts';
@@ -33,14 +34,20 @@ export async function claim(connection: Connection, tables: Tables, request: Cla
   return connection.transaction('claim', async (tx) => {
     const partitions = await holdPartitionsWithWork(tx, tables, known);
     if (partitions.size === 0) return [];
-    const { limit, draws, classes, at } = request;
+    const { limit, draws, classes, at, copies } = request;
     const capacities = await holdParallelCapacity(tx, tables, partitions);
-    const locked = draws
-      ? await lockDrawn(tx, tables, draws, { partitions, capacities, devices, classes, limit, at })
-      : await lockCandidates(tx, tables, { partitions, capacities, devices, classes, limit, at });
+    const locked = copies
+      ? await lockCopied(tx, tables, copies, partitions)
+      : draws
+        ? await lockDrawn(tx, tables, draws, { partitions, capacities, devices, classes, limit, at })
+        : await lockCandidates(tx, tables, { partitions, capacities, devices, classes, limit, at });
     if (locked.length === 0) return [];
     const runnable = (await readCandidates(tx, tables, locked, request)).filter(({ barred }) => anyMayRun(devices, barred));
-    const candidates = withinParallelCapacity(runnable, capacities);
+    const asCopy = (candidate: Candidate): Candidate => {
+      const copy = copies?.find(({ shardId }) => shardId === candidate.shardId);
+      return copy === undefined ? candidate : { ...candidate, wanted: 1, copyOf: copy.group };
+    };
+    const candidates = withinParallelCapacity(runnable.map(asCopy), capacities);
     const takeAny = new Set(candidates.flatMap(({ job }) => (takesAny(tables, job) ? job : [])));
     const quotas = await holdQuotas(tx, tables, new Set(locked.map(({ job }) => job)));
     const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.remaining));
@@ -140,6 +147,16 @@ async function lockCandidates(tx: Transaction, tables: Tables, wanted: Wanted): 
   await tx.statement();
   const jobs = [...tables.jobs.values()].sort((a, b) => (b.row.priority ?? 0) - (a.row.priority ?? 0) || bySubmission(a, b));
   return lockShardsOf(tx, tables, jobs, wanted);
+}
+
+async function lockCopied(tx: Transaction, tables: Tables, copies: readonly CopyRequest[], partitions: Wanted['partitions']) {
+  await tx.statement();
+  return copies.flatMap(({ job, shardId, group, leased }) => {
+    const [shard, row] = [tables.shards.get(shardId), tables.jobs.get(job)?.row];
+    if (shard === undefined || row?.state !== 'running' || !partitions.has(row.partition)) return [];
+    if (!OPEN_SHARD_STATES.includes(shard.state) || !tx.tryLock('shard', shardId, 'no key update')) return [];
+    return attemptsOfShard(tables, shard).filter((one) => one.state === 'leased' && groupOf(one) === group).length === leased ? shard : [];
+  });
 }
 
 /** One statement per draw. */
@@ -265,13 +282,14 @@ async function write(
   await tx.statement();
   const taken = new Map<number, number>();
   const queued = queuedJobs(leases);
-  const made = leases.map(({ candidate: { shardId, job, partition, index }, device, queued: _queued, ...alike }): Lease => {
+  const made = leases.map(({ candidate: { shardId, job, partition, index, copyOf }, device, queued: _queued, ...rest }): Lease => {
+    const alike = { ...rest, ...(copyOf !== undefined && { copyOf }) };
     const epoch = epochs.get(partition);
     if (epoch === undefined) throw new Error(`Partition ${partition} is not locked by this claim.`);
     const fence = { epoch, seq: (tables.fences += 1) };
     addAttempt(tx, tables, { fence, job, shardId, index, device, state: 'leased', leasedAt: at, endedAt: null, reason: null, ...alike });
     if (queued.has(job)) tx.put(tables.attemptUsage, fenceText(fence), { queued: true });
-    taken.set(shardId, (taken.get(shardId) ?? 0) + 1);
+    if (copyOf === undefined) taken.set(shardId, (taken.get(shardId) ?? 0) + 1);
     return { fence, job, partition, shardId, index, device, ...alike };
   });
   const started = new Map<MemoryJob, number>();

@@ -54,10 +54,9 @@ async function readWorkingSet(tx: Transaction, tables: Tables, changes: readonly
   for (const { id, state, job } of shards.values())
     if ((state === 'provisional' || state === 'sealed') && !tables.jobs.has(job)) shards.delete(id);
   const attempts = new Map<string, AttemptUnderChange>();
-  for (const fence of fences) {
-    const attempt = tables.attempts.get(fenceText(fence));
-    if (attempt !== undefined) attempts.set(fenceText(fence), { ...attempt });
-  }
+  for (const attempt of [...shards.keys()].flatMap((id) => tables.attemptsOfShard.get(id) ?? []))
+    attempts.set(fenceText(attempt.fence), { ...attempt, ...tables.attemptUsage.get(fenceText(attempt.fence)) });
+  const ofShards = Map.groupBy(attempts.values(), ({ shardId }) => shardId);
 
   await tx.statement();
   const voters = new Map<number, Set<string>>();
@@ -73,6 +72,7 @@ async function readWorkingSet(tx: Transaction, tables: Tables, changes: readonly
   return {
     shard: (id) => shards.get(id),
     attempt: (fence) => attempts.get(fenceText(fence)),
+    attemptsOf: (shardId) => ofShards.get(shardId) ?? [],
     voters: (shardId) => voters.get(shardId) ?? new Set(),
     reputation: (device, app, at) => reputations.reputation(device, app, at),
     writeReputations: () => reputations.write(),
@@ -115,10 +115,11 @@ async function writeWorkingSet(tx: Transaction, tables: Tables, workingSet: Memo
   if (touchedAttempts.size > 0) {
     await tx.statement();
     for (const attempt of touchedAttempts) {
-      const { fence, state, endedAt, reason, failure } = attempt;
+      const { fence, state, endedAt, reason, failure, copyOf, suspendedAt, suspendedMs, queued, counted, replacedAfter } = attempt;
       await tx.lock('attempt', [fenceText(fence)], 'no key update');
       const row = tables.attempts.get(fenceText(fence));
-      if (row !== undefined) tx.set(row, { state, endedAt, reason, ...(failure && { failure }) });
+      if (row !== undefined) tx.set(row, { state, endedAt, reason, copyOf, suspendedAt, suspendedMs, ...(failure && { failure }) });
+      tx.put(tables.attemptUsage, fenceText(fence), { queued, counted, replacedAfter });
       countEnded(tx, tables, attempt);
     }
   }

@@ -22,7 +22,7 @@ import { attemptsOfShard, checkEpoch, hasRow, holdEpochs, type MemoryAttempt, ty
 import { eraseAfterJob } from './erasures.ts';
 import { notifyOfJob } from './notices.ts';
 import type { Connection, Transaction } from './transaction.ts';
-import { countStop, historyOfDevice } from './usage-totals.ts';
+import { countAtJobEnd, historyOfDevice } from './usage-totals.ts';
 
 type JobChanges = Pick<
   Store,
@@ -377,7 +377,7 @@ function newJob(tx: Transaction, tables: Tables, given: NewJob): MemoryJob {
 
 function endLiveAttempts(tx: Transaction, tables: Tables, job: MemoryJob, endedAt: number): void {
   for (const attempt of job.shards.flatMap((shard) => attemptsOfShard(tables, shard))) {
-    if (attempt.state === 'leased') countStop(tx, tables, attempt, { at: endedAt, isInterruption: false });
+    countAtJobEnd(tx, tables, attempt, endedAt);
     if (attempt.state === 'suspect') tx.set<MemoryAttempt>(attempt, { state: 'expired', endedAt });
     else if (attempt.state === 'leased') tx.set<MemoryAttempt>(attempt, { state: 'released', endedAt, reason: NOT_NEEDED });
   }
@@ -388,7 +388,7 @@ async function stopShards(tx: Transaction, tables: Tables, job: MemoryJob, end: 
   for (const shard of job.shards) {
     for (const attempt of attemptsOfShard(tables, shard)) {
       if (!VOTING_ATTEMPT_STATES.includes(attempt.state)) continue;
-      if (attempt.state === 'leased') countStop(tx, tables, attempt, { at: end.at, isInterruption: false });
+      countAtJobEnd(tx, tables, attempt, end.at);
       tx.set<MemoryAttempt>(attempt, { state: 'released', endedAt: attempt.endedAt ?? end.at, reason: end.reason });
     }
   }

@@ -171,7 +171,7 @@ export interface Tables {
   readonly usage: Map<string, UsageRow>;
   readonly usageEntries: MemoryUsage[];
   /** By the text of the attempt's fence. */
-  readonly attemptUsage: Map<string, Pick<CountedAttempt, 'queued' | 'counted'>>;
+  readonly attemptUsage: Map<string, Pick<CountedAttempt, 'queued' | 'counted'> & { replacedAfter?: number | undefined }>;
   /** The work of devices before `prunedBefore` counts as deleted. */
   readonly usageSettings: { prices: Prices | null; prunedBefore: number };
   readonly answers: Map<string, AnswerRow>;

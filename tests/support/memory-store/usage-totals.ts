@@ -5,9 +5,19 @@ import { fenceText } from '#contract/primitives.ts';
 
 import type { AttemptRow } from '#store/rows.ts';
 import type { AttemptUnderChange } from '#store/rules/shard-rules.ts';
-import { type CountedAttempt, entriesOfResult, entryOfStop, hasRunTime, type Stop, type TimeEntry } from '#store/rules/usage-rules.ts';
+import {
+  type CountedAttempt,
+  entriesOfAdoption,
+  entriesOfResult,
+  entryOfStop,
+  hasRunTime,
+  type Stop,
+  stopOf,
+  type TimeEntry,
+} from '#store/rules/usage-rules.ts';
 import { type DeviceWorkRow, sumOfAmounts, type TotalsQuery, type TotalsRow, type UsageTotalsMethods } from '#store/usage-totals.ts';
 import type { UsageRow } from '#store/usage.ts';
+import { suspendedUntil } from '#store/rules/attempt-rules.ts';
 import type { MemoryUsage, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
@@ -21,22 +31,29 @@ function countedAttempt<Attempt extends AttemptRow>(tables: Tables, attempt: Att
 }
 
 /** Counts an attempt that a batch of changes has ended. */
-export function countEnded(tx: Transaction, tables: Tables, { fence, result, stop }: AttemptUnderChange): void {
+export function countEnded(tx: Transaction, tables: Tables, { fence, result, stop, reversed }: AttemptUnderChange): void {
   const attempt = tables.attempts.get(fenceText(fence));
   if (attempt === undefined) return;
+  for (const entry of entriesOfAdoption(attempt.job, attempt, reversed)) addTime(tx, tables, entry);
   if (result !== undefined)
     for (const entry of entriesOfResult(attempt.job, countedAttempt(tables, attempt), result)) addTime(tx, tables, entry);
   else if (stop !== undefined) countStop(tx, tables, attempt, stop);
 }
 
-export function countStop(tx: Transaction, tables: Tables, row: AttemptRow, stop: Stop): void {
+/** Counts an attempt that ends with its job, and ends its suspension. */
+export function countAtJobEnd(tx: Transaction, tables: Tables, row: AttemptRow, at: number): void {
+  if (row.state === 'leased') countStop(tx, tables, row, stopOf(row, at, false));
+  if (row.suspendedAt !== undefined) tx.set(row, { suspendedAt: undefined, suspendedMs: suspendedUntil(row, at) || undefined });
+}
+
+function countStop(tx: Transaction, tables: Tables, row: AttemptRow, stop: Stop): void {
   const attempt = countedAttempt(tables, row);
   const spec = tables.jobs.get(attempt.job)?.row.spec;
   if (spec === undefined || !hasRunTime(attempt, stop)) return;
   const checkpoint = tables.checkpoints.get(`${attempt.job} ${attempt.index} ${attempt.device}`);
   const checkpointAt = checkpoint?.fence.seq === attempt.fence.seq ? checkpoint.at : null;
   const entry = entryOfStop({ ...spec, id: attempt.job }, attempt, stop, checkpointAt);
-  tx.put(tables.attemptUsage, fenceText(attempt.fence), { queued: attempt.queued, counted: entry });
+  tx.put(tables.attemptUsage, fenceText(attempt.fence), { ...tables.attemptUsage.get(fenceText(attempt.fence)), counted: entry });
   addTime(tx, tables, entry);
 }
 

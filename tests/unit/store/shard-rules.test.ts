@@ -36,6 +36,7 @@ class OneShard implements WorkingSet {
 
   shard = (id: number) => (id === 1 ? this.only : undefined);
   attempt = ({ seq }: { seq: number }) => this.attempts[seq - 1];
+  attemptsOf = () => this.attempts;
   voters = () => new Set(this.votes.filter(({ refusal }) => refusal === null).map(({ device }) => device));
   touch = () => undefined;
   reputation = (device: string, app: string, at: number) => newReputation(device, app, at);

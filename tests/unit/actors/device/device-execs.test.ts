@@ -19,8 +19,8 @@ it.each([
 it('sends a pool’s ban on exec only to an agent that will repeat it', () => {
   const membership = { pools: ['office'], rules: { limits: new Map([['office', { cores: 2, exec: 'forbid' }]]) } };
   const sent: unknown[] = [];
-  for (const knowsExec of [true, false])
-    new PoolLimits(true, UNKNOWN_VITALS, membership as never, knowsExec).tell((one) => sent.push(one) > 0);
+  for (const features of [['exec'], []])
+    new PoolLimits(true, UNKNOWN_VITALS, membership as never, new Set(features)).tell((one) => sent.push(one) > 0);
   expect(sent).toEqual([
     { type: 'limits', limits: [{ pool: 'office', cores: 2, exec: 'forbid' }] },
     { type: 'limits', limits: [{ pool: 'office', cores: 2 }] },

@@ -35,6 +35,7 @@ it('applies a pool’s limits to an older agent without sending it anything new'
   limits.tell((message) => sent.push(message) > 0);
   expect(sent).toEqual([]);
   expect(limits.beat(undefined, MONDAY_NOON)).toMatchObject({ outsideHours: true });
-  expect(limits.beat(undefined, MONDAY_NOON + 8 * 3_600_000)).toEqual({ ...VITALS, limits: [{ ...NIGHTS, pool: 'office' }] });
+  const closes = { at: MONDAY_NOON + 19 * 3_600_000, until: MONDAY_NOON + 31 * 3_600_000 };
+  expect(limits.beat(undefined, MONDAY_NOON + 8 * 3_600_000)).toEqual({ ...VITALS, closes, limits: [{ ...NIGHTS, pool: 'office' }] });
   expect(limits.restrict({ through: ['owner', 'battery'] } as AttemptSpec).through).toEqual(['battery']);
 });

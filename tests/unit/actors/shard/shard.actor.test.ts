@@ -38,8 +38,9 @@ it('discards the checkpoint state of an expired attempt once its shard is accept
       services: { ledger: { submitOwed: async () => [{ applied: true, shardState: 'leased', failures: 0 }] } },
       job: { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 }, checkpoint: { everySeconds: 30 } } },
       epoch: 1,
+      commandsOf: async () => [],
       owner: { reopened: () => undefined },
-    } as unknown as ShardArgs; // what attempts need that a device brings along
+    } as unknown as ShardArgs;
     const shards = stage.system.spawn({ id: 'shards', actor: shardActor, restart: 'temporary', args });
     const { device } = session(stage);
     const books = async (): Promise<unknown> => {
@@ -50,7 +51,7 @@ it('discards the checkpoint state of an expired attempt once its shard is accept
     };
     for (const index of [3, 4]) {
       const fence = { epoch: 1, seq: index };
-      shards.adopted({ index, fence, device });
+      shards.leased([{ lease: { index, fence }, device }]);
       shards.attempt({ job: 'job', index, fence, event: 'expired', reason: 'its session ended' });
     }
     expect(await books()).toEqual({ attempts: [], checkpointBooks: 2 });
@@ -67,10 +68,10 @@ it('replaces an attempt with effects only when its session has ended, not when i
       return [];
     };
     const job = { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 }, secrets: ['TOKEN'] } };
-    const args = { services: { ledger: { submitOwed } }, job, epoch: 1, owner: {} } as unknown as ShardArgs;
+    const args = { services: { ledger: { submitOwed } }, job, epoch: 1, owner: {}, commandsOf: async () => [] } as unknown as ShardArgs;
     const shards = stage.system.spawn({ id: 'shards', actor: shardActor, restart: 'temporary', args });
     const attempt = { index: 0, fence: { epoch: 1, seq: 1 } };
-    shards.adopted({ ...attempt, device: session(stage).device });
+    shards.leased([{ lease: attempt, device: session(stage).device }]);
     for (const event of ['suspect', 'expired'] as const) shards.attempt({ ...attempt, job: 'job', event, reason: '' });
     await stage.host.settle();
     expect(states).toEqual(['expired']);

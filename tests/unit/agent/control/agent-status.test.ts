@@ -37,7 +37,8 @@ it('applies the hours with each reading, and pauses the machine while its limits
   const limits = new LimitsWatch(() => now, AWAY, await changeLimits(folder, { hours: '19:00-07:00' }));
   expect(limits.vitals).toMatchObject({ outsideHours: true, paused: { until: now + 60_000 } });
   now += 60_000;
-  expect(limits.vitals).toEqual({ ...AWAY, limits: [{ hours: '19:00-07:00' }] });
+  const closes = { at: now + 12 * 3_600_000, until: now + 24 * 3_600_000 };
+  expect(limits.vitals).toEqual({ ...AWAY, closes, limits: [{ hours: '19:00-07:00' }] });
   await writeFile(path.join(folder, 'limits.json'), '{"hours":');
   limits.setOwn(await readLimits(folder));
   expect(limits.vitals.paused).toEqual({ until: null });

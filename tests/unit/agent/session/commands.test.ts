@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { MAX_SUSPENSION_MS } from '#agent/session/preemption.ts';
+import { SHORT_SUSPENSION_MS } from '#agent/session/preemption.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { type FromAgent, resultTimeoutMs, type ToAgent } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
@@ -209,7 +209,7 @@ describe('a machine that is being reclaimed', () => {
     await pass(6_000);
     expect(suspensions).toEqual([1, -1]);
     machine.vitals = present;
-    await pass(MAX_SUSPENSION_MS - 12_000);
+    await pass(SHORT_SUSPENSION_MS - 12_000);
     expect([suspensions, released(reported)]).toEqual([[1, -1, 1], []]);
     await pass(12_000);
     expect([released(reported), await running(session)]).toEqual([[1], 0]);
@@ -224,14 +224,14 @@ describe('a machine that is being reclaimed', () => {
     };
     const rounds = 4;
     for (let round = 0; round < rounds; round++) {
-      await becomes(96, MAX_SUSPENSION_MS / 4);
+      await becomes(96, SHORT_SUSPENSION_MS / 4);
       // At this temperature it would overheat again at once.
-      await becomes(90, MAX_SUSPENSION_MS / 4);
+      await becomes(90, SHORT_SUSPENSION_MS / 4);
       await becomes(80, 6_000);
     }
     expect([suspensions, released(reported)]).toEqual([Array.from({ length: rounds }, () => [1, -1]).flat(), []]);
     // A machine that other programs heat is unsuitable for it.
-    await becomes(96, MAX_SUSPENSION_MS + 6_000);
+    await becomes(96, SHORT_SUSPENSION_MS + 6_000);
     expect(released(reported)).toEqual([1]);
   });
 
@@ -256,7 +256,7 @@ describe('a machine that is being reclaimed', () => {
     await events.onMessage({ ...run(1), through: ['owner'] });
     await events.onMessage(run(2));
     await events.onMessage({ ...run(3), through: ['battery'] });
-    await pass(MAX_SUSPENSION_MS + 6_000);
+    await pass(SHORT_SUSPENSION_MS + 6_000);
     expect([suspensions, released(reported), await running(session)]).toEqual([[3], [3], 2]);
   });
 });

@@ -1,0 +1,152 @@
+import type { AttemptRecall } from '#actors/job/jobs.protocol.ts';
+import { chooseForCopy, isWorthCopy, isWorthMove, type Outlook, type Wish } from '#actors/services/scheduling/wishes.ts';
+import type { CopyRequest } from '#store/claims.ts';
+
+import { type FleetNode, refund } from './fleet-node.ts';
+import type { Fleet } from './fleet.ts';
+import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
+import type { Held } from './held-room.ts';
+import { byUrgency, type OpenJob } from './job-order.ts';
+import type { ShardRequest } from './shard-request.ts';
+
+/** A recall may be lost or refused, so it is repeated after this time. Its machine gets no copy until then. */
+const RECALL_MS = 2_000;
+/** The most machines that are compared for one job's copies. */
+const MAX_COMPARED = 512;
+
+/** A wish that a machine of this coordinator may serve. */
+export interface Wanted extends CopyRequest {
+  readonly wish: Wish;
+  /** The machines that nothing else needs. */
+  readonly free: readonly FleetNode[];
+  /** Those that other jobs occupy, if the shard may wait for them. */
+  readonly busy: readonly FleetNode[];
+}
+
+/** Gives spare capacity to copies, takes it back for other work, and finds the suspended attempts that should move (decision 0091). */
+export class SpareCopies {
+  /** Wishes or machines have changed since the last round for copies. */
+  isDue = false;
+  readonly #fleet: Fleet;
+  readonly #recalls: AttemptRecall[] = [];
+  /** When each was last needed for other work. */
+  readonly #recalledAt = new WeakMap<Held | FleetNode, number>();
+  readonly #served = new WeakSet<Wish>();
+
+  constructor(fleet: Fleet) {
+    this.#fleet = fleet;
+  }
+
+  takeRecalls(): AttemptRecall[] {
+    return this.#recalls.splice(0);
+  }
+
+  /** The spare attempts on this coordinator's machines. */
+  spares(): Held[] {
+    const { outlooks, held } = this.#fleet;
+    return outlooks.all().flatMap(({ spares }) => spares.flatMap((fence) => held.working(fence) ?? []));
+  }
+
+  /** The machines among those of `spares` that the job could use. */
+  displacedBy(job: OpenJob, spares: readonly Held[], at: number): FleetNode[] {
+    return spares.flatMap(({ node }) => (this.#couldUse(node, job, at) ? node : []));
+  }
+
+  /** Recalls as many spare attempts as these shards need, which have found no capacity or no quota. */
+  giveWay(requests: readonly ShardRequest[], spares: readonly Held[], at: number): void {
+    const { tenants, reservation } = this.#fleet;
+    // Those that are already leaving are counted first.
+    const left = new Set(spares.toSorted((a, b) => Number(this.#isRecalled(b)) - Number(this.#isRecalled(a))));
+    const byNode = Map.groupBy(left, ({ node }) => node);
+    const unserved = new Set<OpenJob>();
+    for (const { job, bars } of requests) {
+      if (unserved.has(job)) continue;
+      let leaving: readonly Held[] = [];
+      if (tenants.isOverQuota(job)) leaving = [...left].filter(({ open }) => open?.tenant === job.tenant).slice(0, 1);
+      for (const [node, ofNode] of tenants.isOverQuota(job) ? [] : byNode) {
+        const own = ofNode.filter((spare) => left.has(spare));
+        if (own.length === 0 || shardBlock(node, bars) !== null || !this.#couldUse(node, job, at)) continue;
+        leaving = reservation.isEmptying(node) ? own : roomFor(job, node, own);
+        if (leaving.length > 0) break;
+      }
+      if (leaving.length === 0 && bars.devices.size === 0) unserved.add(job);
+      for (const spare of leaving) {
+        left.delete(spare);
+        if (this.#isRecalled(spare)) continue;
+        for (const key of [spare, spare.node]) this.#recalledAt.set(key, this.#fleet.now());
+        this.#recalls.push({ job: spare.job, fences: [spare.fence], why: 'spare' });
+      }
+    }
+  }
+
+  /** The wishes that are worth a claim now, those of the most urgent job first. */
+  wanted(at: number): Wanted[] {
+    if (!this.isDue) return [];
+    this.isDue = false;
+    const { jobs, outlooks, aside, tenants } = this.#fleet;
+    const wishing = outlooks.all().flatMap(({ job, wishes }) => (wishes.length > 0 && jobs.get(job)) || []);
+    if (wishing.length === 0) return [];
+    const asking = [...jobs.values()].filter((job) => !aside.has(job.job) && tenants.isWorthAsking(job));
+    const isSpare = (node: FleetNode): boolean => !this.#isRecalled(node) && !asking.some((job) => this.#fleet.hasRoom(node, job, at));
+    return wishing.sort(byUrgency).flatMap((job) => this.#wantedBy(job, outlooks.of(job.job)?.wishes ?? [], isSpare, at));
+  }
+
+  /** The machine for a copy. If the shard can have none, it may be moved instead. `taken` are the machines for which shards have moved. */
+  serve(
+    { wish, free, busy }: Wanted,
+    request: ShardRequest,
+    round: { at: number; random: () => number; taken: Set<FleetNode> },
+  ): FleetNode | undefined {
+    const [{ outlooks, tenants }, { job, bars, candidate }, { at, taken }] = [this.#fleet, request, round];
+    const machinesOf = (nodes: readonly FleetNode[]) =>
+      nodes
+        .filter((node) => !taken.has(node) && shardBlock(node, bars) === null)
+        .map((node) => ({ node, ...outlooks.machineOf(node, job.job, at) }));
+    const machines = machinesOf(free.filter((node) => this.#fleet.nodes.get(node.device) === node && this.#fleet.hasRoom(node, job, at)));
+    const mayCopy = candidate.wanted > 0 && !tenants.isOverQuota(job);
+    const copy = mayCopy ? chooseForCopy(wish, machines, job.demand.isVerified === true, round.random()) : undefined;
+    const target = copy ?? [...machines, ...machinesOf(busy)].find((machine) => isWorthMove(wish, machine));
+    if (target !== undefined) this.#served.add(wish);
+    if (target === undefined || copy !== undefined) return copy?.node;
+    taken.add(target.node);
+    this.#recalls.push({ job: job.job, fences: wish.fences, why: 'move' });
+    return undefined;
+  }
+
+  #wantedBy(job: OpenJob, wishes: Outlook['wishes'], isSpare: (node: FleetNode) => boolean, at: number): Wanted[] {
+    const fleet = this.#fleet;
+    const free = fleet.withRoom(job, at).filter(isSpare).slice(0, MAX_COMPARED);
+    const isBusy = (node: FleetNode): boolean =>
+      fleet.held.hasOtherJob(node, job.job) && this.#couldUse(node, job, at) && !fleet.hasRoom(node, job, at);
+    const occupied = wishes.some(({ move }) => move?.mayQueue) ? fleet.able(job, at).filter(isBusy).slice(0, MAX_COMPARED) : [];
+    return wishes.flatMap((wish) => {
+      const own = wish.fences.map((fence) => fleet.held.working(fence)?.node);
+      const busy = wish.move?.mayQueue === true ? occupied : [];
+      const isWorth = (node: FleetNode): boolean => {
+        const machine = fleet.outlooks.machineOf(node, job.job, at);
+        return !own.includes(node) && (isWorthCopy(wish, machine) || isWorthMove(wish, machine));
+      };
+      if (this.#served.has(wish) || !(free.some(isWorth) || busy.some(isWorth))) return [];
+      return { job: job.job, shardId: wish.shardId, group: wish.group, leased: wish.fences.length, wish, free, busy };
+    });
+  }
+
+  #couldUse(node: FleetNode, job: OpenJob, at: number): boolean {
+    return this.#fleet.mayUse(node, job, at) && this.#fleet.outlooks.block(node, job) === null && hasRoomAlone(node, job.demand);
+  }
+
+  #isRecalled(key: Held | FleetNode): boolean {
+    return this.#fleet.now() - (this.#recalledAt.get(key) ?? -Infinity) < RECALL_MS;
+  }
+}
+
+/** The first of a machine's spare attempts that make room for the job; none if all of them do not. */
+function roomFor({ demand }: OpenJob, node: FleetNode, spares: readonly Held[]): readonly Held[] {
+  const after = { ...node, gpus: node.gpus.map((gpu) => ({ ...gpu })) };
+  for (const [n, { claim }] of spares.entries()) {
+    after.freeSlots += 1;
+    if (claim !== null) refund(after, claim);
+    if (roomBlock(after, demand) === null) return spares.slice(0, n + 1);
+  }
+  return [];
+}

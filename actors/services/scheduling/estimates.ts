@@ -1,0 +1,69 @@
+import { isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
+
+/**
+ * How long work will take on a machine. No estimate uses the past presence of a user, which the grid does not keep. All times are in ms.
+ * This folder has the whole policy for interrupted and slow shards, as pure functions (decision 0091).
+ */
+
+export const MINUTE_MS = 60_000;
+export const HOUR_MS = 60 * MINUTE_MS;
+/** How long a user who has returned may well stay. */
+export const HALF_A_DAY_MS = 4 * HOUR_MS;
+/** A desk's user adds this share to the time of long work. */
+const PRESENCE = 0.3;
+
+export interface Machine {
+  /** Its time for a shard of the job, divided by the typical machine's. */
+  readonly slowness: number;
+  readonly hasUser: boolean;
+  /** The next period outside its hours. */
+  readonly closing?: { readonly inMs: number; readonly forMs: number } | undefined;
+}
+
+export function hasUser({ owner }: Pick<Vitals, 'owner'>): boolean {
+  return owner !== 'unwatched';
+}
+
+/** @param at wall clock */
+export function machineOf(vitals: Vitals, slowness: number, at: number): Machine {
+  const { closes } = vitals;
+  const closing = closes && { inMs: closes.at - at, forMs: Math.max(0, closes.until - closes.at) };
+  return { slowness, hasUser: hasUser(vitals), closing };
+}
+
+/** The time until the machine has done what takes the typical machine `workMs` without interruptions. */
+export function expectedMs(machine: Machine, workMs: number): number {
+  const { slowness, closing } = machine;
+  const runMs = workMs * slowness;
+  const userMs = machine.hasUser ? PRESENCE * runMs * Math.min(1, runMs / HALF_A_DAY_MS) : 0;
+  return runMs + userMs + (closing !== undefined && runMs > closing.inMs ? closing.forMs : 0);
+}
+
+/** The part of a machine's score for its expected time: 0 for a typical server, and -1 for twice as long. Short work hardly counts. */
+export function speedScore(machine: Machine, workMs: number): number {
+  const overheadMs = 5_000;
+  return Math.min(1, -Math.log2((expectedMs(machine, workMs) + overheadMs) / (workMs + overheadMs)));
+}
+
+/** A suspension, as its device's session reports it. */
+export interface Suspension {
+  /** The machine is only cooling down. */
+  readonly isHeat?: boolean | undefined;
+  /** The time until the machine's hours begin. */
+  readonly endsInMs?: number | undefined;
+}
+
+/** @param at wall clock */
+export function suspensionOf(vitals: Vitals, at: number): Suspension {
+  const until = vitals.paused?.until ?? at;
+  return { isHeat: !isWantedBack(vitals), endsInMs: until > at ? until - at : undefined };
+}
+
+/**
+ * How much longer a suspension will last. It is `likely` to last as long again. A decision that discards no progress prepares for what is
+ * `possible`.
+ */
+export function waitMs({ isHeat, endsInMs = 0 }: Suspension, waitedMs: number, outlook: 'likely' | 'possible'): number {
+  if (endsInMs > 0) return endsInMs;
+  return outlook === 'likely' || isHeat === true ? waitedMs : Math.max(waitedMs, HALF_A_DAY_MS);
+}

@@ -1,0 +1,169 @@
+import type { Fence } from '#contract/primitives.ts';
+
+import { type Durations, durationsOf, OVERDUE, type Samples } from './durations.ts';
+import { expectedMs, HALF_A_DAY_MS, MINUTE_MS, type Suspension, waitMs } from './estimates.ts';
+import type { Wish } from './wishes.ts';
+
+/**
+ * Decides what a job's interrupted and slow shards need. It works on groups: an attempt with its copies. The member with the most progress
+ * leads, and the others are spare. A running leader is never stopped on an estimate, because its shard may simply be a long one.
+ */
+
+/** A suspension of this length gets a copy. */
+const COPY_AFTER_MS = 3_000;
+/** No progress is discarded for a shorter suspension. In a verified job it gives no further device a chance to vote either. */
+const MOVE_AFTER_MS = 2 * MINUTE_MS;
+/** A suspended shard competes with other jobs for a machine once it has waited this many times the progress that it would lose. */
+const REQUEUE_AFTER = 10;
+/** A copy of a running attempt must be expected to save this share of the remaining time, and this much more. */
+const GAIN = { share: 0.2, ms: 15_000 };
+const MAX_GROUP = 3;
+const MAX_WISHES = 256;
+
+export interface PlannedAttempt {
+  readonly fence: Fence;
+  readonly index: number;
+  readonly shardId: number;
+  readonly group: number;
+  readonly device: string;
+  readonly hasUser: boolean;
+  /** Its run time, including that before the checkpoint from which it resumed. */
+  readonly progressMs: number;
+  readonly suspension?: (Suspension & { readonly waitedMs: number }) | undefined;
+}
+
+export interface JobView {
+  readonly attempts: readonly PlannedAttempt[];
+  readonly samples: Samples;
+  /** The number of shards that need an attempt and have none. */
+  readonly waiting: number;
+  readonly isVerified: boolean;
+  readonly maxParallel: number;
+  readonly mayCopy: (index: number) => boolean;
+  /** The progress with which another attempt of the shard would start. */
+  readonly savedMs: (index: number) => number;
+}
+
+export interface Plan extends Durations {
+  /** The attempts to release, because another member of their group continues. */
+  readonly surplus: readonly PlannedAttempt[];
+  /** The attempts that give way to other work, those with the least progress first. */
+  readonly spares: readonly PlannedAttempt[];
+  /** The shard that would finish last comes first. */
+  readonly wishes: readonly Wish[];
+  /** The devices that should get none of the waiting shards. */
+  readonly tooSlow: readonly string[];
+  /** The number of shards of which no attempt runs. */
+  readonly suspended: number;
+  /** The least time until the started shards have finished; null if one waits for a user or is overdue. */
+  readonly atLeastMs: number | null;
+}
+
+interface Member extends PlannedAttempt {
+  readonly isOverdue: boolean;
+  /** The run time that it still needs. */
+  readonly leftMs: number;
+  /** The time until its result, if its suspension is as long as is possible. */
+  readonly finishMs: number;
+}
+
+interface Group {
+  readonly leader: Member;
+  /** By progress, the leader first. */
+  members: readonly Member[];
+  /** The shard's expected time on the typical machine. */
+  readonly workMs: number;
+}
+
+export function planJob(view: JobView): Plan {
+  const durations = durationsOf(view.samples, view.attempts);
+  const groups = [...Map.groupBy(view.attempts, ({ group }) => group).values()].flatMap((own) => groupFrom(own, durations) ?? []);
+  const room = view.maxParallel - view.attempts.length;
+  const surplus = new Set(groups.flatMap((group) => surplusOf(group, view.mayCopy(group.leader.index), room > 0)));
+  const spares = groups.flatMap(({ members }) => members.filter((one) => !surplus.has(one)).slice(1));
+  spares.sort((a, b) => a.progressMs - b.progressMs);
+  // Adopted attempts may exceed `maxParallel`, and waiting shards have the first claim on it.
+  for (const spare of spares.splice(0, Math.max(0, view.waiting - room - surplus.size))) surplus.add(spare);
+  for (const group of groups) group.members = group.members.filter((one) => !surplus.has(one));
+  const hasRoom = room + surplus.size > view.waiting;
+  const wishes = groups.flatMap((group) => wishOf(group, view, hasRoom) ?? []).sort((a, b) => b.finishMs - a.finishMs);
+  const atLeastMs = groups.reduce((most, { members }) => Math.max(most, Math.min(...members.map(knownFinishMs))), 0);
+  const stopped = groups.filter(({ members }) => members.every(isSuspended));
+  return {
+    ...durations,
+    surplus: [...surplus],
+    spares,
+    wishes: [...new Map(wishes.slice(0, MAX_WISHES).map((wish) => [wish.shardId, wish])).values()],
+    tooSlow: view.isVerified ? [] : tooSlowFor(view, groups, durations),
+    suspended: new Set(stopped.map(({ leader }) => leader.index)).size,
+    atLeastMs: atLeastMs === Infinity ? null : durations.typicalMs === null ? 0 : atLeastMs,
+  };
+}
+
+function isSuspended({ suspension }: PlannedAttempt): boolean {
+  return suspension !== undefined;
+}
+
+function knownFinishMs({ suspension, isOverdue, leftMs }: Member): number {
+  if (suspension !== undefined) return (suspension.endsInMs ?? Infinity) + leftMs;
+  return isOverdue && leftMs > GAIN.ms ? Infinity : leftMs;
+}
+
+/** Work whose time is unknown or has been exceeded is expected to take as long again. */
+function groupFrom(attempts: readonly PlannedAttempt[], { typicalMs, slowness }: Durations): Group | undefined {
+  const byProgress = attempts.toSorted((a, b) => b.progressMs - a.progressMs || a.fence.seq - b.fence.seq);
+  const workMs = typicalMs ?? 2 * (byProgress[0]?.progressMs ?? 0);
+  const members = byProgress.map((attempt): Member => {
+    const { device, hasUser, progressMs, suspension } = attempt;
+    const totalMs = workMs * (slowness.get(device) ?? 1);
+    const isOverdue = progressMs > OVERDUE * totalMs;
+    const leftMs = isOverdue ? progressMs : Math.max(0, totalMs - progressMs);
+    const waits = suspension === undefined ? 0 : waitMs(suspension, suspension.waitedMs, 'possible');
+    return { ...attempt, isOverdue, leftMs, finishMs: waits + expectedMs({ slowness: 1, hasUser }, leftMs) };
+  });
+  return members[0] && { leader: members[0], members, workMs };
+}
+
+function surplusOf({ leader, members }: Group, mayCopy: boolean, hasRoom: boolean): readonly Member[] {
+  if (members.length === 1) return [];
+  // Only an adoption gives such a shard two attempts.
+  if (!mayCopy) return (isSuspended(leader) ? members.toSorted((a, b) => a.finishMs - b.finishMs) : members).slice(1);
+  const latestMs = leader.finishMs + (leader.hasUser && !isSuspended(leader) ? HALF_A_DAY_MS : 0);
+  const hopeless = members.slice(1).filter(({ leftMs }) => leftMs > latestMs);
+  const needsPlace = members.every(isSuspended) && (members.length >= MAX_GROUP || !hasRoom);
+  return hopeless.length === 0 && needsPlace ? members.slice(-1) : hopeless;
+}
+
+function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wish | undefined {
+  const [leader] = members;
+  if (leader === undefined) return undefined;
+  const { index, shardId, group, progressMs, suspension } = leader;
+  const savedMs = Math.min(view.savedMs(index), progressMs);
+  const copyMs = Math.max(0, workMs - savedMs);
+  const running = members.filter((one) => !isSuspended(one));
+  if (running.length > 1 || running.some(({ leftMs }) => copyMs >= (1 - GAIN.share) * leftMs - GAIN.ms)) return undefined;
+  const waitedMs = Math.min(...members.map((one) => one.suspension?.waitedMs ?? Infinity));
+  const finishMs = Math.min(...members.map((one) => one.finishMs));
+  const isDue = waitedMs >= (view.isVerified ? MOVE_AFTER_MS : COPY_AFTER_MS);
+  const mayCopy = isDue && hasRoom && members.length < MAX_GROUP && view.mayCopy(index) && copyMs < finishMs;
+  const wish = { shardId, index, group, fences: members.map(({ fence }) => fence), finishMs, copyMs: mayCopy ? copyMs : null };
+  if (running.length > 0 || suspension === undefined || waitedMs < (suspension.endsInMs === undefined ? MOVE_AFTER_MS : COPY_AFTER_MS))
+    return mayCopy ? wish : undefined;
+  const [lossMs, waits] = [progressMs - savedMs, waitMs(suspension, waitedMs, 'likely')];
+  const move = {
+    // The progress may be that of a long shard, and not of a slow machine.
+    workMs: lossMs + leader.leftMs,
+    lossMs,
+    beforeMs: waits + expectedMs({ slowness: 1, hasUser: leader.hasUser }, leader.leftMs),
+    mayQueue: view.waiting === 0 && waits >= REQUEUE_AFTER * lossMs,
+  };
+  return { ...wish, move };
+}
+
+/** The devices that would still be working when the others have finished their shards and all waiting ones. One long shard proves nothing. */
+function tooSlowFor({ waiting, samples }: JobView, groups: readonly Group[], { slowness }: Durations): string[] {
+  const onTime = groups.filter(({ leader }) => !leader.isOverdue && !isSuspended(leader) && (slowness.get(leader.device) ?? 1) < OVERDUE);
+  if (onTime.length === 0) return [];
+  const rounds = 2 + waiting / onTime.length;
+  return [...slowness].flatMap(([device, times]) => (times > rounds && (samples.get(device)?.length ?? 0) > 1 ? device : []));
+}

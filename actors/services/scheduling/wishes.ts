@@ -1,0 +1,68 @@
+import type { Fence } from '#contract/primitives.ts';
+
+import { expectedMs, HALF_A_DAY_MS, HOUR_MS, type Machine } from './estimates.ts';
+
+/** A group of attempts that another machine may overtake. Only placement knows whether there is one. */
+export interface Wish {
+  readonly shardId: number;
+  readonly index: number;
+  readonly group: number;
+  readonly fences: readonly Fence[];
+  /** The time until the group's own result. */
+  readonly finishMs: number;
+  /** The work of a copy; null if the group may have none. */
+  readonly copyMs: number | null;
+  /** Present if the group is suspended, and may be released for a restart. */
+  readonly move?: {
+    readonly workMs: number;
+    readonly lossMs: number;
+    /** The time until the group's likely result. */
+    readonly beforeMs: number;
+    /** The loss is so small that the shard may also wait for a machine that another job occupies. */
+    readonly mayQueue: boolean;
+  };
+}
+
+/** What a job's owner tells the placement of every coordinator. */
+export interface Outlook {
+  readonly job: string;
+  /** The next outlook may be lost, so this one expires. */
+  readonly validMs: number;
+  /** The expected time of a shard. */
+  readonly workMs: number;
+  readonly slowness: ReadonlyMap<string, number>;
+  readonly tooSlow: readonly string[];
+  /** The shards that have lost their progress repeatedly. */
+  readonly interrupted: readonly number[];
+  readonly wishes: readonly Wish[];
+  readonly spares: readonly Fence[];
+}
+
+/** The work for which a shard's machine is chosen. Long work prefers servers. */
+export function plannedWorkMs(outlook: Outlook | undefined, index: number): number {
+  return Math.max(outlook?.workMs ?? HOUR_MS, outlook?.interrupted.includes(index) === true ? HALF_A_DAY_MS : 0);
+}
+
+/** A wrong result takes no time, so speed above the typical machine's earns no copy. */
+function withoutAdvantage(machine: Machine): Machine {
+  return machine.slowness >= 1 ? machine : { ...machine, slowness: 1 };
+}
+
+export function isWorthCopy({ copyMs, finishMs }: Wish, machine: Machine): boolean {
+  return copyMs !== null && expectedMs(withoutAdvantage(machine), copyMs) < finishMs;
+}
+
+/** On another desk the shard may lose as much again. */
+export function isWorthMove({ move }: Wish, machine: Machine): boolean {
+  return move !== undefined && expectedMs(withoutAdvantage(machine), move.workMs) + (machine.hasUser ? move.lossMs : 0) < move.beforeMs;
+}
+
+/** A random one of the machines that would finish a copy first. In a verified job all are equal, so that none can choose whom it votes with. */
+export function chooseForCopy<T extends Machine>(wish: Wish, machines: readonly T[], isVerified: boolean, random: number): T | undefined {
+  const timeOf = (machine: Machine): number =>
+    isVerified ? 0 : expectedMs(withoutAdvantage(machine), Math.max(wish.copyMs ?? 0, HOUR_MS));
+  const worthy = machines.filter((machine) => isWorthCopy(wish, machine));
+  const bestMs = worthy.reduce((least, machine) => Math.min(least, timeOf(machine)), Infinity);
+  const best = worthy.filter((machine) => timeOf(machine) <= 1.05 * bestMs);
+  return best[Math.floor(random * best.length)];
+}

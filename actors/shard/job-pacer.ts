@@ -1,0 +1,183 @@
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
+import { withSample } from '#actors/services/scheduling/durations.ts';
+import { HOUR_MS, MINUTE_MS } from '#actors/services/scheduling/estimates.ts';
+import { allowsCopies, isInteractive, isSuspendedTooLong, isVerified } from '#actors/services/scheduling/job-rules.ts';
+import { type Plan, planJob, type PlannedAttempt } from '#actors/services/scheduling/plan.ts';
+import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
+import { transferAllowanceMs } from '#contract/data/job-sizes.ts';
+import type { Context, Timer } from '#runtime/actor/actor.ts';
+import { OVERTAKEN } from '#store/history.ts';
+import { quorumOf } from '#contract/jobs/job-spec.ts';
+
+import type { EndArgs } from './end-committer.ts';
+import type { LiveAttempts } from './live-attempts.ts';
+import type { ShardProtocol } from './shard.protocol.ts';
+import { type LiveAttempt, progressMs, ranMs, shifted, suspendedMs } from './shard.state.ts';
+
+/** A review follows each event within the shorter time. Without events, reviews become rarer as the attempts get older. */
+const REVIEW = { soonMs: 500, minMs: 1_000, maxMs: 5 * MINUTE_MS };
+/** A shard keeps losing its progress if it has lost this much, this often. */
+const LOSING = { ms: 3_000, times: 2 };
+
+export interface PacerArgs extends EndArgs {
+  readonly placement: Pick<GridPlacement, 'outlook' | 'adopted'>;
+  /** The number of shards that have an attempt or need one. */
+  readonly openShards: () => number;
+}
+
+interface Effects {
+  /** The attempt has had its time. Another one is leased, and this one may still vote. */
+  suspect(attempt: LiveAttempt): void;
+  release(attempt: LiveAttempt, reason: string): void;
+}
+
+/** What has happened to an open shard. It is not stored, so a restarted job learns it again. */
+interface ShardPast {
+  /** The progress of its best checkpoint. */
+  savedMs: number;
+  /** The progress that each attempt lost, by its fence number. */
+  readonly losses: Map<number, number>;
+  hasFailedCopy?: true;
+  hadFreeRetry?: true;
+}
+
+/** Measures a job's attempts, reviews them with `planJob`, and sends the outcome to placement and to the job. */
+export class JobPacer {
+  /** The agent enforces the time limit. This one covers an agent that sends heartbeats but never reports a result. */
+  readonly deadlineMs: number;
+  readonly #context: Context<typeof ShardProtocol>;
+  readonly #args: PacerArgs;
+  readonly #attempts: LiveAttempts;
+  readonly #effects: Effects;
+  readonly #samples = new Map<string, number[]>();
+  /** The run times of the votes on open shards. */
+  readonly #votes = new Map<number, { readonly device: string; readonly ms: number }[]>();
+  readonly #pasts = new Map<number, ShardPast>();
+  #next: { readonly timer: Timer; readonly isSoon: boolean } | undefined;
+
+  constructor(context: Context<typeof ShardProtocol>, args: PacerArgs, attempts: LiveAttempts, effects: Effects) {
+    const { spec } = args.job;
+    this.deadlineMs = resultTimeoutMs(spec.limits, spec.worker) + transferAllowanceMs(spec);
+    this.#context = context;
+    this.#args = args;
+    this.#attempts = attempts;
+    this.#effects = effects;
+  }
+
+  changed(): void {
+    if (this.#next?.isSoon !== true) this.#schedule(REVIEW.soonMs, true);
+  }
+
+  pastOf(index: number): ShardPast {
+    const past = this.#pasts.get(index) ?? { savedMs: 0, losses: new Map() };
+    this.#pasts.set(index, past);
+    return past;
+  }
+
+  /** The devices of a verified job do not share their checkpoints. */
+  readonly savedMs = (index: number): number => (isVerified(this.#args.job.spec) ? 0 : (this.#pasts.get(index)?.savedMs ?? 0));
+
+  saved(attempt: LiveAttempt): void {
+    const past = this.pastOf(attempt.index);
+    past.savedMs = Math.max(past.savedMs, progressMs(attempt, this.#context.clock.now()));
+  }
+
+  voted(attempt: LiveAttempt): void {
+    const { index, stored } = attempt;
+    if (stored === undefined) return;
+    this.#votes.set(index, [
+      ...(this.#votes.get(index) ?? []),
+      { device: stored.device, ms: progressMs(attempt, this.#context.clock.now()) },
+    ]);
+  }
+
+  /** The attempt ends without a result or a failure. If it is only silent, it may still be `adopted`. */
+  interrupted(attempt: LiveAttempt): void {
+    const [now, { index, fence }] = [this.#context.clock.now(), attempt];
+    const keptMs = Math.max(this.savedMs(index), ...this.#attempts.copiesOf(attempt).map((copy) => progressMs(copy, now)));
+    const lostMs = progressMs(attempt, now) - keptMs;
+    if (lostMs >= LOSING.ms) this.pastOf(index).losses.set(fence.seq, lostMs);
+  }
+
+  adopted({ index, fence }: LiveAttempt): void {
+    this.#pasts.get(index)?.losses.delete(fence.seq);
+  }
+
+  /** Of more votes than a quorum, the quickest are no samples: they may be those that were outvoted. */
+  closed(index: number): void {
+    const votes = this.#votes.get(index)?.sort((a, b) => b.ms - a.ms) ?? [];
+    for (const { device, ms } of votes.slice(0, quorumOf(this.#args.job.spec)))
+      this.#samples.set(device, withSample(this.#samples.get(device), ms));
+    this.#votes.delete(index);
+    this.#pasts.delete(index);
+  }
+
+  #schedule(ms: number, isSoon: boolean): void {
+    this.#next?.timer.cancel();
+    this.#next = { timer: this.#context.after(ms, () => this.#review()), isSoon };
+  }
+
+  #review(): void {
+    const [now, { spec }] = [this.#context.clock.now(), this.#args.job];
+    const planned: PlannedAttempt[] = [];
+    let [deadlineInMs, oldestMs, waitedMs] = [Infinity, 0, Infinity];
+    for (const attempt of this.#attempts.all()) {
+      const { fence, index, hasUser, clock, stored, state } = attempt;
+      const [ran, suspended] = [ranMs(clock, now), suspendedMs(clock, now)];
+      const suspension = clock.suspension && { ...shifted(clock.suspension, clock.since - now), waitedMs: now - clock.since };
+      if (state !== 'leased') continue;
+      if (ran >= this.deadlineMs) this.#effects.suspect(attempt);
+      else if (isSuspendedTooLong(suspension?.waitedMs ?? 0, suspended, ran))
+        this.#effects.release(attempt, 'it was suspended for too long');
+      else {
+        deadlineInMs = Math.min(deadlineInMs, suspension === undefined ? this.deadlineMs - ran : REVIEW.maxMs);
+        oldestMs = Math.max(oldestMs, ran + suspended);
+        waitedMs = Math.min(waitedMs, suspension?.waitedMs ?? Infinity);
+        if (stored !== undefined) planned.push({ ...stored, fence, index, hasUser, progressMs: progressMs(attempt, now), suspension });
+      }
+    }
+    const intervalMs = Math.max(REVIEW.minMs, Math.min(oldestMs / 20, waitedMs / 2, REVIEW.maxMs));
+    if (!isInteractive(spec)) this.#plan(planned, planned.length === 0 ? Infinity : 3 * intervalMs);
+    this.#next?.timer.cancel();
+    this.#next = undefined;
+    if (deadlineInMs < Infinity) this.#schedule(Math.min(intervalMs, Math.ceil(deadlineInMs)), false);
+  }
+
+  #plan(attempts: readonly PlannedAttempt[], validMs: number): void {
+    const { job, openShards } = this.#args;
+    const waiting = Math.max(0, openShards() - new Set(attempts.map(({ index }) => index)).size);
+    const plan = planJob({
+      attempts,
+      samples: this.#samples,
+      waiting,
+      isVerified: isVerified(job.spec),
+      maxParallel: job.spec.maxParallel ?? Infinity,
+      mayCopy: (index) => allowsCopies(job.spec) && this.#pasts.get(index)?.hasFailedCopy !== true,
+      savedMs: this.savedMs,
+    });
+    for (const attempt of plan.surplus.flatMap(({ fence }) => this.#attempts.get(fence) ?? [])) this.#effects.release(attempt, OVERTAKEN);
+    this.#publish(plan, attempts, { validMs, waiting });
+  }
+
+  #publish(plan: Plan, attempts: readonly PlannedAttempt[], { validMs, waiting }: { validMs: number; waiting: number }): void {
+    const { job, placement, owner } = this.#args;
+    const { typicalMs, slowness, wishes, spares, suspended, atLeastMs } = plan;
+    const losing = [...this.#pasts].filter(([, { losses }]) => losses.size >= LOSING.times);
+    placement.outlook({
+      job: job.id,
+      validMs: Math.min(validMs, 24 * HOUR_MS),
+      workMs: typicalMs ?? attempts.reduce((most, attempt) => Math.max(most, attempt.progressMs), HOUR_MS),
+      slowness,
+      tooSlow: plan.tooSlow,
+      interrupted: losing.map(([index]) => index),
+      wishes,
+      spares: spares.map(({ fence }) => fence),
+    });
+    const [first] = losing.map(([index, { losses }]) => ({
+      index,
+      times: losses.size,
+      lostMs: [...losses.values()].reduce((a, b) => a + b),
+    }));
+    owner.paced({ waiting, suspended, copies: spares.length, atLeastMs, losing: first });
+  }
+}

@@ -1,0 +1,215 @@
+import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import { allowsRepetition, followsSuspension } from '#actors/services/scheduling/job-rules.ts';
+import { hasEffects } from '#contract/jobs/job-access.ts';
+import type { Fence } from '#contract/primitives.ts';
+import type { Context } from '#runtime/actor/actor.ts';
+import type { Outcome } from '#store/changes.ts';
+import { GAVE_WAY, NOT_NEEDED } from '#store/history.ts';
+import { groupOf, suspendedUntil } from '#store/rules/attempt-rules.ts';
+import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
+import { isHandedOver } from '#store/stale-epoch.ts';
+
+import type { CheckpointServices } from './checkpoint-registry.ts';
+import { createEndCommitter } from './end-committer.ts';
+import { JobPacer, type PacerArgs } from './job-pacer.ts';
+import { LiveAttempts } from './live-attempts.ts';
+import { ShardCheckpoints } from './shard-checkpoints.ts';
+import type { ShardProtocol } from './shard.protocol.ts';
+import { clockAfter, type EndState, type LiveAttempt, moves, progressMs, ranMs, suspendedMs } from './shard.state.ts';
+
+export interface AttemptsArgs extends PacerArgs {
+  readonly services: CheckpointServices;
+}
+
+type Named = Pick<LiveAttempt, 'index' | 'fence'>;
+type Reported = Pick<AttemptEvent, 'damagedObject' | 'seconds' | 'failure'>;
+
+/** Applies the transitions of shard.state.ts to a job's attempts, and commits them. */
+export class ShardAttempts {
+  readonly live: LiveAttempts;
+  readonly checkpoints: ShardCheckpoints;
+  readonly pacer: JobPacer;
+  readonly #context: Context<typeof ShardProtocol>;
+  readonly #args: AttemptsArgs;
+  readonly #commitEnd: ReturnType<typeof createEndCommitter>;
+
+  constructor(context: Context<typeof ShardProtocol>, args: AttemptsArgs) {
+    this.#context = context;
+    this.#args = args;
+    this.#commitEnd = createEndCommitter(context, args, (index) => this.closeShard(index));
+    this.live = new LiveAttempts(
+      (device, ended) => context.watch(device, ended),
+      // A session's leases end with it, whatever the cause.
+      (attempt) => this.end(attempt, 'expired', 'the session of the device ended'),
+    );
+    this.checkpoints = new ShardCheckpoints(context, args, this.live);
+    this.pacer = new JobPacer(context, args, this.live, {
+      suspect: (attempt) => this.end(attempt, 'suspect', 'no result within the time limit'),
+      release: (attempt, reason) => this.release([attempt], reason),
+    });
+  }
+
+  leased({ lease, device, hasUser = false }: PlacedLease): void {
+    const { index, fence, shardId } = lease;
+    const stored = { shardId, device: lease.device, group: groupOf(lease) };
+    const clock = { since: this.#context.clock.now(), ranMs: 0, suspendedMs: 0 };
+    this.#add({ index, fence, device, hasUser, state: 'leased', stored, savedMs: this.pacer.savedMs(index), clock });
+  }
+
+  /** Devices hold these attempts. Each may be unknown here or silent, or may have been suspended or resumed. */
+  held(reports: readonly AttemptReport[]): void {
+    const { services, job, epoch, placement } = this.#args;
+    const at = this.#context.clock.wall();
+    const changed = reports.flatMap((report) => this.#hold(report) ?? []);
+    const change = { type: 'hold', partition: job.partition, epoch, at } as const;
+    const changes = changed.map(({ fence, clock }) => ({ ...change, fence, isSuspended: clock.suspension !== undefined }));
+    const committed = changes.length === 0 ? Promise.resolve([]) : services.ledger.submitOwed(changes, { soon: true });
+    this.#context.pipe(committed, (result) => {
+      if (!result.ok) {
+        if (isHandedOver(result.error)) return this.#context.stop();
+        throw result.error;
+      }
+      for (const [n, outcome] of result.value.entries()) if (changed[n] !== undefined) this.#stored(changed[n].fence, outcome);
+      for (const device of new Set(reports.map(({ session }) => session.device))) placement.adopted({ job: job.id, device });
+    });
+  }
+
+  /** An event of the attempt's session. */
+  reported({ index, fence, event, reason, sessionEpoch = Infinity, ...reported }: AttemptEvent): void {
+    const [{ spec }, attempt] = [this.#args.job, this.live.get(fence)];
+    if (sessionEpoch < (attempt?.sessionEpoch ?? 0)) return;
+    // The attempt is probably still running, so no second one starts before its session has ended. Callers wait for a
+    // deployment, though, and only one of its attempts can commit.
+    if (event === 'suspect' && hasEffects(spec) && spec.deployment === undefined) return;
+    if (event === 'failed' && attempt !== undefined) return this.#failed(attempt, reason, reported);
+    // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
+    const kept = event === 'released' ? this.checkpoints.of(fence)?.idle() : undefined;
+    if (kept === undefined) this.end({ index, fence }, event, reason, reported);
+    else this.#context.pipe(kept, () => this.end({ index, fence }, event, reason, reported));
+  }
+
+  end({ index, fence }: Named, state: EndState, reason: string, { damagedObject, seconds, failure }: Reported = {}): void {
+    const attempt = this.live.get(fence);
+    if (attempt !== undefined && !moves(attempt, state)) return;
+    if (attempt?.state === 'leased' && state !== 'failed') this.pacer.interrupted(attempt);
+    if (state === 'expired') this.live.forget(fence);
+    else if (state !== 'suspect') this.#forget(fence);
+    else if (attempt !== undefined) Object.assign(attempt, { state, clock: clockAfter(attempt.clock, {}, this.#context.clock.now()) });
+    this.pacer.changed();
+    this.#commitEnd({ index, fence, state, reason, damagedObject, seconds, failure });
+  }
+
+  /** The slots become free only when the shard can be leased again, or less urgent work would take them. */
+  release(attempts: readonly LiveAttempt[], reason: string, then?: () => void): void {
+    for (const attempt of attempts) this.end(attempt, 'released', reason);
+    this.#context.pipe(this.#args.services.ledger.answered(), () => {
+      for (const attempt of attempts) this.stop(attempt);
+      then?.();
+    });
+  }
+
+  /** Placement acts on an outlook, which may be out of date by now. */
+  recall(fences: readonly Fence[], why: 'spare' | 'move'): void {
+    const attempts = fences.flatMap((fence) => this.live.get(fence) ?? []);
+    if (why === 'spare')
+      this.release(
+        attempts.filter((attempt) => this.#isSpare(attempt)),
+        GAVE_WAY,
+      );
+    else if (attempts.every((attempt) => [attempt, ...this.live.copiesOf(attempt)].every(({ clock }) => clock.suspension !== undefined)))
+      this.release(attempts, 'it was suspended, and another machine is likely to finish its shard sooner');
+  }
+
+  /** The commit of a vote has also ended the attempt's copies. */
+  voted(fence: Fence): void {
+    const attempt = this.live.get(fence);
+    if (attempt === undefined) return;
+    for (const copy of this.live.copiesOf(attempt)) this.stop(copy);
+    this.pacer.voted(attempt);
+    this.#forget(fence);
+  }
+
+  closeShard(index: number): void {
+    for (const attempt of this.live.of(index)) this.supersede(attempt);
+    this.checkpoints.forgetShard(index);
+    this.pacer.closed(index);
+  }
+
+  /** A leased attempt is released in the store, or it would later look like a stray lease. */
+  supersede(attempt: LiveAttempt): void {
+    this.stop(attempt);
+    if (attempt.state === 'leased') this.end(attempt, 'released', NOT_NEEDED);
+  }
+
+  /** Stops an attempt on its device, and commits nothing. */
+  stop({ device, fence }: LiveAttempt, reason: 'superseded' | 'cancelled' = 'superseded'): void {
+    device.stopAttempt({ partition: this.#args.job.partition, epoch: this.#args.epoch, fence, reason });
+    this.#forget(fence);
+  }
+
+  #add(attempt: LiveAttempt): void {
+    this.live.add(attempt);
+    this.checkpoints.open([attempt]);
+    this.pacer.changed();
+  }
+
+  #forget(fence: Fence): void {
+    this.checkpoints.forget(fence);
+    this.live.forget(fence);
+    this.pacer.changed();
+  }
+
+  #isSpare(attempt: LiveAttempt): boolean {
+    const now = this.#context.clock.now();
+    return this.live.copiesOf(attempt).some((other) => other.state === 'leased' && progressMs(other, now) >= progressMs(attempt, now));
+  }
+
+  /** Returns the attempt if the store has to learn of the report. */
+  #hold({ attempt: { index, fence }, device, session: { sessionEpoch }, hasUser, suspension }: AttemptReport): LiveAttempt | undefined {
+    const [now, known] = [this.#context.clock.now(), this.live.get(fence)];
+    if (sessionEpoch < (known?.sessionEpoch ?? 0)) return undefined;
+    const clock = clockAfter(known?.clock ?? { since: now, ranMs: 0, suspendedMs: 0 }, suspension, now);
+    const state = known?.state === 'suspect' && ranMs(clock, now) >= this.pacer.deadlineMs ? 'suspect' : 'leased';
+    const attempt: LiveAttempt = { savedMs: 0, ...known, index, fence, device, sessionEpoch, hasUser, state, clock };
+    const isSame = known?.state === state && known.sessionEpoch === sessionEpoch && !known.clock.suspension === !suspension;
+    this.#add(attempt);
+    return isSame || state === 'suspect' ? undefined : attempt;
+  }
+
+  #stored(fence: Fence, { applied, shardState, attempts = [] }: Outcome): void {
+    const [attempt, own] = [this.live.get(fence), attempts.find((row) => row.fence.seq === fence.seq)];
+    if (attempt === undefined) return;
+    // The stop of an attempt that has ended may have been lost.
+    if (own === undefined || shardState === null || !OPEN_SHARD_STATES.includes(shardState)) return this.supersede(attempt);
+    if (applied) this.pacer.adopted(attempt);
+    else attempt.state = 'suspect';
+    if (attempt.stored === undefined) {
+      const { clock } = this.#context;
+      const [at, since] = [clock.wall(), clock.now()];
+      const suspended = suspendedUntil(own, at);
+      attempt.clock = { ...attempt.clock, since, ranMs: Math.max(0, at - own.leasedAt - suspended), suspendedMs: suspended };
+    }
+    for (const row of attempts) {
+      const member = this.live.get(row.fence);
+      if (member === attempt || member?.stored !== undefined)
+        member.stored = { shardId: row.shardId, device: row.device, group: groupOf(row) };
+    }
+    this.pacer.changed();
+  }
+
+  /** A copy must not fail a shard whose original is further ahead, and a suspension is not the program's fault. */
+  #failed(attempt: LiveAttempt, reason: string, reported: Reported): void {
+    const [now, { clock, index }] = [this.#context.clock.now(), attempt];
+    if (this.#isSpare(attempt)) {
+      this.pacer.pastOf(index).hasFailedCopy = true;
+      return this.end(attempt, 'released', `it was a spare copy, and failed: ${reason}`, reported);
+    }
+    const suspended = suspendedMs(clock, now);
+    if (!followsSuspension(suspended, now - clock.since)) return this.end(attempt, 'failed', reason, reported);
+    const past = this.pacer.pastOf(index);
+    const explained = `${reason} (it had been suspended for ${Math.round(suspended / 1_000)} s, which a program’s own timeout may count)`;
+    const isFree = past.hadFreeRetry !== true && allowsRepetition(this.#args.job.spec);
+    past.hadFreeRetry = true;
+    this.end(attempt, isFree ? 'released' : 'failed', explained, reported);
+  }
+}

@@ -1,0 +1,67 @@
+import type { AttemptState } from '#contract/jobs/job-states.ts';
+import type { Fence } from '#contract/primitives.ts';
+
+import type { Interruptions } from '../rows.ts';
+
+/**
+ * Copies and adoption (decision 0091).
+ *
+ * An attempt and its copies form a group. A group fills one of the attempts that its shard needs, and casts one vote: the first vote ends
+ * the other members. Two devices therefore cannot reach a quorum by making one of them the other's copy.
+ */
+
+export interface GroupedAttempt extends Interruptions {
+  readonly fence: Fence;
+  readonly device: string;
+  state: AttemptState;
+  /** The highest fence number of its shard when it became silent. The groups above that may be its replacements. */
+  replacedAfter?: number | undefined;
+}
+
+/** The states in which an attempt bars its device from another lease of the same shard: it is live, or it has voted. */
+export const BARRING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'voted', 'refused'];
+
+export function groupOf({ fence, copyOf }: Pick<GroupedAttempt, 'fence' | 'copyOf'>): number {
+  return copyOf ?? fence.seq;
+}
+
+/** The other members of the attempt's group, in any state. */
+export function othersInGroup<T extends GroupedAttempt>(attempt: T, ofShard: readonly T[]): T[] {
+  return ofShard.filter((other) => other !== attempt && groupOf(other) === groupOf(attempt));
+}
+
+/** Whether another member of the attempt's group is leased. */
+export function isCovered(attempt: GroupedAttempt, ofShard: readonly GroupedAttempt[]): boolean {
+  return othersInGroup(attempt, ofShard).some(({ state }) => state === 'leased');
+}
+
+/**
+ * How a silent attempt gets its place back. `wanted`: its replacement has not been leased, and is no longer requested. Otherwise the listed
+ * attempts become its copies. Null if it has no place any more, as when its replacement has voted.
+ */
+export function adoptionOf<T extends GroupedAttempt>(
+  attempt: T,
+  ofShard: readonly T[],
+  { wanted, coreOnly }: { readonly wanted: number; readonly coreOnly: boolean },
+): 'wanted' | readonly T[] | null {
+  const { device, fence, replacedAfter = fence.seq } = attempt;
+  if (ofShard.some((other) => other !== attempt && other.device === device && BARRING_ATTEMPT_STATES.includes(other.state))) return null;
+  if (isCovered(attempt, ofShard)) return [];
+  const later = ofShard.filter((other) => groupOf(other) > replacedAfter);
+  if (coreOnly || later.some(({ state }) => state === 'voted')) return null;
+  if (wanted > 0) return 'wanted';
+  const newest = Math.max(...later.filter(({ state }) => state === 'leased').map(groupOf));
+  const replacement = later.filter((other) => groupOf(other) === newest);
+  return replacement.length > 0 ? replacement : null;
+}
+
+/** All time that the attempt has been suspended or silent until `at`. */
+export function suspendedUntil({ suspendedAt, suspendedMs = 0 }: Interruptions, at: number): number {
+  return suspendedMs + Math.max(0, at - (suspendedAt ?? at));
+}
+
+/** Adds the current suspension to the sum, and starts another if `isSuspended`. */
+export function setSuspended(attempt: Interruptions, isSuspended: boolean, at: number): void {
+  if (attempt.suspendedAt !== undefined) attempt.suspendedMs = suspendedUntil(attempt, at);
+  attempt.suspendedAt = isSuspended ? at : undefined;
+}

@@ -1,0 +1,46 @@
+import { describe, expect, it } from 'vitest';
+
+import type { Lease } from '#store/claims.ts';
+
+import { type OpenStore, Scene } from './store-scene.ts';
+
+export function storeCopiesContract(open: OpenStore): void {
+  describe('copies of an attempt', () => {
+    it('are leased once for a request, within the limits, and replace each other', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ trust: { quorum: 1 }, maxParallel: 2 });
+      const original = await scene.lease('a');
+      expect(await scene.copy(original, 'a')).toEqual([]);
+      const [copy] = (await scene.copy(original, 'b')) as [Lease];
+      expect([copy.copyOf, await scene.copy(original, 'c'), await scene.copy(original, 'c', 2)]).toEqual([original.fence.seq, [], []]);
+      await scene.one(scene.end(original, 'released'));
+      expect([(await scene.shard()).wanted, await scene.copy(original, 'c', 2)]).toEqual([0, []]);
+      await scene.one(scene.end(copy, 'released'));
+      expect((await scene.shard()).wanted).toBe(1);
+    });
+
+    it('include the replacement of an adopted attempt, and cast one vote together', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ trust: { quorum: 2 } });
+      const [silent] = (await scene.claim(['a', 'b'])) as [Lease];
+      await scene.store.commit([scene.end(silent, 'suspect'), scene.hold(silent, false, 4_000)]);
+      expect(await scene.claim(['c'])).toEqual([]);
+      await scene.one(scene.end(silent, 'expired'));
+      const replacement = await scene.lease('c');
+      const outcomes = await scene.store.commit([scene.hold(silent, false, 5_000), scene.vote(replacement), scene.vote(silent)]);
+      expect(outcomes.map(({ applied }) => applied)).toEqual([true, true, false]);
+      expect([await scene.attemptStates(), (await scene.shard()).wanted]).toEqual([['released', 'leased', 'voted'], 0]);
+    });
+
+    it('do not let a device fall silent repeatedly, and then vote beside the replacement that it likes', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ trust: { quorum: 2 } });
+      const [liar] = (await scene.claim(['a', 'b'])) as [Lease];
+      await scene.one(scene.end(liar, 'suspect'));
+      const honest = await scene.lease('c');
+      await scene.store.commit([scene.hold(liar, false, 4_000), scene.end(honest, 'released'), scene.end(liar, 'suspect')]);
+      await scene.one(scene.vote(await scene.lease('d')));
+      expect(await scene.one(scene.vote(liar, 'accept'))).toMatchObject({ applied: false, shardState: 'voting' });
+    });
+  });
+}
