@@ -63,7 +63,8 @@ function cutAgentsFromOldest({ coordinators, agents, network, trace }: Grid): vo
   const rankOf = ({ name, cluster }: SimulatedCoordinator): number => cluster?.nodes.find(({ id }) => id === name)?.reach?.rank ?? Infinity;
   const { name } = [...coordinators.values()].reduce((a, b) => (rankOf(b) < rankOf(a) ? b : a));
   trace.note(`no agent can send to ${name}`);
-  for (const { process } of agents) if (process) network.block(process.name, name);
+  // By id, because an agent that has not started yet has no process.
+  for (const { id } of agents) network.block(id, name);
 }
 
 /** The serving coordinators. They must own all partitions, and nothing may change for a while. */
