@@ -1,5 +1,6 @@
 import { type Benchmark, rounded, type Target } from './benchmark.ts';
 import { type Attack, runScenario, type WorldOptions, type WorldReport } from './trust/trust-world.ts';
+import { quickLiarError } from './trust/quick-liar.ts';
 
 /** The error that the jobs allow. */
 const MAX_ERROR = 1e-3;
@@ -59,7 +60,7 @@ async function runTrial(
  * is the same actor with a fixed quorum of two.
  */
 export const trust: Benchmark = {
-  about: 'accepted error and executions per shard of the real QuorumActor under ten attacks, beside a quorum of two',
+  about: 'accepted error and executions per shard of the real QuorumActor under eleven attacks, beside a quorum of two',
   async run({ quick, note }) {
     const scale = quick ? QUICK : FULL;
     const figures: Record<string, number> = {};
@@ -141,6 +142,13 @@ export const trust: Benchmark = {
       targets['wrong/quorum2'] = { atMost: 1 / 50 };
       if (!quick) targets['executions/quorum2'] = { atMost: 0.75 };
     }
+    const jobs = quick ? 20 : 200;
+    figure('quickLiarError', await quickLiarError({ maxError: MAX_ERROR }, true, jobs), MAX_ERROR);
+    const [racing, without] = [await quickLiarError({ quorum: 2 }, true, jobs), await quickLiarError({ quorum: 2 }, false, jobs)];
+    figure('quickLiarQuorum2Error', racing);
+    ratios['quickLiar with/without copies'] = rounded(racing / without);
+    // A quick run has too few shards for this ratio.
+    if (!quick) targets['quickLiar with/without copies'] = { atMost: 1 };
     return { figures, ratios, targets, absent: {} };
   },
 };

@@ -8,7 +8,7 @@ import { isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 /** How long a user who has returned may well stay. */
-export const HALF_A_DAY_MS = 4 * HOUR_MS;
+export const WORKING_DAY_MS = 8 * HOUR_MS;
 /** A desk's user adds this share to the time of long work. */
 const PRESENCE = 0.3;
 
@@ -35,7 +35,7 @@ export function machineOf(vitals: Vitals, slowness: number, at: number): Machine
 export function expectedMs(machine: Machine, workMs: number): number {
   const { slowness, closing } = machine;
   const runMs = workMs * slowness;
-  const userMs = machine.hasUser ? PRESENCE * runMs * Math.min(1, runMs / HALF_A_DAY_MS) : 0;
+  const userMs = machine.hasUser ? PRESENCE * runMs * Math.min(1, runMs / (WORKING_DAY_MS / 2)) : 0;
   return runMs + userMs + (closing !== undefined && runMs > closing.inMs ? closing.forMs : 0);
 }
 
@@ -65,5 +65,5 @@ export function suspensionOf(vitals: Vitals, at: number): Suspension {
  */
 export function waitMs({ isHeat, endsInMs = 0 }: Suspension, waitedMs: number, outlook: 'likely' | 'possible'): number {
   if (endsInMs > 0) return endsInMs;
-  return outlook === 'likely' || isHeat === true ? waitedMs : Math.max(waitedMs, HALF_A_DAY_MS);
+  return outlook === 'likely' || isHeat === true ? waitedMs : Math.max(waitedMs, WORKING_DAY_MS);
 }

@@ -1,7 +1,7 @@
 import type { Fence } from '#contract/primitives.ts';
 
 import { type Durations, durationsOf, OVERDUE, type Samples } from './durations.ts';
-import { expectedMs, HALF_A_DAY_MS, MINUTE_MS, type Suspension, waitMs } from './estimates.ts';
+import { expectedMs, HOUR_MS, WORKING_DAY_MS, MINUTE_MS, type Suspension, waitMs } from './estimates.ts';
 import type { Wish } from './wishes.ts';
 
 /**
@@ -11,13 +11,13 @@ import type { Wish } from './wishes.ts';
 
 /** A suspension of this length gets a copy. */
 const COPY_AFTER_MS = 3_000;
-/** No progress is discarded for a shorter suspension. In a verified job it gives no further device a chance to vote either. */
+/** No progress is discarded for a shorter suspension. */
 const MOVE_AFTER_MS = 2 * MINUTE_MS;
 /** A suspended shard competes with other jobs for a machine once it has waited this many times the progress that it would lose. */
 const REQUEUE_AFTER = 10;
 /** A copy of a running attempt must be expected to save this share of the remaining time, and this much more. */
 const GAIN = { share: 0.2, ms: 15_000 };
-const MAX_GROUP = 3;
+const MAX_GROUP = 4;
 const MAX_WISHES = 256;
 
 export interface PlannedAttempt {
@@ -128,7 +128,7 @@ function surplusOf({ leader, members }: Group, mayCopy: boolean, hasRoom: boolea
   if (members.length === 1) return [];
   // Only an adoption gives such a shard two attempts.
   if (!mayCopy) return (isSuspended(leader) ? members.toSorted((a, b) => a.finishMs - b.finishMs) : members).slice(1);
-  const latestMs = leader.finishMs + (leader.hasUser && !isSuspended(leader) ? HALF_A_DAY_MS : 0);
+  const latestMs = leader.finishMs + (leader.hasUser && !isSuspended(leader) ? WORKING_DAY_MS : 0);
   const hopeless = members.slice(1).filter(({ leftMs }) => leftMs > latestMs);
   const needsPlace = members.every(isSuspended) && (members.length >= MAX_GROUP || !hasRoom);
   return hopeless.length === 0 && needsPlace ? members.slice(-1) : hopeless;
@@ -144,7 +144,8 @@ function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wi
   if (running.length > 1 || running.some(({ leftMs }) => copyMs >= (1 - GAIN.share) * leftMs - GAIN.ms)) return undefined;
   const waitedMs = Math.min(...members.map((one) => one.suspension?.waitedMs ?? Infinity));
   const finishMs = Math.min(...members.map((one) => one.finishMs));
-  const isDue = waitedMs >= (view.isVerified ? MOVE_AFTER_MS : COPY_AFTER_MS);
+  // Each copy in a verified job is another chance for a lying device to be drawn, so short visits cause none.
+  const isDue = waitedMs >= (view.isVerified ? MOVE_AFTER_MS + Math.min(progressMs, HOUR_MS) : COPY_AFTER_MS);
   const mayCopy = isDue && hasRoom && members.length < MAX_GROUP && view.mayCopy(index) && copyMs < finishMs;
   const wish = { shardId, index, group, fences: members.map(({ fence }) => fence), finishMs, copyMs: mayCopy ? copyMs : null };
   if (running.length > 0 || suspension === undefined || waitedMs < (suspension.endsInMs === undefined ? MOVE_AFTER_MS : COPY_AFTER_MS))

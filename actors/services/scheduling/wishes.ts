@@ -1,6 +1,6 @@
 import type { Fence } from '#contract/primitives.ts';
 
-import { expectedMs, HALF_A_DAY_MS, HOUR_MS, type Machine } from './estimates.ts';
+import { expectedMs, WORKING_DAY_MS, HOUR_MS, type Machine } from './estimates.ts';
 
 /** A group of attempts that another machine may overtake. Only placement knows whether there is one. */
 export interface Wish {
@@ -40,7 +40,7 @@ export interface Outlook {
 
 /** The work for which a shard's machine is chosen. Long work prefers servers. */
 export function plannedWorkMs(outlook: Outlook | undefined, index: number): number {
-  return Math.max(outlook?.workMs ?? HOUR_MS, outlook?.interrupted.includes(index) === true ? HALF_A_DAY_MS : 0);
+  return Math.max(outlook?.workMs ?? HOUR_MS, outlook?.interrupted.includes(index) === true ? WORKING_DAY_MS : 0);
 }
 
 /** A wrong result takes no time, so speed above the typical machine's earns no copy. */
