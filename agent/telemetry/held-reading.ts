@@ -15,3 +15,17 @@ export function holdReading<T>(clock: Clock, read: () => Promise<T>, holdsMs: (r
     return reading;
   };
 }
+
+/**
+ * Returns the last reading at once and renews it meanwhile, so that a slow program cannot delay other readings. Only the first call waits.
+ *
+ * @param read never rejects
+ */
+export function inBackground<T>(read: () => Promise<T>): () => Promise<T> {
+  let last: Promise<T> | undefined;
+  let pending: Promise<T> | undefined;
+  return () => {
+    pending ??= read().finally(() => ([last, pending] = [pending, undefined]));
+    return last ?? pending;
+  };
+}

@@ -7,13 +7,16 @@ import type { Log } from '#runtime/observe/log.ts';
 import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 
 import type { GpuWatch } from './gpus/find-gpus.ts';
-import { holdReading } from './held-reading.ts';
+import { holdReading, inBackground } from './held-reading.ts';
 import { logFullDisk } from './log-full-disk.ts';
 import { readFreeMemory } from './memory.ts';
+import { isMetered } from './metered.ts';
 import { watchOwner } from './owner.ts';
 import { watchSessions } from './sessions.ts';
 import { readVitals } from './vitals.ts';
 import { openWindowsSensors } from './windows.ts';
+
+const METERED_HOLDS_MS = 15_000;
 
 interface SensorOptions {
   readonly clock: Clock;
@@ -53,12 +56,14 @@ export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, lo
   const windows = platform === 'win32' ? { ...openWindowsSensors(), ...(IS_SYSTEM_PACKAGE && watchSessions(clock)) } : undefined;
   const owner = whileInUse ? undefined : watchOwner({ clock, platform, root, windows });
   const busyCores = platform === 'win32' ? busyCoresMeter() : undefined;
+  const readMetered = (): Promise<boolean> => isMetered(platform, root);
+  const metered = inBackground(holdReading(clock, readMetered, () => METERED_HOLDS_MS));
   let memoryFreeBytes = 0;
   const readMachine = async (): Promise<Omit<Vitals, 'owner'>> => {
     // The counters are the real machine's under any root, so its cgroup must be too.
     memoryFreeBytes = await readFreeMemory({ platform });
     const vitals = await readVitals({ folder: folder.work, platform, root: root ?? '/', readGpus: () => gpus.read(), windows });
-    return isLocal === true ? { ...vitals, worksOnBattery: true } : vitals;
+    return { ...vitals, ...(isLocal === true && { worksOnBattery: true }), ...((await metered()) && { metered: true }) };
   };
   // On a Mac these readings start two programs, so they are cached while it runs on battery.
   const machine = holdReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));

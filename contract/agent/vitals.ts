@@ -14,6 +14,8 @@ export const Vitals = z.object({
   power: z.enum(['mains', 'battery', 'unknown']),
   /** The power source holds back no work. Only the agent of `up --with-agent` reports this, because its user waits for that work. */
   worksOnBattery: z.literal(true).optional(),
+  /** The system marks the machine's link as metered. */
+  metered: z.literal(true).optional(),
   /** `unwatched`: the machine has no user, so its agent does not check for one. `unknown` counts as present. */
   owner: z.enum(['away', 'present', 'unwatched', 'unknown']),
   /** The hottest sensor, in degrees Celsius; null when there is none that can be read. */

@@ -138,6 +138,7 @@ export const STRUCTS = {
     dwReserved: 'DWORD',
     fAutoLogonIfChallenged: 'BOOL',
   },
+  NL_NETWORK_CONNECTIVITY_HINT: { ConnectivityLevel: 'int', ConnectivityCost: 'int', ApproachingDataLimit: 'BYTE' },
   LASTINPUTINFO: { cbSize: 'UINT', dwTime: 'DWORD' },
   SYSTEM_POWER_STATUS: {
     ACLineStatus: 'BYTE',
@@ -213,6 +214,7 @@ export const FUNCTIONS = {
     GetThreadDesktop: ['HDESK', 'DWORD'],
     SetUserObjectSecurity: ['BOOL', 'HANDLE, SECURITY_INFORMATION *, PSECURITY_DESCRIPTOR'],
   },
+  iphlpapi: { GetNetworkConnectivityHint: ['DWORD', '_Out_ NL_NETWORK_CONNECTIVITY_HINT *'] },
   winhttp: {
     WinHttpGetIEProxyConfigForCurrentUser: ['BOOL', '_Out_ WINHTTP_CURRENT_USER_IE_PROXY_CONFIG *'],
     WinHttpGetDefaultProxyConfiguration: ['BOOL', '_Out_ WINHTTP_PROXY_INFO *'],
@@ -271,6 +273,7 @@ export const WIN = {
   PROCESS_SUSPEND_RESUME: 0x800,
   JOB_OBJECT_QUERY: 4,
   SystemProcessInformation: 5,
+  NetworkConnectivityCostHintFixed: 2,
   RRF_RT_REG_SZ: 2,
 
   ERROR_ALREADY_EXISTS: 183,

@@ -11,6 +11,12 @@ const { koffi } = loadWin32();
 const HEADERS = ['windows.h', 'aclapi.h', 'userenv.h', 'sddl.h', 'winhttp.h', 'winternl.h'].map((name) => `#include <${name}>`);
 /** Exported by ntdll.dll, but in no header. */
 const UNDOCUMENTED = ['NTSTATUS NtSuspendProcess(HANDLE);', 'NTSTATUS NtResumeProcess(HANDLE);'];
+/** Debian 12's headers lack these, so they are not checked independently. */
+const NEWER = [
+  'typedef struct { int ConnectivityLevel, ConnectivityCost; BOOLEAN ApproachingDataLimit, OverDataLimit, Roaming; } NL_NETWORK_CONNECTIVITY_HINT;',
+  'DWORD GetNetworkConnectivityHint(NL_NETWORK_CONNECTIVITY_HINT *);',
+  'enum { NetworkConnectivityCostHintFixed = 2 };',
+];
 const assert = (condition: string): string => `_Static_assert(${condition}, "${condition}");`;
 
 function compile(lines: readonly string[]): string {
@@ -34,7 +40,7 @@ it('all types, members, prototypes and constants agree with the headers', () => 
     Object.entries(functions).map(([name, [result, parameters]]) => `${assert(`sizeof(&${name}) == 8`)} ${result} ${name}(${parameters});`),
   );
   const constants = Object.entries(WIN).map(([name, value]) => assert(`(DWORD)(${name}) == ${value}u`));
-  expect(compile([...UNDOCUMENTED, ...sizes, ...members, ...offsets, ...prototypes, ...constants])).toBe('');
+  expect(compile([...UNDOCUMENTED, ...NEWER, ...sizes, ...members, ...offsets, ...prototypes, ...constants])).toBe('');
 });
 
 it('a wrong prototype would be noticed', () => {
