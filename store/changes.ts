@@ -68,7 +68,13 @@ type Operation =
       readonly isLate?: boolean;
     }
   /** The device still holds the attempt, running or suspended. A suspect or expired attempt is adopted: it becomes `leased` again. */
-  | { readonly type: 'hold'; readonly fence: Fence; readonly isSuspended: boolean; readonly at: number }
+  | {
+      readonly type: 'hold';
+      readonly fence: Fence;
+      readonly isSuspended: boolean;
+      readonly at: number;
+      readonly ranMs?: number | undefined;
+    }
   /**
    * Ends an attempt without a vote. If it was still leased and has no copy, its shard needs one more attempt.
    * `failed` counts as a failure of the shard.
@@ -84,6 +90,8 @@ type Operation =
       readonly pause?: { readonly firstMs: number; readonly maxMs: number };
       /** The shard fails, while its job continues, when this many of its attempts have failed. */
       readonly failShardAt?: number;
+      /** Its run time at its last checkpoint, if the job's owner has seen that. */
+      readonly checkpointMs?: number | undefined;
       /** The run time, if the agent has reported it. */
       readonly seconds?: number | undefined;
     };

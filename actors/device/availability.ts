@@ -7,7 +7,7 @@ import { showsOtherVitals } from './device-view.ts';
 import { SUSPECT_MS } from './device.state.ts';
 import { ResourceSeries } from './resource-series.ts';
 
-/** How often suspensions are reported again. */
+/** How often long attempts are reported again. */
 const REPORT_AGAIN_MS = 30_000;
 
 /** Applies what makes a device take more or less work: heartbeats, drains, updates of its agent, and the loss of its connection. */

@@ -123,6 +123,10 @@ export interface AttemptReport {
   readonly session: { readonly device: string; readonly sessionEpoch: number };
   readonly hasUser: boolean;
   readonly suspension?: Suspension | undefined;
+  /** The run time that the agent stated when it connected. */
+  readonly ranMs?: number | undefined;
+  /** The device has not been away. */
+  readonly isRoutine?: boolean;
 }
 
 /** Placement asks for the release of attempts: `spare` copies that give way, or a suspended group that should `move`. */

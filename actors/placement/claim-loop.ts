@@ -183,7 +183,7 @@ export class ClaimLoop {
     const copies = this.#placement.copies.wanted(at);
     if (copies.length === 0) return false;
     const draws = [{ jobs: [...new Set(copies.map(({ job }) => job))], limit: copies.length }];
-    const devices = [...new Set(copies.flatMap(({ free, busy }) => [free, busy]))].flat().map(({ device }) => device);
+    const devices = [...new Set(copies.flatMap(({ free, busy }) => [free, busy]))].flat().map(({ node }) => node.device);
     this.#claimDrawn(draws, at, (request) => this.#args.services.store.claim({ ...request, devices, copies }), { copies });
     return true;
   }

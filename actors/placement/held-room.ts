@@ -72,8 +72,8 @@ export class HeldRoom {
     return held?.vacated === false ? held : undefined;
   }
 
-  hasOtherJob(node: FleetNode, job: string): boolean {
-    return this.#on(node).some((held) => held.job !== job);
+  jobsOn(node: FleetNode): OpenJob[] {
+    return this.#on(node).flatMap(({ open }) => open ?? []);
   }
 
   /** Applies the machine's vitals to the shares of tenants. */

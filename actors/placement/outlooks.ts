@@ -63,8 +63,8 @@ export class Outlooks {
   }
 
   /** By the job's own measurements. */
-  machineOf({ device, vitals }: FleetNode, job: string, at: number): Machine {
-    return machineOf(vitals, this.#ofJobs.get(job)?.slowness.get(device) ?? 1, at);
+  machineOf({ device, vitals, trusted }: FleetNode, job: string, at: number): Machine {
+    return { ...machineOf(vitals, this.#ofJobs.get(job)?.slowness.get(device) ?? 1, at), isTrusted: trusted };
   }
 
   /** The score of machines for the first attempt of a shard. In a verified job, speed above the typical machine's earns nothing. */

@@ -107,10 +107,11 @@ export const placementActor = defineActor({
       outlook(outlook) {
         const { job, wishes, spares, tooSlow } = outlook;
         if (!placement.jobs.has(job) && spares.length === 0) return;
-        const isFreer = tooSlow.length < (placement.outlooks.of(job)?.tooSlow.length ?? 0) || spares.length > 0;
+        const before = placement.outlooks.of(job);
+        const isFreer = tooSlow.length < (before?.tooSlow.length ?? 0) || spares.length > (before?.spares.length ?? 0);
         placement.outlooks.set(outlook);
         if (isFreer) placement.aside.retryStuck();
-        placement.copies.isDue ||= wishes.length > 0;
+        if (wishes.length > 0) placement.copies.due.add(job);
         if ((isFreer || wishes.length > 0) && !loop.isClaiming) loop.claim();
       },
       returned: ({ job, device }) => placement.outlooks.returned(job, device),

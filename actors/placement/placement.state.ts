@@ -121,7 +121,7 @@ export class PlacementState extends Fleet {
   rescan(): void {
     this.retrySetAside();
     this.outlooks.expire();
-    this.copies.isDue = true;
+    this.copies.rescan();
     this.ahead.forget();
     this.held.dropEmptyQueues();
   }

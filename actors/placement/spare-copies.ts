@@ -1,6 +1,7 @@
 import type { AttemptRecall } from '#actors/job/jobs.protocol.ts';
 import { chooseForCopy, isWorthCopy, isWorthMove, type Outlook, type Wish } from '#actors/services/scheduling/wishes.ts';
 import type { CopyRequest } from '#store/claims.ts';
+import type { Machine } from '#actors/services/scheduling/estimates.ts';
 
 import { type FleetNode, refund } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
@@ -11,22 +12,29 @@ import type { ShardRequest } from './shard-request.ts';
 
 /** A recall may be lost or refused, so it is repeated after this time. Its machine gets no copy until then. */
 const RECALL_MS = 2_000;
+/** A wish that found no machine is examined again after this time, or with its job's next outlook. */
+const RESCAN_MS = 5_000;
 /** The most machines that are compared for one job's copies. */
 const MAX_COMPARED = 512;
+
+interface Offer extends Machine {
+  readonly node: FleetNode;
+}
 
 /** A wish that a machine of this coordinator may serve. */
 export interface Wanted extends CopyRequest {
   readonly wish: Wish;
   /** The machines that nothing else needs. */
-  readonly free: readonly FleetNode[];
-  /** Those that other jobs occupy, if the shard may wait for them. */
-  readonly busy: readonly FleetNode[];
+  readonly free: readonly Offer[];
+  /** Those that less urgent jobs or other tenants occupy, if the shard may wait for them. */
+  readonly busy: readonly Offer[];
 }
 
 /** Gives spare capacity to copies, takes it back for other work, and finds the suspended attempts that should move (decision 0091). */
 export class SpareCopies {
-  /** Wishes or machines have changed since the last round for copies. */
-  isDue = false;
+  /** The jobs whose wishes are examined in the next round for copies. */
+  readonly due = new Set<string>();
+  #rescannedAt = -Infinity;
   readonly #fleet: Fleet;
   readonly #recalls: AttemptRecall[] = [];
   /** When each was last needed for other work. */
@@ -35,6 +43,12 @@ export class SpareCopies {
 
   constructor(fleet: Fleet) {
     this.#fleet = fleet;
+  }
+
+  rescan(): void {
+    if (this.#fleet.now() - this.#rescannedAt < RESCAN_MS) return;
+    this.#rescannedAt = this.#fleet.now();
+    for (const { job, wishes } of this.#fleet.outlooks.all()) if (wishes.length > 0) this.due.add(job);
   }
 
   takeRecalls(): AttemptRecall[] {
@@ -81,11 +95,10 @@ export class SpareCopies {
 
   /** The wishes that are worth a claim now, those of the most urgent job first. */
   wanted(at: number): Wanted[] {
-    if (!this.isDue) return [];
-    this.isDue = false;
+    if (this.due.size === 0) return [];
     const { jobs, outlooks, aside, tenants } = this.#fleet;
-    const wishing = outlooks.all().flatMap(({ job, wishes }) => (wishes.length > 0 && jobs.get(job)) || []);
-    if (wishing.length === 0) return [];
+    const wishing = [...this.due].flatMap((job) => jobs.get(job) ?? []);
+    this.due.clear();
     const asking = [...jobs.values()].filter((job) => !aside.has(job.job) && tenants.isWorthAsking(job));
     const isSpare = (node: FleetNode): boolean => !this.#isRecalled(node) && !asking.some((job) => this.#fleet.hasRoom(node, job, at));
     return wishing.sort(byUrgency).flatMap((job) => this.#wantedBy(job, outlooks.of(job.job)?.wishes ?? [], isSpare, at));
@@ -97,15 +110,12 @@ export class SpareCopies {
     request: ShardRequest,
     round: { at: number; random: () => number; taken: Set<FleetNode> },
   ): FleetNode | undefined {
-    const [{ outlooks, tenants }, { job, bars, candidate }, { at, taken }] = [this.#fleet, request, round];
-    const machinesOf = (nodes: readonly FleetNode[]) =>
-      nodes
-        .filter((node) => !taken.has(node) && shardBlock(node, bars) === null)
-        .map((node) => ({ node, ...outlooks.machineOf(node, job.job, at) }));
-    const machines = machinesOf(free.filter((node) => this.#fleet.nodes.get(node.device) === node && this.#fleet.hasRoom(node, job, at)));
-    const mayCopy = candidate.wanted > 0 && !tenants.isOverQuota(job);
-    const copy = mayCopy ? chooseForCopy(wish, machines, job.demand.isVerified === true, round.random()) : undefined;
-    const target = copy ?? [...machines, ...machinesOf(busy)].find((machine) => isWorthMove(wish, machine));
+    const [fleet, { job, bars, candidate }, { at, taken }] = [this.#fleet, request, round];
+    const mayTake = ({ node }: Offer): boolean => !taken.has(node) && shardBlock(node, bars) === null;
+    const machines = free.filter(mayTake).filter(({ node }) => fleet.nodes.get(node.device) === node && fleet.hasRoom(node, job, at));
+    const mayCopy = candidate.wanted > 0 && !fleet.tenants.isOverQuota(job);
+    const copy = mayCopy ? chooseForCopy(wish, machines, round.random()) : undefined;
+    const target = copy ?? [...machines, ...busy.filter(mayTake)].find((machine) => isWorthMove(wish, machine));
     if (target !== undefined) this.#served.add(wish);
     if (target === undefined || copy !== undefined) return copy?.node;
     taken.add(target.node);
@@ -115,17 +125,25 @@ export class SpareCopies {
 
   #wantedBy(job: OpenJob, wishes: Outlook['wishes'], isSpare: (node: FleetNode) => boolean, at: number): Wanted[] {
     const fleet = this.#fleet;
-    const free = fleet.withRoom(job, at).filter(isSpare).slice(0, MAX_COMPARED);
-    const isBusy = (node: FleetNode): boolean =>
-      fleet.held.hasOtherJob(node, job.job) && this.#couldUse(node, job, at) && !fleet.hasRoom(node, job, at);
-    const occupied = wishes.some(({ move }) => move?.mayQueue) ? fleet.able(job, at).filter(isBusy).slice(0, MAX_COMPARED) : [];
+    const [free, occupied]: [Offer[], Offer[]] = [[], []];
+    const mayQueue = wishes.some(({ move }) => move?.mayQueue);
+    const offerOf = (node: FleetNode, busyMs = 0): Offer => ({ ...fleet.outlooks.machineOf(node, job.job, at), node, busyMs });
+    for (const node of fleet.nodes.values()) {
+      if (free.length === MAX_COMPARED) break;
+      if (fleet.hasRoom(node, job, at)) {
+        if (isSpare(node)) free.push(offerOf(node));
+      } else if (mayQueue && occupied.length < MAX_COMPARED && this.#couldUse(node, job, at)) {
+        const outranked = fleet.held
+          .jobsOn(node)
+          .filter((other) => other !== job && (other.tenant !== job.tenant || byUrgency(job, other) < 0));
+        const busyMs = Math.min(...outranked.map((other) => fleet.outlooks.of(other.job)?.workMs ?? Infinity));
+        if (busyMs < Infinity) occupied.push(offerOf(node, busyMs));
+      }
+    }
     return wishes.flatMap((wish) => {
       const own = wish.fences.map((fence) => fleet.held.working(fence)?.node);
       const busy = wish.move?.mayQueue === true ? occupied : [];
-      const isWorth = (node: FleetNode): boolean => {
-        const machine = fleet.outlooks.machineOf(node, job.job, at);
-        return !own.includes(node) && (isWorthCopy(wish, machine) || isWorthMove(wish, machine));
-      };
+      const isWorth = (offer: Offer): boolean => !own.includes(offer.node) && (isWorthCopy(wish, offer) || isWorthMove(wish, offer));
       if (this.#served.has(wish) || !(free.some(isWorth) || busy.some(isWorth))) return [];
       return { job: job.job, shardId: wish.shardId, group: wish.group, leased: wish.fences.length, wish, free, busy };
     });

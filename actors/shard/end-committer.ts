@@ -17,7 +17,7 @@ export interface EndArgs {
   readonly owner: JobRef;
 }
 
-type AttemptEnd = Omit<AttemptEvent, 'job' | 'event'> & { readonly state: EndState };
+type AttemptEnd = Omit<AttemptEvent, 'job' | 'event'> & { readonly state: EndState; readonly checkpointMs?: number | undefined };
 
 /** Returns a function that commits the end of an attempt, and then tells the job whether its shard has failed or needs another attempt. */
 export function createEndCommitter(
@@ -29,7 +29,7 @@ export function createEndCommitter(
   const pause = retry === undefined ? {} : { pause: { firstMs: retry.pauseSeconds * 1_000, maxMs: retry.maxPauseSeconds * 1_000 } };
   const limit = continuesOnFailure(job.spec) ? { failShardAt: job.spec.maxFailures } : {};
 
-  return ({ index, fence, state, reason, damagedObject, seconds, failure }) => {
+  return ({ index, fence, state, reason, damagedObject, seconds, failure, checkpointMs }) => {
     const at = context.clock.wall();
     const change = {
       type: 'end',
@@ -40,6 +40,7 @@ export function createEndCommitter(
       reason,
       at,
       seconds,
+      checkpointMs,
       failure,
       ...pause,
       ...limit,

@@ -45,6 +45,8 @@ interface ShardPast {
 export class JobPacer {
   /** The agent enforces the time limit. This one covers an agent that sends heartbeats but never reports a result. */
   readonly deadlineMs: number;
+  /** See `JobView.adopted`. */
+  readonly enlarged = new Set<number>();
   readonly #context: Context<typeof ShardProtocol>;
   readonly #args: PacerArgs;
   readonly #attempts: LiveAttempts;
@@ -79,6 +81,7 @@ export class JobPacer {
 
   saved(attempt: LiveAttempt): void {
     const past = this.pastOf(attempt.index);
+    attempt.checkpointMs = ranMs(attempt.clock, this.#context.clock.now());
     past.savedMs = Math.max(past.savedMs, progressMs(attempt, this.#context.clock.now()));
   }
 
@@ -140,6 +143,7 @@ export class JobPacer {
     if (!isInteractive(spec)) this.#plan(planned, planned.length === 0 ? Infinity : 3 * intervalMs);
     this.#next?.timer.cancel();
     this.#next = undefined;
+    this.enlarged.clear();
     if (deadlineInMs < Infinity) this.#schedule(Math.min(intervalMs, Math.ceil(deadlineInMs)), false);
   }
 
@@ -149,6 +153,7 @@ export class JobPacer {
     const plan = planJob({
       attempts,
       samples: this.#samples,
+      adopted: this.enlarged,
       waiting,
       isVerified: isVerified(job.spec),
       maxParallel: job.spec.maxParallel ?? Infinity,

@@ -15,7 +15,7 @@ import { JobPacer, type PacerArgs } from './job-pacer.ts';
 import { LiveAttempts } from './live-attempts.ts';
 import { ShardCheckpoints } from './shard-checkpoints.ts';
 import type { ShardProtocol } from './shard.protocol.ts';
-import { clockAfter, type EndState, type LiveAttempt, moves, progressMs, ranMs, suspendedMs } from './shard.state.ts';
+import { clockAfter, type EndState, type LiveAttempt, moves, ranMs, suspendedMs } from './shard.state.ts';
 
 export interface AttemptsArgs extends PacerArgs {
   readonly services: CheckpointServices;
@@ -60,17 +60,19 @@ export class ShardAttempts {
   held(reports: readonly AttemptReport[]): void {
     const { services, job, epoch, placement } = this.#args;
     const at = this.#context.clock.wall();
-    const changed = reports.flatMap((report) => this.#hold(report) ?? []);
     const change = { type: 'hold', partition: job.partition, epoch, at } as const;
-    const changes = changed.map(({ fence, clock }) => ({ ...change, fence, isSuspended: clock.suspension !== undefined }));
+    const changes = reports
+      .filter((report) => this.#hold(report))
+      .map((report) => ({ ...change, fence: report.attempt.fence, isSuspended: report.suspension !== undefined, ranMs: report.ranMs }));
     const committed = changes.length === 0 ? Promise.resolve([]) : services.ledger.submitOwed(changes, { soon: true });
     this.#context.pipe(committed, (result) => {
       if (!result.ok) {
         if (isHandedOver(result.error)) return this.#context.stop();
         throw result.error;
       }
-      for (const [n, outcome] of result.value.entries()) if (changed[n] !== undefined) this.#stored(changed[n].fence, outcome);
-      for (const device of new Set(reports.map(({ session }) => session.device))) placement.adopted({ job: job.id, device });
+      for (const [n, outcome] of result.value.entries()) if (changes[n] !== undefined) this.#stored(changes[n].fence, outcome);
+      for (const device of new Set(reports.flatMap(({ session, isRoutine }) => (isRoutine === true ? [] : session.device))))
+        placement.adopted({ job: job.id, device });
     });
   }
 
@@ -96,7 +98,7 @@ export class ShardAttempts {
     else if (state !== 'suspect') this.#forget(fence);
     else if (attempt !== undefined) Object.assign(attempt, { state, clock: clockAfter(attempt.clock, {}, this.#context.clock.now()) });
     this.pacer.changed();
-    this.#commitEnd({ index, fence, state, reason, damagedObject, seconds, failure });
+    this.#commitEnd({ index, fence, state, reason, damagedObject, seconds, failure, checkpointMs: attempt?.checkpointMs });
   }
 
   /** The slots become free only when the shard can be leased again, or less urgent work would take them. */
@@ -113,7 +115,7 @@ export class ShardAttempts {
     const attempts = fences.flatMap((fence) => this.live.get(fence) ?? []);
     if (why === 'spare')
       this.release(
-        attempts.filter((attempt) => this.#isSpare(attempt)),
+        attempts.filter((attempt) => this.#leasedCopies(attempt).length > 0),
         GAVE_WAY,
       );
     else if (attempts.every((attempt) => [attempt, ...this.live.copiesOf(attempt)].every(({ clock }) => clock.suspension !== undefined)))
@@ -159,21 +161,22 @@ export class ShardAttempts {
     this.pacer.changed();
   }
 
-  #isSpare(attempt: LiveAttempt): boolean {
-    const now = this.#context.clock.now();
-    return this.live.copiesOf(attempt).some((other) => other.state === 'leased' && progressMs(other, now) >= progressMs(attempt, now));
+  #leasedCopies(attempt: LiveAttempt): LiveAttempt[] {
+    return this.live.copiesOf(attempt).filter(({ state }) => state === 'leased');
   }
 
-  /** Returns the attempt if the store has to learn of the report. */
-  #hold({ attempt: { index, fence }, device, session: { sessionEpoch }, hasUser, suspension }: AttemptReport): LiveAttempt | undefined {
+  /** Returns whether the store has to learn of the report. */
+  #hold({ attempt: { index, fence }, device, session: { sessionEpoch }, hasUser, suspension, isRoutine }: AttemptReport): boolean {
     const [now, known] = [this.#context.clock.now(), this.live.get(fence)];
-    if (sessionEpoch < (known?.sessionEpoch ?? 0)) return undefined;
+    if (sessionEpoch < (known?.sessionEpoch ?? 0)) return false;
     const clock = clockAfter(known?.clock ?? { since: now, ranMs: 0, suspendedMs: 0 }, suspension, now);
+    if (isRoutine === true && known?.state === 'leased' && !known.clock.suspension === !suspension) {
+      known.clock = clock;
+      return false;
+    }
     const state = known?.state === 'suspect' && ranMs(clock, now) >= this.pacer.deadlineMs ? 'suspect' : 'leased';
-    const attempt: LiveAttempt = { savedMs: 0, ...known, index, fence, device, sessionEpoch, hasUser, state, clock };
-    const isSame = known?.state === state && known.sessionEpoch === sessionEpoch && !known.clock.suspension === !suspension;
-    this.#add(attempt);
-    return isSame || state === 'suspect' ? undefined : attempt;
+    this.#add({ savedMs: 0, ...known, index, fence, device, sessionEpoch, hasUser, state, clock });
+    return state === 'leased';
   }
 
   #stored(fence: Fence, { applied, shardState, attempts = [] }: Outcome): void {
@@ -186,21 +189,26 @@ export class ShardAttempts {
     if (attempt.stored === undefined) {
       const { clock } = this.#context;
       const [at, since] = [clock.wall(), clock.now()];
-      const suspended = suspendedUntil(own, at);
-      attempt.clock = { ...attempt.clock, since, ranMs: Math.max(0, at - own.leasedAt - suspended), suspendedMs: suspended };
+      const ranOf = (row: typeof own): number => Math.max(0, (row.endedAt ?? at) - row.leasedAt - suspendedUntil(row, at));
+      attempt.clock = { ...attempt.clock, since, ranMs: ranOf(own), suspendedMs: suspendedUntil(own, at) };
+      // The progress of checkpoints is not stored. A copy has probably resumed where its original was suspended.
+      const original = attempts.find((row) => row.fence.seq === own.copyOf && row.suspendedAt !== undefined);
+      if (original !== undefined && this.#args.job.spec.checkpoint !== undefined) attempt.savedMs = ranOf(original);
     }
+    attempt.stored = { shardId: own.shardId, device: own.device, group: groupOf(own) };
     for (const row of attempts) {
       const member = this.live.get(row.fence);
-      if (member === attempt || member?.stored !== undefined)
-        member.stored = { shardId: row.shardId, device: row.device, group: groupOf(row) };
+      if (member?.stored === undefined || member.stored.group === groupOf(row)) continue;
+      member.stored = { ...member.stored, group: groupOf(row) };
+      this.pacer.enlarged.add(groupOf(row));
     }
     this.pacer.changed();
   }
 
-  /** A copy must not fail a shard whose original is further ahead, and a suspension is not the program's fault. */
+  /** A copy must not fail a shard whose original continues, and a suspension is not the program's fault. */
   #failed(attempt: LiveAttempt, reason: string, reported: Reported): void {
     const [now, { clock, index }] = [this.#context.clock.now(), attempt];
-    if (this.#isSpare(attempt)) {
+    if (this.#leasedCopies(attempt).some(({ fence }) => fence.seq < attempt.fence.seq)) {
       this.pacer.pastOf(index).hasFailedCopy = true;
       return this.end(attempt, 'released', `it was a spare copy, and failed: ${reason}`, reported);
     }

@@ -30,7 +30,9 @@ export interface LiveAttempt {
   /** Unknown for an adopted attempt until the store has answered. */
   stored?: { readonly shardId: number; readonly device: string; readonly group: number } | undefined;
   /** The progress of the checkpoint from which it resumed, in ms. */
-  readonly savedMs: number;
+  savedMs: number;
+  /** Its own run time at its last checkpoint. */
+  checkpointMs?: number;
   clock: AttemptClock;
   /** The hash of the declared outputs that it may upload after a failure. */
   failedFiles?: string;

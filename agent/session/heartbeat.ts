@@ -21,8 +21,8 @@ export interface Work {
   available(readings: Readings): Readings;
   /** See `suspended` in the vitals. */
   suspended(): number[];
-  /** Called at each heartbeat. */
-  tick(): void;
+  /** Called at each heartbeat with its interval. A machine that sleeps has none. */
+  tick(ms: number): void;
 }
 
 /** The machine's vitals, and the heartbeats that report them. */
@@ -85,7 +85,7 @@ export class Heartbeat {
 
   #beat(): void {
     this.#pace(this.#work.unfinished() === 0);
-    this.#work.tick();
+    this.#work.tick(this.#isIdle ? IDLE_MS : BUSY_MS);
     if (!this.#uplink.isConnected) return;
     this.#uplink.link.rest(this.#isIdle);
     this.#send();

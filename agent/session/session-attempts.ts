@@ -33,6 +33,8 @@ interface Held {
   preemption?: Preemption;
   /** Wall clock, ms. */
   startedAt?: number;
+  /** Counted in heartbeats, because some clocks continue during sleep. */
+  ranMs?: number;
   process?: RunningProcess;
   /** From the last sample of its process. */
   memoryBytes?: number;
@@ -151,11 +153,16 @@ export class SessionAttempts {
     for (const command of excess) this.release(command, LIMITED);
   }
 
+  countRunTime(ms: number): void {
+    for (const held of this.#queue.running()) if (held.preemption?.isSuspended !== true) held.ranMs = (held.ranMs ?? 0) + ms;
+  }
+
   /** What a new session is told. The queue is not part of it. */
-  inventory(): Pick<AgentHello, 'held' | 'heldGpus'> {
+  inventory(): Pick<AgentHello, 'held' | 'heldGpus' | 'ranMs'> {
     const commands = this.started().map(({ command }) => command);
     const granted = commands.flatMap(({ fence, gpus }) => (gpus ? [[fenceText(fence), gpus.map(({ index }) => index)] as const] : []));
-    return { held: commands.map(({ fence }) => fence), ...(granted.length > 0 && { heldGpus: Object.fromEntries(granted) }) };
+    const ranMs = Object.fromEntries(this.started().map((held) => [held.command.fence.seq, held.ranMs ?? 0]));
+    return { held: commands.map(({ fence }) => fence), ranMs, ...(granted.length > 0 && { heldGpus: Object.fromEntries(granted) }) };
   }
 
   /** Why the command must be handed back; null if it is accepted. */

@@ -36,7 +36,8 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
     unfinished,
     available: (readings) => attempts.seats.withoutIdle(readings),
     suspended: () => attempts.suspended(),
-    tick() {
+    tick(ms) {
+      attempts.countRunTime(ms);
       attempts.reviewSuspended();
       void args.journal.tidy();
       if (uplink.isConnected) results.outbox.send();

@@ -232,9 +232,9 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
       }
     }
   }
-  const { at, seconds } = change;
+  const { at, seconds, checkpointMs } = change;
   if (attempt.state === 'leased' && change.reason !== RECLAIMED)
-    attempt.stop = { ...stopOf(attempt, at, change.state !== 'failed'), seconds };
+    attempt.stop = { ...stopOf(attempt, at, change.state !== 'failed'), seconds, checkpointMs };
   if (attempt.state === 'leased') attempt.replacedAfter = Math.max(...workingSet.attemptsOf(shard.id).map(({ fence }) => fence.seq));
   if (attempt.state === 'suspect' && change.state === 'failed' && seconds !== undefined) attempt.result = { at, seconds, shards: 0 };
   if (change.state === 'failed' && change.failure !== undefined) attempt.failure = mapTexts(change.failure, storableText);
@@ -248,11 +248,11 @@ function requestReplacement(workingSet: WorkingSet, { shard, attempt }: Found): 
   if (attempt.state === 'leased' && !isCovered(attempt, workingSet.attemptsOf(shard.id))) shard.wanted += 1;
 }
 
-function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, at }: HoldChange): Outcome {
+function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, at, ranMs }: HoldChange): Outcome {
   const found = find(workingSet, partition, fence);
   if (!found) return UNKNOWN;
   const { shard, attempt } = found;
-  const isHeld = isOpen(shard) && mayVote(attempt) && (attempt.state === 'leased' || adopt(workingSet, found, at));
+  const isHeld = isOpen(shard) && mayVote(attempt) && (attempt.state === 'leased' || adopt(workingSet, found, at, ranMs));
   if (isHeld && isSuspended !== (attempt.suspendedAt !== undefined)) {
     setSuspended(attempt, isSuspended, at);
     workingSet.touch(shard, attempt);
@@ -261,8 +261,8 @@ function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, at }
   return { ...outcome(isHeld, shard), attempts: attempts.map((one) => ({ ...one })) };
 }
 
-/** Makes a silent attempt `leased` again, if it has a place. Its silence counts as a suspension, because its machine may have slept. */
-function adopt(workingSet: WorkingSet, { shard, attempt }: Found, at: number): boolean {
+/** Makes a silent attempt `leased` again, if it has a place. Its silence counts as a suspension, unless `ranMs` says otherwise. */
+function adopt(workingSet: WorkingSet, { shard, attempt }: Found, at: number, ranMs = 0): boolean {
   const adoption = adoptionOf(attempt, workingSet.attemptsOf(shard.id), shard);
   if (adoption === null) return false;
   if (adoption === 'wanted') shard.wanted -= 1;
@@ -271,7 +271,9 @@ function adopt(workingSet: WorkingSet, { shard, attempt }: Found, at: number): b
     workingSet.touch(shard, copy);
   }
   attempt.suspendedAt = attempt.endedAt ?? attempt.suspendedAt;
+  const before = attempt.suspendedMs ?? 0;
   setSuspended(attempt, false, at);
+  attempt.suspendedMs = Math.max(before, Math.min(attempt.suspendedMs ?? 0, at - attempt.leasedAt - ranMs));
   attempt.reversed ??= attempt.counted;
   Object.assign(attempt, { state: 'leased', reason: null, endedAt: null, stop: undefined, counted: undefined });
   workingSet.touch(shard, attempt);

@@ -29,6 +29,8 @@ export interface Stop {
   readonly at: number;
   /** Its suspensions before that. */
   readonly suspendedMs?: number | undefined;
+  /** Its run time at its last checkpoint. */
+  readonly checkpointMs?: number | undefined;
   /** Its machine or another attempt's result interrupted it. A failure and a cancellation are no interruptions. */
   readonly isInterruption: boolean;
   /** The run time that its agent measured. */
@@ -73,7 +75,8 @@ export function entryOfStop(
 ): TimeEntry {
   // The grid may have been down for much longer than an attempt can run.
   const ms = Math.min(runTime(attempt, stop), resultTimeoutMs(job.limits, job.worker));
-  const usedMs = stop.isInterruption ? Math.min(ms, Math.max(0, (checkpointAt ?? 0) - attempt.leasedAt - (stop.suspendedMs ?? 0))) : ms;
+  const savedMs = checkpointAt === null ? 0 : (stop.checkpointMs ?? checkpointAt - attempt.leasedAt - (stop.suspendedMs ?? 0));
+  const usedMs = stop.isInterruption ? Math.min(ms, Math.max(0, savedMs)) : ms;
   return { job: job.id, device: attempt.device, at: timeOfStop(attempt, ms), shards: 0, usedMs, lostMs: ms - usedMs };
 }
 

@@ -128,12 +128,33 @@ describe('a copy', () => {
   });
 
   it('does not fail its shard, and is not repeated after a failure', async () => {
-    const { office, desk, job } = await interrupted(2 * HOUR);
-    const broken = await office.add({ slowness: 0, answer: () => ({ fails: 'no such program' }) });
-    await office.pass(HOUR);
+    const { office, desk, job } = await interrupted(20 * MINUTE);
+    const broken = await office.add({ slowness: 0.02, answer: () => ({ fails: 'no such program' }) });
+    await office.pass(30 * MINUTE);
     desk.senses(AWAY);
     await office.finish(job, HOUR);
     expect([(await office.store.findJob(job))?.state, broken.programs.length]).toEqual(['done', 1]);
+  });
+
+  it('on a machine of unknown speed gives way before its original', async () => {
+    const { office, desk } = await interrupted(30 * MINUTE);
+    const slow = await office.add({ slowness: 10 });
+    await office.pass(35 * MINUTE);
+    desk.senses(AWAY);
+    await office.submit(1, HOUR);
+    await office.pass(5 * SECOND);
+    expect(states(desk, slow)).toEqual(['running', 'stopped,running']);
+  });
+
+  it('of an overdue shard of a verified job goes only to a trusted device', async () => {
+    const office = await officeGrid(1, HOUR);
+    for (let n = 0; n < 6; n++) await office.add();
+    const job = await office.submit(3, (shard) => (shard === 0 ? 5 * HOUR : MINUTE), { quorum: 2 });
+    await office.pass(HOUR);
+    expect(await office.store.attemptsOf(job, 0)).toHaveLength(2);
+    const trusted = await office.add({ trusted: true });
+    await office.pass(10 * MINUTE);
+    expect(states(trusted)).toEqual(['running']);
   });
 
   it('finishes the shard of a slow machine', async () => {
@@ -190,6 +211,19 @@ describe('an agent that returns after silence', () => {
     expect(await reasons(office, job)).toEqual([null, null]);
   });
 
+  it('keeps what it has computed without a connection', async () => {
+    const office = await officeGrid(1);
+    const desk = await office.add();
+    await office.submit(1, 2 * MINUTE);
+    await office.pass(20 * SECOND);
+    const other = await office.add();
+    office.network.block(desk.id, 'grid');
+    await office.pass(MINUTE);
+    office.network.unblockAll();
+    await office.pass(10 * SECOND);
+    expect(states(desk, other)).toEqual(['running', 'stopped']);
+  });
+
   it.each([
     [10, ['running', 'stopped']],
     [50, ['stopped', 'running']],
@@ -197,7 +231,7 @@ describe('an agent that returns after silence', () => {
   ])('after %i s continues only if it is ahead of its replacement', async (seconds, expected) => {
     const office = await officeGrid(1);
     const desk = await office.add();
-    await office.submit(1, MINUTE, { copies: false });
+    await office.submit(1, MINUTE);
     await office.pass(20 * SECOND);
     const other = await office.add();
     desk.sleep();

@@ -104,7 +104,11 @@ export class DeviceAttempts {
   adopt(leased: readonly AttemptRow[]): void {
     const { hello, jobs } = this.#options;
     const atAgent = new Set(hello.held.map(fenceText));
-    const found = leased.map((attempt) => ({ ...this.#reportOf(attempt), held: atAgent.has(fenceText(attempt.fence)) }));
+    const found = leased.map((attempt) => ({
+      ...this.#reportOf(attempt),
+      ranMs: hello.ranMs?.[attempt.fence.seq],
+      held: atAgent.has(fenceText(attempt.fence)),
+    }));
     for (const { attempt, held } of found) {
       const { job, index, fence } = attempt;
       if (held) this.#hold({ job, index, fence, gpus: hello.heldGpus?.[fenceText(fence)] });
@@ -120,16 +124,17 @@ export class DeviceAttempts {
   }
 
   /**
-   * Reports the attempts that were suspended or resumed. With `again` it reports all that ever were suspended, because a report or a stop
+   * Reports the attempts that were suspended or resumed. With `again` it also reports the long ones, because a report or a stop
    * can be lost between coordinators.
    */
   reportSuspensions(again: boolean): void {
     const before = this.#suspended;
     this.#suspended = new Set(this.#options.vitals().suspended);
     if (before.size + this.#suspended.size === 0 && !again) return;
-    const held = this.#held.all().filter(({ voted }) => voted !== true);
-    for (const attempt of held) if (before.has(attempt.fence.seq) || this.#suspended.has(attempt.fence.seq)) attempt.wasSuspended = true;
-    this.#report(held.filter(({ fence: { seq }, wasSuspended }) => (again ? wasSuspended : before.has(seq) !== this.#suspended.has(seq))));
+    const held = this.#held.all().filter(({ voted, isLease }) => voted !== true && isLease !== true);
+    const due = held.filter(({ fence: { seq }, isLong }) => (again && isLong === true) || before.has(seq) !== this.#suspended.has(seq));
+    this.#report(due, true);
+    if (again) for (const attempt of held) attempt.isLong = true;
   }
 
   /**
@@ -361,8 +366,8 @@ export class DeviceAttempts {
     for (const job of jobs) this.#options.placement().returned({ job, device: this.#options.voter.device });
   }
 
-  #report(attempts: readonly HeldAttempt[]): void {
-    if (attempts.length > 0) this.#options.jobs().report(attempts.map((attempt) => this.#reportOf(attempt)));
+  #report(attempts: readonly HeldAttempt[], isRoutine = false): void {
+    if (attempts.length > 0) this.#options.jobs().report(attempts.map((attempt) => ({ ...this.#reportOf(attempt), isRoutine })));
   }
 
   #reportOf({ job, index, fence }: AttemptReport['attempt']): AttemptReport {

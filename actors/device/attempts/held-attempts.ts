@@ -21,7 +21,8 @@ export interface HeldAttempt {
   readonly isLease?: true;
   /** The attempt has its result. It uses no resources any more, and is kept until its vote is answered. */
   voted?: true;
-  wasSuspended?: true;
+  /** It was already held at the last periodic report. */
+  isLong?: true;
   /** The size of the output that it uploads outside its slot. */
   uploadBytes?: number;
   /** The run time in its last report. */

@@ -8,6 +8,7 @@ import type { TableRow } from '#contract/jobs/shard-table.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { isInteractive } from '#actors/services/scheduling/job-rules.ts';
 
 /** Adds a signed URL to an object. */
 export type Address = (object: ObjectRef) => Promise<Body>;
@@ -61,7 +62,7 @@ export async function processSpecOf(
         ...(spec.workerGroup && { group: spec.workerGroup }),
         sharedBundles: bundlesOf(spec).length,
         values: [...parametersOf(spec, index, row)],
-        ...(spec.deployment !== undefined && { leavesAtOnce: true as const }),
+        ...(isInteractive(spec) && { leavesAtOnce: true as const }),
       },
     }),
     okExitCodes,

@@ -16,6 +16,9 @@ export interface Machine {
   /** Its time for a shard of the job, divided by the typical machine's. */
   readonly slowness: number;
   readonly hasUser: boolean;
+  readonly isTrusted?: boolean;
+  /** The time until it has room. */
+  readonly busyMs?: number;
   /** The next period outside its hours. */
   readonly closing?: { readonly inMs: number; readonly forMs: number } | undefined;
 }
@@ -33,10 +36,10 @@ export function machineOf(vitals: Vitals, slowness: number, at: number): Machine
 
 /** The time until the machine has done what takes the typical machine `workMs` without interruptions. */
 export function expectedMs(machine: Machine, workMs: number): number {
-  const { slowness, closing } = machine;
+  const { slowness, closing, busyMs = 0 } = machine;
   const runMs = workMs * slowness;
   const userMs = machine.hasUser ? PRESENCE * runMs * Math.min(1, runMs / (WORKING_DAY_MS / 2)) : 0;
-  return runMs + userMs + (closing !== undefined && runMs > closing.inMs ? closing.forMs : 0);
+  return busyMs + runMs + userMs + (closing !== undefined && runMs > closing.inMs ? closing.forMs : 0);
 }
 
 /** The part of a machine's score for its expected time: 0 for a typical server, and -1 for twice as long. Short work hardly counts. */

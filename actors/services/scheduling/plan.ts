@@ -1,7 +1,7 @@
 import type { Fence } from '#contract/primitives.ts';
 
 import { type Durations, durationsOf, OVERDUE, type Samples } from './durations.ts';
-import { expectedMs, HOUR_MS, WORKING_DAY_MS, MINUTE_MS, type Suspension, waitMs } from './estimates.ts';
+import { expectedMs, WORKING_DAY_MS, MINUTE_MS, type Suspension, waitMs } from './estimates.ts';
 import type { Wish } from './wishes.ts';
 
 /**
@@ -39,6 +39,8 @@ export interface JobView {
   readonly waiting: number;
   readonly isVerified: boolean;
   readonly maxParallel: number;
+  /** The groups that an adoption has just enlarged. No quota was checked for that, so only their best member continues. */
+  readonly adopted: ReadonlySet<number>;
   readonly mayCopy: (index: number) => boolean;
   /** The progress with which another attempt of the shard would start. */
   readonly savedMs: (index: number) => number;
@@ -79,7 +81,7 @@ export function planJob(view: JobView): Plan {
   const durations = durationsOf(view.samples, view.attempts);
   const groups = [...Map.groupBy(view.attempts, ({ group }) => group).values()].flatMap((own) => groupFrom(own, durations) ?? []);
   const room = view.maxParallel - view.attempts.length;
-  const surplus = new Set(groups.flatMap((group) => surplusOf(group, view.mayCopy(group.leader.index), room > 0)));
+  const surplus = new Set(groups.flatMap((group) => surplusOf(group, view, room > 0)));
   const spares = groups.flatMap(({ members }) => members.filter((one) => !surplus.has(one)).slice(1));
   spares.sort((a, b) => a.progressMs - b.progressMs);
   // Adopted attempts may exceed `maxParallel`, and waiting shards have the first claim on it.
@@ -111,8 +113,11 @@ function knownFinishMs({ suspension, isOverdue, leftMs }: Member): number {
 
 /** Work whose time is unknown or has been exceeded is expected to take as long again. */
 function groupFrom(attempts: readonly PlannedAttempt[], { typicalMs, slowness }: Durations): Group | undefined {
-  const byProgress = attempts.toSorted((a, b) => b.progressMs - a.progressMs || a.fence.seq - b.fence.seq);
-  const workMs = typicalMs ?? 2 * (byProgress[0]?.progressMs ?? 0);
+  // A copy on a machine of unknown speed has to be far ahead to lead.
+  const doneMs = ({ progressMs, device, fence, group }: PlannedAttempt): number =>
+    progressMs / (slowness.get(device) ?? (fence.seq === group ? 1 : 2));
+  const byProgress = attempts.toSorted((a, b) => doneMs(b) - doneMs(a) || a.fence.seq - b.fence.seq);
+  const workMs = typicalMs ?? 2 * Math.max(...attempts.map(({ progressMs }) => progressMs));
   const members = byProgress.map((attempt): Member => {
     const { device, hasUser, progressMs, suspension } = attempt;
     const totalMs = workMs * (slowness.get(device) ?? 1);
@@ -124,12 +129,14 @@ function groupFrom(attempts: readonly PlannedAttempt[], { typicalMs, slowness }:
   return members[0] && { leader: members[0], members, workMs };
 }
 
-function surplusOf({ leader, members }: Group, mayCopy: boolean, hasRoom: boolean): readonly Member[] {
+function surplusOf({ leader, members }: Group, view: JobView, hasRoom: boolean): readonly Member[] {
   if (members.length === 1) return [];
-  // Only an adoption gives such a shard two attempts.
-  if (!mayCopy) return (isSuspended(leader) ? members.toSorted((a, b) => a.finishMs - b.finishMs) : members).slice(1);
+  if (view.adopted.has(leader.group) || !view.mayCopy(leader.index)) {
+    const byProgress = members.toSorted((a, b) => b.progressMs - a.progressMs);
+    return (byProgress.slice(0, 1).some(isSuspended) ? members.toSorted((a, b) => a.finishMs - b.finishMs) : byProgress).slice(1);
+  }
   const latestMs = leader.finishMs + (leader.hasUser && !isSuspended(leader) ? WORKING_DAY_MS : 0);
-  const hopeless = members.slice(1).filter(({ leftMs }) => leftMs > latestMs);
+  const hopeless = members.slice(1).filter(({ leftMs, progressMs }) => leftMs > latestMs && progressMs <= leader.progressMs);
   const needsPlace = members.every(isSuspended) && (members.length >= MAX_GROUP || !hasRoom);
   return hopeless.length === 0 && needsPlace ? members.slice(-1) : hopeless;
 }
@@ -144,10 +151,16 @@ function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wi
   if (running.length > 1 || running.some(({ leftMs }) => copyMs >= (1 - GAIN.share) * leftMs - GAIN.ms)) return undefined;
   const waitedMs = Math.min(...members.map((one) => one.suspension?.waitedMs ?? Infinity));
   const finishMs = Math.min(...members.map((one) => one.finishMs));
-  // Each copy in a verified job is another chance for a lying device to be drawn, so short visits cause none.
-  const isDue = waitedMs >= (view.isVerified ? MOVE_AFTER_MS + Math.min(progressMs, HOUR_MS) : COPY_AFTER_MS);
-  const mayCopy = isDue && hasRoom && members.length < MAX_GROUP && view.mayCopy(index) && copyMs < finishMs;
-  const wish = { shardId, index, group, fences: members.map(({ fence }) => fence), finishMs, copyMs: mayCopy ? copyMs : null };
+  const mayCopy = waitedMs >= COPY_AFTER_MS && hasRoom && members.length < MAX_GROUP && view.mayCopy(index) && copyMs < finishMs;
+  const wish = {
+    shardId,
+    index,
+    group,
+    fences: members.map(({ fence }) => fence),
+    finishMs,
+    copyMs: mayCopy ? copyMs : null,
+    isVerified: view.isVerified,
+  };
   if (running.length > 0 || suspension === undefined || waitedMs < (suspension.endsInMs === undefined ? MOVE_AFTER_MS : COPY_AFTER_MS))
     return mayCopy ? wish : undefined;
   const [lossMs, waits] = [progressMs - savedMs, waitMs(suspension, waitedMs, 'likely')];

@@ -7,6 +7,7 @@ export interface Wish {
   readonly shardId: number;
   readonly index: number;
   readonly group: number;
+  readonly isVerified: boolean;
   readonly fences: readonly Fence[];
   /** The time until the group's own result. */
   readonly finishMs: number;
@@ -48,7 +49,13 @@ function withoutAdvantage(machine: Machine): Machine {
   return machine.slowness >= 1 ? machine : { ...machine, slowness: 1 };
 }
 
-export function isWorthCopy({ copyMs, finishMs }: Wish, machine: Machine): boolean {
+/**
+ * Each copy is another chance for a lying device to get the shard. In a verified job, an untrusted device therefore gets a copy only when
+ * the shard would otherwise move.
+ */
+export function isWorthCopy(wish: Wish, machine: Machine): boolean {
+  const { copyMs, finishMs, isVerified } = wish;
+  if (isVerified && machine.isTrusted !== true && !isWorthMove(wish, machine)) return false;
   return copyMs !== null && expectedMs(withoutAdvantage(machine), copyMs) < finishMs;
 }
 
@@ -58,9 +65,9 @@ export function isWorthMove({ move }: Wish, machine: Machine): boolean {
 }
 
 /** A random one of the machines that would finish a copy first. In a verified job all are equal, so that none can choose whom it votes with. */
-export function chooseForCopy<T extends Machine>(wish: Wish, machines: readonly T[], isVerified: boolean, random: number): T | undefined {
+export function chooseForCopy<T extends Machine>(wish: Wish, machines: readonly T[], random: number): T | undefined {
   const timeOf = (machine: Machine): number =>
-    isVerified ? 0 : expectedMs(withoutAdvantage(machine), Math.max(wish.copyMs ?? 0, HOUR_MS));
+    wish.isVerified ? 0 : expectedMs(withoutAdvantage(machine), Math.max(wish.copyMs ?? 0, HOUR_MS));
   const worthy = machines.filter((machine) => isWorthCopy(wish, machine));
   const bestMs = worthy.reduce((least, machine) => Math.min(least, timeOf(machine)), Infinity);
   const best = worthy.filter((machine) => timeOf(machine) <= 1.05 * bestMs);

@@ -113,6 +113,8 @@ export const AgentHello = z.object({
   held: z.array(Fence).max(100_000),
   /** The GPUs that running attempts were granted, by the text of their fence, so that a new session charges the same ones. */
   heldGpus: z.record(z.string().max(60), GpuIndices).optional(),
+  /** How long its attempts have run, by fence number. That tells a machine that has slept from one that only lost its connection. */
+  ranMs: z.record(z.string().max(20), z.number().int().nonnegative()).optional(),
   /** The highest epoch seen for each partition, by index. The coordinator's epochs must not be lower. */
   epochs: z.record(z.string().regex(/^\d{1,3}$/), z.number().int().nonnegative()),
   /** The running or recently ended generations whose logs the agent keeps. A restarted coordinator may reattach to them. */
