@@ -21,6 +21,7 @@ import { StageStore } from '#agent/models/stage-store.ts';
 import { PeerService } from '#agent/peers/peer-service.ts';
 import { obstacleOf } from '#agent/sandbox/sandbox-problem.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
+import { handBack } from '#agent/session/hand-back.ts';
 import { type Journal, openJournal } from '#agent/session/journal.ts';
 import { readPause } from '#agent/session/pause.ts';
 import { rotateKey } from '#agent/session/rotate-key.ts';
@@ -174,6 +175,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       device: membership.device,
       name: membership.name,
       async stop() {
+        await handBack(session, host);
         await control.stop();
         await system.shutdown();
         await control.save();

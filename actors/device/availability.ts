@@ -1,4 +1,5 @@
-import type { FromAgent } from '#contract/agent/agent-link.ts';
+import { type FromAgent, MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
+import type { UpdateProgress } from '#contract/agent/agent-update.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 
 import type { DeviceParts } from './device-parts.ts';
@@ -25,6 +26,17 @@ export class Availability {
   get isDrained(): boolean {
     const { status, attempts, inference } = this.#parts;
     return status.draining.isDrained(attempts.held.size + inference.generations.size + inference.stages.owned);
+  }
+
+  /** The update's progress, with what it waits for. */
+  get updateProgress(): UpdateProgress | undefined {
+    const [{ progress }, { attempts, status }] = [this.update, this.#parts];
+    const [count, suspended] = [attempts.held.working, status.condition.vitals.suspended?.length];
+    if (progress?.state !== 'draining' || count === 0) return progress;
+    return {
+      ...progress,
+      reason: `waiting for ${count} ${count === 1 ? 'shard' : 'shards'}${suspended ? ` (${suspended} suspended)` : ''}`,
+    };
   }
 
   beat(message: Extract<FromAgent, { type: 'beat' }>): void {
@@ -59,7 +71,7 @@ export class Availability {
     const { args, id, status } = this.#parts;
     status.setState(on ? 'draining' : 'present');
     args.devices.drainOrdered({ ...id, graceSeconds: on ? graceSeconds : null });
-    this.#drainChanged(graceSeconds);
+    this.#drainChanged(on ? graceSeconds : this.update.graceSeconds);
   }
 
   suspended(): void {
@@ -85,11 +97,12 @@ export class Availability {
     inference.generations.turn(status.condition.stay);
   }
 
-  #drainChanged(graceSeconds: number): void {
+  #drainChanged(graceSeconds: number | undefined): void {
     const { args, id, status, downlink, inference } = this.#parts;
     const on = status.mustDrain || this.update.drains;
     if (status.draining.on && !on) status.condition.becameAvailable();
-    downlink.send(status.draining.turn(on, graceSeconds));
+    // An order without a grace period would cancel that of an admin's drain. The agent applies the earlier of two.
+    downlink.send(status.draining.turn(on, graceSeconds ?? (status.mustDrain ? MAX_GRACE_SECONDS : undefined)));
     inference.availabilityChanged();
     args.placement().hold({ ...id, why: 'draining', on });
     status.changed();

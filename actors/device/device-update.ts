@@ -2,13 +2,14 @@ import type { ToAgent } from '#contract/agent/agent-link.ts';
 import type { UpdateMessage, UpdateProgress, UpdateStateMessage } from '#contract/agent/agent-update.ts';
 
 export interface UpdateOrder extends Omit<UpdateMessage, 'type'> {
-  readonly graceSeconds: number;
+  /** Absent: the update waits until every attempt has ended. */
+  readonly graceSeconds?: number | undefined;
 }
 
 export interface UpdateEffects {
   readonly command: (message: ToAgent) => void;
   /** `drains` has changed. */
-  readonly drainChanged: (graceSeconds: number) => void;
+  readonly drainChanged: (graceSeconds: number | undefined) => void;
 }
 
 /**
@@ -22,7 +23,7 @@ export interface UpdateEffects {
 export class DeviceUpdate {
   readonly #effects: UpdateEffects;
   #progress: UpdateProgress | undefined;
-  #graceSeconds = 0;
+  #graceSeconds: number | undefined;
 
   constructor(effects: UpdateEffects) {
     this.#effects = effects;
@@ -30,6 +31,10 @@ export class DeviceUpdate {
 
   get progress(): UpdateProgress | undefined {
     return this.#progress;
+  }
+
+  get graceSeconds(): number | undefined {
+    return this.#graceSeconds;
   }
 
   get drains(): boolean {

@@ -219,7 +219,7 @@ function summaryOf({ status, attempts, inference, peers }: DeviceParts, availabi
     drained: availability.isDrained,
     vitals: status.condition.vitals,
     modelsOnGpu: (gpu) => models.onGpu(gpu),
-    update: availability.update.progress,
+    update: availability.updateProgress,
     peerAddresses: peers.addresses,
   });
 }

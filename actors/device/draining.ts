@@ -26,11 +26,14 @@ export class Draining {
     this.#answered = this.#on;
   }
 
-  /** Starts or ends the drain, and returns the order for the agent. An older agent only logs the order, and gets no new work. */
-  turn(on: boolean, graceSeconds: number): ToAgent {
+  /**
+   * Starts or ends the drain, and returns the order for the agent. An older agent only logs the order, and gets no new work.
+   * Without a grace period every agent does that.
+   */
+  turn(on: boolean, graceSeconds: number | undefined): ToAgent {
     this.#on = on;
-    this.#answered = false;
-    return { type: 'drain', on, ...(on && this.#answers ? { graceSeconds } : {}) };
+    this.#answered = graceSeconds === undefined;
+    return { type: 'drain', on, ...(on && this.#answers && graceSeconds !== undefined ? { graceSeconds } : {}) };
   }
 
   /** Whether the drain is complete. `left` is the number of attempts and completions that the coordinator still counts. */

@@ -10,6 +10,8 @@ import type { JobRow } from '#store/rows.ts';
 const UPLOAD_TTL_SECONDS = 900;
 /** Checkpoints allowed beyond the job's interval, for the last one before a drain and for clock differences. */
 const SPARE = 3;
+/** Each suspension permits one more checkpoint, but no more often than this. */
+const SUSPENSIONS_APART_MS = 5_000;
 /** The maximum number of queued messages per attempt. A correct agent has one offer or one upload in flight. */
 const MAX_WAITING = 4;
 /** An attempt is ended after this many refused checkpoints, which counts as a failure of its device. */
@@ -38,6 +40,7 @@ export interface CheckpointScope {
 export interface CheckpointRegistry {
   /** Sets the checkpoint from which the attempt was told to resume, or null for none. */
   given(sha256: string | null): void;
+  suspended(at: number): void;
   /** Processes a checkpoint message. Resolves to the reason for its refusal, or null. */
   take(event: CheckpointEvent, at: number): Promise<string | null>;
   /** Resolves when all earlier messages are stored. */
@@ -61,6 +64,7 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
   let open: Placed | null = null;
   let kept: Placed | null = null;
   let leaves = 0;
+  let suspendedAt = -Infinity;
   let waiting = 0;
   let refusals = 0;
   const inTurn = oneAtATime();
@@ -135,6 +139,9 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
 
   return {
     given: (sha256) => void (from = sha256),
+    suspended(at) {
+      if (at - suspendedAt >= SUSPENSIONS_APART_MS) [suspendedAt, leaves] = [at, Math.max(0, leaves - 1)];
+    },
     async take(event, at) {
       if (waiting >= MAX_WAITING) {
         refusals += 1;

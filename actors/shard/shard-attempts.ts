@@ -1,5 +1,7 @@
 import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/jobs.protocol.ts';
 import { allowsRepetition, followsSuspension } from '#actors/services/scheduling/job-rules.ts';
+import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
+import { MAX_FAILURE_TEXT } from '#contract/jobs/failure.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import type { Fence } from '#contract/primitives.ts';
 import type { Context } from '#runtime/actor/actor.ts';
@@ -31,6 +33,8 @@ export class ShardAttempts {
   readonly pacer: JobPacer;
   readonly #context: Context<typeof ShardProtocol>;
   readonly #args: AttemptsArgs;
+  /** The fence numbers of the attempts whose release waits for a checkpoint. The session of a stopping agent may end meanwhile. */
+  readonly #releasing = new Set<number>();
   readonly #commitEnd: ReturnType<typeof createEndCommitter>;
 
   constructor(context: Context<typeof ShardProtocol>, args: AttemptsArgs) {
@@ -86,12 +90,17 @@ export class ShardAttempts {
     if (event === 'failed' && attempt !== undefined) return this.#failed(attempt, reason, reported);
     // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
     const kept = event === 'released' ? this.checkpoints.of(fence)?.idle() : undefined;
-    if (kept === undefined) this.end({ index, fence }, event, reason, reported);
-    else this.#context.pipe(kept, () => this.end({ index, fence }, event, reason, reported));
+    if (kept === undefined) return this.end({ index, fence }, event, reason, reported);
+    this.#releasing.add(fence.seq);
+    this.#context.pipe(kept, () => {
+      this.#releasing.delete(fence.seq);
+      this.end({ index, fence }, event, reason, reported);
+    });
   }
 
   end({ index, fence }: Named, state: EndState, reason: string, { damagedObject, seconds, failure }: Reported = {}): void {
     const attempt = this.live.get(fence);
+    if (state === 'expired' && this.#releasing.has(fence.seq)) return;
     if (attempt !== undefined && !moves(attempt, state)) return;
     if (attempt?.state === 'leased' && state !== 'failed') this.pacer.interrupted(attempt);
     if (state === 'expired') this.live.forget(fence);
@@ -176,6 +185,7 @@ export class ShardAttempts {
     }
     const state = known?.state === 'suspect' && ranMs(clock, now) >= this.pacer.deadlineMs ? 'suspect' : 'leased';
     this.#add({ savedMs: 0, ...known, index, fence, device, sessionEpoch, hasUser, state, clock });
+    if (suspension && !known?.clock.suspension) this.checkpoints.of(fence)?.suspended(this.#context.clock.wall());
     return state === 'leased';
   }
 
@@ -215,9 +225,12 @@ export class ShardAttempts {
     const suspended = suspendedMs(clock, now);
     if (!followsSuspension(suspended, now - clock.since)) return this.end(attempt, 'failed', reason, reported);
     const past = this.pacer.pastOf(index);
-    const explained = `${reason} (it had been suspended for ${Math.round(suspended / 1_000)} s, which a program’s own timeout may count)`;
+    const note = ` (it had been suspended for ${Math.round(suspended / 1_000)} s, which a program’s own timeout may count)`;
+    const { failure: given } = reported;
+    const failure = given && { ...given, message: given.message.slice(0, MAX_FAILURE_TEXT - note.length).toWellFormed() + note };
+    const explained = failure === undefined ? reason + note : headlineOf(failure) + quoteNote(failure);
     const isFree = past.hadFreeRetry !== true && allowsRepetition(this.#args.job.spec);
     past.hadFreeRetry = true;
-    this.end(attempt, isFree ? 'released' : 'failed', explained, reported);
+    this.end(attempt, isFree ? 'released' : 'failed', explained, { ...reported, ...(failure && { failure }) });
   }
 }

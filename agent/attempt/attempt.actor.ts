@@ -18,17 +18,14 @@ import { createCheckpointUploader } from './checkpoint-uploader.ts';
 import { execute, type ExecutionArgs } from './execution.ts';
 import { FailedFilesUpload } from './failed-files-upload.ts';
 import { resourceMeter } from './resource-meter.ts';
-import { Suspension } from './suspension.ts';
+import { Suspension, type SuspensionArgs } from './suspension.ts';
 import type { VoteSigner } from './vote-signer.ts';
 import { withoutJobData } from './without-job-data.ts';
 
 /** The maximum length of a failure reason, which is sent to the grid and shown to users. */
 const REASON_LIMIT = 2_000;
 
-/** The time for a last checkpoint before a suspension. The user must get the machine back within a second; most modules need less. */
-const LAST_STEPS_MS = 500;
-
-export interface AttemptArgs extends ExecutionArgs {
+export interface AttemptArgs extends ExecutionArgs, SuspensionArgs {
   /** The attempt fetches its files, and then waits for the message `start`. */
   readonly isQueued?: boolean;
   readonly owner: AttemptOwner;
@@ -75,6 +72,7 @@ export const attemptActor = defineActor({
       transfer,
       tell: (message) => owner.checkpoint(message),
       pipe: (work, then) => context.pipe(work, then),
+      onIdle: () => suspension.reportIfSaved(),
       warn: (error) => args.log.warn({ job, shard, error: withoutJobData(error) }, 'a checkpoint could not be stored'),
     });
     const failedFiles = new FailedFilesUpload(fence, transfer, (offer) => owner.report(offer));
@@ -85,8 +83,7 @@ export const attemptActor = defineActor({
       resultLogBytes: (command.process?.outputs ?? command.process?.worker) === undefined ? RESULT_LOG_BYTES[command.kind] : undefined,
       isMasked: command.process?.access !== undefined,
     });
-    const suspension = new Suspension();
-    let makeCheckpoint = (): void => undefined;
+    const suspension: Suspension = new Suspension(context, args, () => uploader.isIdle());
     let finished = false;
     let sampling: Timer | undefined;
     /** Set while the report waits for the vote. */
@@ -145,11 +142,13 @@ export const attemptActor = defineActor({
           // A build starts several commands in turn.
           sampling?.cancel();
           const measure = resourceMeter(process, () => context.clock.now());
-          sampling = context.every(SAMPLE_EVERY_MS, () => context.pipe(measure(), (read) => void (read.ok && sampled(read.value))));
+          sampling = context.every(SAMPLE_EVERY_MS, () => {
+            if (suspension.needsSample()) context.pipe(measure(), (read) => void (read.ok && sampled(read.value)));
+          });
         },
         checkpoints: {
           made: (file, steps) => void context.self.checkpointMade({ file, steps }),
-          started: (makeOne) => void (makeCheckpoint = makeOne),
+          started: (makeOne) => void (suspension.makeCheckpoint = makeOne),
         },
         refuse: (from, reason) => refuseCheckpoint(args, from, reason),
       });
@@ -179,16 +178,11 @@ export const attemptActor = defineActor({
       start: () => turn.resolve(),
       checkpointMade(checkpoint) {
         if (!finished) uploader.made(checkpoint);
-        suspension.pauseIfSuspended();
+        suspension.checkpointMade();
       },
-      suspend() {
-        makeCheckpoint();
-        suspension.suspend((pause) => context.after(command.checkpoint === undefined ? 0 : LAST_STEPS_MS, pause));
-      },
+      suspend: () => suspension.suspend(),
       resume: () => suspension.resume(),
-      checkpointNow() {
-        makeCheckpoint();
-      },
+      checkpointNow: () => suspension.makeCheckpoint(),
       uploadCheckpoint({ sha256, put }) {
         uploader.upload(sha256, put);
         failedFiles.permitted(sha256, put);

@@ -13,6 +13,8 @@ export interface UploaderOptions {
   readonly tell: (message: CheckpointMessage) => void;
   /** Runs async work, and calls `then` in the attempt's actor. */
   readonly pipe: <T>(work: Promise<T>, then: (result: Settled<T>) => void) => void;
+  /** `isIdle` may have become true. */
+  readonly onIdle?: () => void;
   readonly warn: (error: unknown) => void;
 }
 
@@ -23,6 +25,8 @@ export interface CheckpointUploader {
   upload(sha256: string, put: SignedRequest | null): void;
   /** Repeats the last offer in a new session. */
   offerAgain(): void;
+  /** Whether every checkpoint is stored or skipped. */
+  isIdle(): boolean;
 }
 
 interface Offered {
@@ -37,7 +41,7 @@ interface Offered {
  * Only the newest checkpoint is worth uploading: a new one replaces an earlier offer, and waits for an upload in progress. A checkpoint
  * that cannot be stored is skipped, and the attempt continues.
  */
-export function createCheckpointUploader({ fence, transfer, tell, pipe, warn }: UploaderOptions): CheckpointUploader {
+export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, onIdle }: UploaderOptions): CheckpointUploader {
   let latest: { readonly file: string; readonly steps: number } | null = null;
   let offered: Offered | null = null;
   let busy = false;
@@ -58,6 +62,7 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn }: 
       }
       if (latest === null) offer();
       else next();
+      onIdle?.();
     });
   }
 
@@ -88,9 +93,11 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn }: 
         if (result.ok) tell({ type: 'checkpoint', fence, event: 'stored', checkpoint: object, steps });
         else warn(result.error);
         next();
+        onIdle?.();
       });
     },
     offerAgain: offer,
+    isIdle: () => !busy && latest === null && offered === null,
   };
 }
 

@@ -206,11 +206,16 @@ export interface Layer {
 export interface RunningProcess {
   pause(): void;
   resume(): void;
+  /** For a command with checkpoints: takes one at the lowest priority. Resolves to what went wrong, if anything did. */
+  readonly save?: (() => Promise<string | undefined>) | undefined;
   /** Measures a command. Undefined once it has ended. */
   readonly sample?: () => Promise<TreeUsage | undefined>;
   /** The sandbox of a command; null after its end. */
   sandbox?(): Pick<ProcessTree, 'enter'> | null;
 }
+
+/** How long a program may take to react to the checkpoint signal and finish writing. */
+export const HANDLER_MS = 30_000;
 
 /** Checkpoints of an attempt, for a kernel, or a module or a program that can make them. */
 export interface DriverCheckpoints {

@@ -2,6 +2,10 @@ import type { Cancellable } from '#runtime/actor/host.ts';
 
 import type { DriverHost } from './driver.ts';
 
+const SLICE_MS = 10_000;
+/** The monotonic clocks of macOS and Windows run on while the machine sleeps, so a slice that took this long is not counted. */
+const ASLEEP_MS = 60_000;
+
 /** Measures the time in which an attempt runs. It starts stopped; `run` and `stop` may be repeated. */
 export interface TimeLimit {
   run(): void;
@@ -12,10 +16,23 @@ export interface TimeLimit {
 export function createTimeLimit({ clock, scheduler }: DriverHost, limitMs: number, passed: () => void): TimeLimit {
   let ranMs = 0;
   let running: { readonly since: number; readonly timer: Cancellable } | null = null;
-  const elapsedMs = (): number => ranMs + (running === null ? 0 : clock.now() - running.since);
+
+  function elapsedMs(): number {
+    const sliceMs = running === null ? 0 : clock.now() - running.since;
+    return ranMs + (sliceMs < ASLEEP_MS ? sliceMs : 0);
+  }
+
+  function startSlice(): void {
+    ranMs = elapsedMs();
+    const timer = scheduler.after(Math.min(SLICE_MS, Math.max(0, Math.ceil(limitMs - ranMs))), () =>
+      elapsedMs() < limitMs ? startSlice() : passed(),
+    );
+    running = { since: clock.now(), timer };
+  }
+
   return {
     run() {
-      running ??= { since: clock.now(), timer: scheduler.after(Math.max(0, limitMs - ranMs), passed) };
+      if (running === null) startSlice();
     },
     stop() {
       ranMs = elapsedMs();

@@ -31,6 +31,7 @@ export interface Cgroup {
   exceededTasks(): boolean;
   setFrozen(isFrozen: boolean): void;
   isFrozen(): boolean;
+  setLowestPriority(isLowest: boolean): void;
   /** Removes the cgroup once its processes have ended. Never rejects. */
   remove(): Promise<void>;
 }
@@ -136,6 +137,9 @@ function createCgroup(parent: string, { memoryBytes, tasks, hasNormalPriority }:
     exceededTasks: () => count('pids.events', 'max') > 0,
     setFrozen(isFrozen) {
       if (existsSync(folder)) writeFileSync(fileOf('cgroup.freeze'), isFrozen ? '1' : '0');
+    },
+    setLowestPriority(isLowest) {
+      if (existsSync(fileOf('cpu.weight'))) writeFileSync(fileOf('cpu.weight'), String(isLowest ? 1 : CPU_WEIGHT));
     },
     isFrozen: () => count('cgroup.events', 'frozen') === 1,
     async remove() {

@@ -242,6 +242,8 @@ export interface ProcessTree {
   openFiles(): Promise<readonly OpenFile[]>;
   /** Sends the signal to the processes that have a handler for it, and returns their number. */
   signalHandlers(signal: NodeJS.Signals): Promise<number>;
+  /** Takes full effect at the next `sample`. Only Linux can undo a lower priority without privileges, for sessions and cgroups. */
+  setLowestPriority?(isLowest: boolean): void;
   /** Suspends the running command until `thaw` or its end. Does nothing before it has started. */
   freeze(): void;
   /** After `freeze`: whether no process can run any more. */

@@ -34,7 +34,10 @@ export interface TreeFolders {
   readonly checkpoint: string | undefined;
 }
 
-export interface RunningCommand extends Pick<ProcessTree, 'sample' | 'openFiles' | 'signalHandlers' | 'isFrozen' | 'kill'> {
+export interface RunningCommand extends Pick<
+  ProcessTree,
+  'sample' | 'openFiles' | 'signalHandlers' | 'setLowestPriority' | 'isFrozen' | 'kill'
+> {
   /** Resolves when no process is left and all output is delivered. Never rejects. */
   readonly ended: Promise<CommandEnd>;
   /** With `TreeOptions.hasChannel`, if the command could be started. */
@@ -133,6 +136,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     sample: async (withCpu) => running?.sample(withCpu) ?? { memoryBytes: 0, exceeded: null },
     openFiles: async () => running?.openFiles() ?? [],
     signalHandlers: async (signal) => running?.signalHandlers(signal) ?? 0,
+    setLowestPriority: (isLowest) => running?.setLowestPriority?.(isLowest),
     freeze: () => running?.setFrozen(true),
     isFrozen: async () => running?.isFrozen() ?? false,
     thaw: () => running?.setFrozen(false),

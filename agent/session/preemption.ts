@@ -3,8 +3,8 @@ import { MAX_SUSPENSION_MS } from '#contract/agent/agent-link.ts';
 
 /** How long an attempt of an older coordinator may be suspended: in total for the machine's user, and at a time for heat. */
 export const SHORT_SUSPENSION_MS = 120_000;
-/** The time for a last checkpoint before a release. */
-const LAST_CHECKPOINT_MS = 5_000;
+/** The most time for a last checkpoint, with its handler and its upload. systemd and launchd kill a stopping agent after 60 s. */
+export const LAST_CHECKPOINT_MS = 50_000;
 /** A checkpoint is made this long before the grid's result timeout. */
 const ENDING_MS = 30_000;
 
@@ -37,7 +37,7 @@ export interface PreemptionOptions {
  * Suspends, resumes and releases one attempt, because the machine's user has priority.
  *
  *   running ──the user returns──▶ suspended ──the user leaves──▶ running
- *   running, suspended ──a pause, or the user needs its memory──▶ leaving ──a last checkpoint can have reached the grid──▶ released
+ *   running, suspended ──a pause, or the user needs its memory──▶ leaving ──a last checkpoint has reached the grid──▶ released
  *   suspended ──its time is used up──▶ released
  *
  * The coordinator ends long suspensions; the agent's own bound covers a lost connection. An older coordinator leases the shard again after
@@ -49,6 +49,8 @@ export class Preemption {
   readonly #ending: Timer | null;
   #left = SHORT_SUSPENSION_MS;
   #ranMs = 0;
+  /** Set once the checkpoint of this suspension needs no more time. */
+  #saved: { readonly problem: string | undefined } | undefined;
   /** When it started, or when its cause last changed. */
   #since: number;
   #suspension: { readonly cause: Cause; timer: Timer; leavingFor?: string } | null = null;
@@ -69,9 +71,11 @@ export class Preemption {
     return this.#suspension?.cause === 'wanted' ? { ranMs: this.#ranMs, suspendedMs: this.#options.now() - this.#since } : null;
   }
 
-  /** The reason of the release that waits for a last checkpoint. */
-  get leavingFor(): string | undefined {
-    return this.#suspension?.leavingFor;
+  /** See `onSaved` of the attempt. */
+  saved(problem?: string): void {
+    this.#saved = { problem };
+    const reason = this.#suspension?.leavingFor;
+    if (reason !== undefined) this.#options.release(problem === undefined ? reason : `${reason}; ${problem}`);
   }
 
   /** Suspends or resumes the attempt. @param cause null if it may run */
@@ -80,6 +84,7 @@ export class Preemption {
     const before = this.#suspension;
     if (cause === (before?.cause ?? null)) return;
     before?.timer.cancel();
+    if (before === null) this.#saved = undefined;
     if (before === null) this.#ranMs += now() - this.#since;
     if (before?.cause === 'wanted') this.#left = Math.max(0, this.#left - (now() - this.#since));
     this.#since = now();
@@ -91,11 +96,14 @@ export class Preemption {
 
   /** Releases the attempt after a last checkpoint. */
   leave(reason: string): void {
-    const { after, release, leavesCheckpoint } = this.#options;
+    const { after, leavesCheckpoint } = this.#options;
     this.update('wanted');
     if (this.#suspension === null || this.#suspension.leavingFor !== undefined) return;
     this.#suspension.timer.cancel();
-    this.#suspension.timer = after(leavesCheckpoint ? LAST_CHECKPOINT_MS : 0, () => release(reason));
+    this.#suspension.timer =
+      leavesCheckpoint && this.#saved === undefined
+        ? after(LAST_CHECKPOINT_MS, () => this.saved('its last checkpoint was not stored in time'))
+        : after(0, () => this.saved(this.#saved?.problem));
     this.#suspension.leavingFor = reason;
   }
 

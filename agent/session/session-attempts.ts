@@ -35,6 +35,8 @@ interface Held {
   startedAt?: number;
   /** Counted in heartbeats, because some clocks continue during sleep. */
   ranMs?: number;
+  suspendedAt?: number;
+  hasCheckpoint?: true;
   process?: RunningProcess;
   /** From the last sample of its process. */
   memoryBytes?: number;
@@ -59,6 +61,8 @@ interface Parts {
  */
 export class SessionAttempts {
   readonly seats: WorkerSeats;
+  /** The agent is stopping. Its vitals show a pause meanwhile. */
+  isStopping = false;
   readonly #context: SessionContext;
   readonly #args: SessionArgs;
   readonly #parts: Parts;
@@ -135,9 +139,11 @@ export class SessionAttempts {
   }
 
   describe(): RunningShard[] {
-    return this.started().map(({ command, startedAt = 0, preemption }) => {
+    return this.started().map(({ command, startedAt = 0, suspendedAt = 0, memoryBytes, preemption }) => {
       const { job, shard, about: { name = null, tenant = null, submittedBy = null } = {} } = command;
-      return { job, name, shard, tenant, submittedBy, ...reservedBy([command]), startedAt, suspended: preemption?.isSuspended === true };
+      const suspended = preemption?.isSuspended === true;
+      const kept = suspended && { suspendedAt, keptBytes: memoryBytes ?? null };
+      return { job, name, shard, tenant, submittedBy, ...reservedBy([command]), startedAt, suspended, ...kept };
     });
   }
 
@@ -170,7 +176,7 @@ export class SessionAttempts {
     const { vitals } = this.#parts.heartbeat;
     if (this.#parts.drain.on) return 'the machine is draining and accepts no new work';
     if (through === undefined) return null;
-    if (vitals.paused !== undefined) return pauseReason(vitals);
+    if (vitals.paused !== undefined) return this.#pauseReason();
     return isDiskFull(vitals) ? 'disk full: its machine takes no jobs' : null;
   }
 
@@ -248,7 +254,7 @@ export class SessionAttempts {
     uplink.send(message);
     if (message.event !== 'stored') return;
     if (drain.closing) this.release(held.command, 'the machine is drained; it left a checkpoint');
-    else if (held.preemption?.leavingFor !== undefined) this.release(held.command, `${held.preemption.leavingFor}; it left a checkpoint`);
+    else held.hasCheckpoint = true;
   }
 
   /** Called when the vitals, the drain or the connection have changed. */
@@ -288,6 +294,10 @@ export class SessionAttempts {
       if (reason === NEEDED_MEMORY) this.release(attempt.command, reason);
       else attempt.preemption.leave(reason);
     }
+  }
+
+  #pauseReason(): string {
+    return this.isStopping ? 'its agent was stopped' : pauseReason(this.#parts.heartbeat.vitals);
   }
 
   #leaseFor({ fence, process }: AttemptSpec): WorkerLease | undefined {
@@ -335,13 +345,16 @@ export class SessionAttempts {
     held.preemption = new Preemption({
       now: () => this.#context.clock.now(),
       after: (ms, then) => this.#context.after(ms, then),
-      suspend: () => void ref.suspend(),
+      suspend: () => {
+        held.suspendedAt = this.#context.clock.wall();
+        ref.suspend();
+      },
       resume: () => void ref.resume(),
       leavesCheckpoint: command.checkpoint !== undefined,
       checkpointNow: () => void ref.checkpointNow(),
       resultTimeoutMs: command.longSuspensions === true ? undefined : resultTimeoutMs(command.limits, command.process?.worker),
       release: (reason) => {
-        if (this.has(command.fence)) this.release(command, reason);
+        if (this.has(command.fence)) this.release(command, held.hasCheckpoint ? `${reason}; it left a checkpoint` : reason);
       },
     });
     this.#preempt(held);
@@ -352,7 +365,8 @@ export class SessionAttempts {
     const { fence, job, shard } = command;
     const onStarted = (process: RunningProcess): void => void (held.process = process);
     const onMemory = (bytes: number): void => void (held.memoryBytes = bytes);
-    const own = { command, isQueued, onStarted, onMemory, calls: held.lease };
+    const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
+    const own = { command, isQueued, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease };
     const ref = this.#context.spawn({
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,
@@ -371,7 +385,7 @@ export class SessionAttempts {
     const { vitals, isTooHot } = this.#parts.heartbeat;
     const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : null;
     const staysOutsideHours = vitals.outsideHours === true && command.longSuspensions === true;
-    if (vitals.paused !== undefined && !staysOutsideHours) preemption?.leave(pauseReason(vitals));
+    if (vitals.paused !== undefined && !staysOutsideHours) preemption?.leave(this.#pauseReason());
     else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASED_FOR[cause]);
     else preemption?.update(cause);
   }

@@ -7,6 +7,7 @@ import { ceilingsOf, limitWords } from '#contract/agent/machine-limits.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
 import { createDrain } from './drain.ts';
+import { handBackStep } from './hand-back.ts';
 import { Heartbeat } from './heartbeat.ts';
 import type { SessionArgs } from './session-args.ts';
 import { pauseReason, SessionAttempts } from './session-attempts.ts';
@@ -125,6 +126,8 @@ export const sessionActor = defineActor({
         if (final) args.onRefused(reason);
       },
       checkpoint: (message) => attempts.checkpoint(message),
+      saved: ({ fence, problem }) => attempts.heldOf(fence)?.preemption?.saved(problem),
+      handBack: () => handBackStep(parts, args.log),
       vacated: (fence) => attempts.vacate(fence),
       finished(result) {
         const { fence, seconds } = result.vote;
@@ -138,6 +141,7 @@ export const sessionActor = defineActor({
         drain.check();
       },
       vitals(reading) {
+        if (attempts.isStopping) return;
         const before = heartbeat.vitals;
         const ownerChanged = reading.owner !== before.owner;
         const pauseChanged = reading.paused?.until !== before.paused?.until;

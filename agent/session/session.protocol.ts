@@ -25,6 +25,9 @@ export interface RunningShard {
   /** ms since 1970. */
   readonly startedAt: number;
   readonly suspended: boolean;
+  /** While it is suspended: since when, in ms since 1970, and the memory that it keeps, or null if that was not measured. */
+  readonly suspendedAt?: number;
+  readonly keptBytes?: number | null;
 }
 
 /** What the machine's user is told about the session. */
@@ -47,6 +50,7 @@ export const SessionProtocol = protocol('session', {
   refused: tell<{ reason: string; final: boolean }>(),
   /** From attempts. */
   checkpoint: tell<CheckpointMessage>(),
+  saved: tell<{ fence: Fence; problem: string | undefined }>(),
   vacated: tell<Fence>(),
   finished: tell<FinishedAttempt>(),
   failed: tell<FailedAttempt>(),
@@ -54,6 +58,8 @@ export const SessionProtocol = protocol('session', {
   vitals: tell<Vitals>(),
   report: ask<void, SessionReport>(),
   activity: ask<void, SessionActivity>(),
+  /** The agent is stopping: releases the attempts after a last checkpoint. It is repeated until the reply is `done`. */
+  handBack: ask<void, 'saving' | 'sending' | 'done'>(),
   unloadIdleModels: tell(),
   /** The files in use exceed a new disk limit: gives up all attempts and models. Those that fit the limit come back. */
   diskExceeded: tell(),

@@ -36,11 +36,15 @@ function workWords(work: AgentStatus['running'][number], now: number): string {
     const whose = work.tenants.length === 0 ? '' : ` of tenant ${work.tenants.join(', ')}`;
     return `model ${work.model}: ${work.requests === 0 ? 'loading or computing' : counted(work.requests, 'request')}${whose}`;
   }
-  const { job, name, shard, tenant, submittedBy, cores, memoryMiB, startedAt, suspended } = work;
-  const seconds = Math.max(0, Math.round((now - startedAt) / 1_000));
-  const time = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
+  const { job, name, shard, tenant, submittedBy, cores, memoryMiB, startedAt, suspended, suspendedAt, keptBytes } = work;
+  const since = (at: number): string => {
+    const seconds = Math.max(0, Math.round((now - at) / 1_000));
+    return seconds < 120 ? `${seconds} s` : seconds < 7_200 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3_600).toFixed(1)} h`;
+  };
+  const memory = keptBytes == null ? `up to ${mibWords(memoryMiB)}` : bytesWords(keptBytes);
+  const kept = suspendedAt === undefined ? '' : ` for ${since(suspendedAt)}, keeps ${memory} of memory`;
   const whose = tenant === null ? '' : ` for ${submittedBy} (tenant ${tenant})`;
-  const facts = [counted(cores, 'core'), mibWords(memoryMiB), time, ...(suspended ? ['suspended'] : [])];
+  const facts = [counted(cores, 'core'), mibWords(memoryMiB), since(startedAt), ...(suspended ? [`suspended${kept}`] : [])];
   return `shard ${shard} of ${name ?? 'job'} (${job.slice(0, 8)})${whose}: ${facts.join(', ')}`;
 }
 

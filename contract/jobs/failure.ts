@@ -6,7 +6,8 @@ import { z } from 'zod';
 const LimitName = z.enum(['memoryMiB', 'timeoutSeconds', 'outputMiB', 'processes', 'scratchMiB']);
 export type LimitName = z.infer<typeof LimitName>;
 
-const Text = z.string().max(2000);
+export const MAX_FAILURE_TEXT = 2000;
+const Text = z.string().max(MAX_FAILURE_TEXT);
 
 /** It is reported by the agent, and not signed. A value that only a later release knows is left out, or becomes `other`. */
 export const ShardFailure = z.object({

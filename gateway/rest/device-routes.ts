@@ -1,7 +1,6 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
-import { GRACE_SECONDS } from '#actors/device/draining.ts';
 import { defaultSystem } from '#actors/job/local-agent-work.ts';
 import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
@@ -16,7 +15,7 @@ export const ById = z.object({ id: DeviceId });
 export const DrainOrder = z.strictObject({ graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional() });
 export const UpdateOrder = z.strictObject({
   package: z.strictObject({ sha256: Sha256, size: z.number().int().min(1).max(MAX_AGENT_PACKAGE_BYTES) }),
-  graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).default(GRACE_SECONDS),
+  graceSeconds: z.number().int().min(0).max(MAX_GRACE_SECONDS).optional(),
   connectSeconds: z.number().int().min(1).max(CONNECT_SECONDS.max).default(CONNECT_SECONDS.default),
 });
 const PACKAGE_URL_SECONDS = 3_600;

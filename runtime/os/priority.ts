@@ -48,10 +48,11 @@ export function lowerSessionPriority(scheduler: Pick<Scheduler, 'after'>, pid: n
  *
  * @param procFolder the folder in /proc of any process of the session
  */
-export function lowerSession(procFolder: string): boolean {
+export function lowerSession(procFolder: string, isLowest = false): boolean {
+  const nice = isLowest ? constants.priority.PRIORITY_LOW : PRIORITY;
   const file = `${procFolder}/autogroup`;
   try {
-    if (!readFileSync(file, 'utf8').endsWith(` nice ${PRIORITY}\n`)) writeFileSync(file, String(PRIORITY));
+    if (!readFileSync(file, 'utf8').endsWith(` nice ${nice}\n`)) writeFileSync(file, String(nice));
     return true;
   } catch (error) {
     // Any other error means that the process has ended or the system has no autogroups.

@@ -146,6 +146,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_OPTIONS: { meaning: 'Options of `corpgrid agent`, in the [configuration file](../operate/roll-out.md#settings)' },
     CORPGRID_LIMIT_CORES: { meaning: 'The admin’s limit on cores, which the machine’s user cannot raise' },
     CORPGRID_LIMIT_MEMORY: { meaning: 'The same for main memory, such as `8G`' },
+    CORPGRID_LIMIT_SUSPENDED_MEMORY: { meaning: 'The same for the memory that suspended shards keep; 0 keeps no shard' },
     CORPGRID_LIMIT_DISK: { meaning: 'The same for the caches' },
     CORPGRID_LIMIT_HOURS: { meaning: 'When the machine may work, such as `Mon-Fri 19:00-07:00,Sat-Sun`' },
     CORPGRID_EXEC: { meaning: '`forbid`: nobody may use `corpgrid exec` in the shards of this machine', default: 'allow' },

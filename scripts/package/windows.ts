@@ -26,9 +26,18 @@ const UPGRADE_CODE = '{6F1D3B52-8C47-4E0A-9B65-2A7C41D9E8F3}';
 
 /** The properties that become lines of agent.conf. */
 const SETTINGS = [
-  ...['URL', 'PIN', 'TOKEN', 'OPTIONS', 'LIMIT_CORES', 'LIMIT_MEMORY', 'LIMIT_DISK', 'LIMIT_HOURS', 'OWNER_ANY'].map(
-    (name) => `CORPGRID_${name}`,
-  ),
+  ...[
+    'URL',
+    'PIN',
+    'TOKEN',
+    'OPTIONS',
+    'LIMIT_CORES',
+    'LIMIT_MEMORY',
+    'LIMIT_SUSPENDED_MEMORY',
+    'LIMIT_DISK',
+    'LIMIT_HOURS',
+    'OWNER_ANY',
+  ].map((name) => `CORPGRID_${name}`),
   'HTTPS_PROXY',
   'NO_PROXY',
 ];

@@ -87,6 +87,7 @@ describeRealGridUi('device pools', (ui) => {
     await page.getByRole('tab', { name: 'Pool limits' }).click();
     await click(page, 'Edit the limits of office');
     await dialog.getByLabel('Memory in GiB').fill('1.5');
+    await dialog.getByLabel('Memory of suspended shards').fill('0');
     await dialog.getByLabel('Disk in GiB').fill('');
     await dialog.getByLabel('Hours').fill('evenings');
     await click(page, 'Save');
@@ -95,7 +96,7 @@ describeRealGridUi('device pools', (ui) => {
     await dialog.getByLabel('Hours').fill('Sat-Sun');
     await click(page, 'Save');
     await page.getByRole('row', { name: /office 1.5 GiB of memory/ }).waitFor();
-    expect(await limits()).toEqual({ memoryMiB: 1536, hours: 'Sat-Sun' });
+    expect(await limits()).toEqual({ memoryMiB: 1536, suspendedMemoryMiB: 0, hours: 'Sat-Sun' });
     expect(await accessibilityViolations(page)).toEqual([]);
   });
 });

@@ -116,8 +116,10 @@ describe.runIf(hasSoftwareGpu)('a kernel resumes on another agent and ends with 
     await finishElsewhere(running);
   });
 
-  it('when its machine has been on battery for two minutes', async () => {
+  it('when its machine is on battery and keeps no suspended work', async () => {
     const running = await startKernel(NEVER);
+    const state = path.join(running.grid.folder, running.first.name);
+    expect(await running.grid.corpgrid('agent', 'set', '--suspended-memory', '0', '--state', state)).toMatchObject({ code: 0 });
     await running.unplug();
     await untilReleased(running);
     await finishElsewhere(running);

@@ -69,7 +69,7 @@ it('the user of a machine sees what runs, limits it at once and permanently, and
   await until('a shard runs again', ({ running }) => running.length === 1);
 
   await agent('set', '--hours', OTHER_DAY);
-  await until('nothing runs', ({ state, running, keepsAwake }) => state === 'outside-hours' && running.length === 0 && !keepsAwake);
+  await until('it is suspended', ({ state, running, keepsAwake }) => state === 'outside-hours' && running.length === 1 && !keepsAwake);
   expect(await inhibitor()).toBe('free\n');
   await first.stop();
   await grid.startAgent('desk', options);
@@ -168,6 +168,8 @@ it('an admin limits a pool, and the stricter of its limits and the user’s appl
   await set('--cores', 'none');
   await until('the shard runs', ({ state }) => state === 'working');
   await set('--hours', OTHER_DAY);
+  await until('it is suspended', ({ state, running }) => state === 'outside-hours' && running.length === 1);
+  await set('--suspended-memory', '0');
   await until('it has left', ({ state, running }) => state === 'outside-hours' && running.length === 0);
   expect((await grid.corpgrid('events', '--json')).stdout).toContain(`"hours": "${OTHER_DAY}"`);
   await grid.client.changePoolDevices('office', 'remove', [device]);

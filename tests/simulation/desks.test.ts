@@ -57,6 +57,22 @@ describe('a suspended attempt', () => {
     expect([await reasons(office, job), states(desk)]).toEqual([['it was suspended for too long'], ['stopped']]);
   });
 
+  it.each([undefined, 7_200])('delays an update until it has finished, or for the grace period %s', async (graceSeconds) => {
+    const { office, desk, job } = await interrupted(19 * HOUR, {}, { capabilities: { installation: { release: 'b'.repeat(64) } } });
+    const ask = async <T>(asked: Promise<T>): Promise<T> => (await Promise.all([asked, office.pass(1)]))[0];
+    const within = { timeoutMs: SECOND };
+    const session = (await ask(office.refs.devices.find(desk.id, within))) ?? expect.unreachable();
+    const progress = async () => (await ask(session.summary(undefined, within))).update;
+    const body = { sha256: 'a'.repeat(64), size: 1, bytes: new Uint8Array(1) };
+    await ask(session.update({ id: 'u', package: body, connectSeconds: 1, graceSeconds }, within));
+    await office.pass(graceSeconds === undefined ? 30 * HOUR : 2 * HOUR - SECOND);
+    expect(await progress()).toMatchObject({ state: 'draining', reason: 'waiting for 1 shard (1 suspended)' });
+    desk.senses(AWAY);
+    await office.pass(graceSeconds === undefined ? 2 * HOUR : 2 * SECOND);
+    expect(await progress()).toMatchObject({ state: 'restarting' });
+    expect(await office.store.attemptsOf(job, null)).toMatchObject([{ state: graceSeconds === undefined ? 'voted' : 'released' }]);
+  });
+
   it('is released after two minutes by an older agent', async () => {
     const { office, job } = await interrupted(HOUR, {}, { capabilities: { level: 0 } });
     await office.pass(121 * SECOND);

@@ -71,6 +71,8 @@ export interface AgentStart {
   readonly sequences?: number;
   /** Starts it without namespaces, and with `--sandbox own`. It joins the pool `own`, which admits only the tenant `default`. */
   readonly own?: boolean;
+  /** It yields to the user that `systemRoot` shows. */
+  readonly hasUser?: boolean;
   /** Runs its models at normal priority. */
   readonly dedicated?: boolean;
   /** The CPU threads for each model. */
@@ -255,6 +257,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         sequences,
         dedicated,
         own = false,
+        hasUser = false,
         threads,
         systemRoot,
         environment,
@@ -265,7 +268,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
       token ??= ((await client.post('/api/tokens', { name: 'test machines', uses: 100 })) as { token: string }).token;
       const args = [
         'agent',
-        '--while-in-use',
+        ...(hasUser ? [] : ['--while-in-use']),
         '--url',
         address,
         '--name',

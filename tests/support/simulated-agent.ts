@@ -178,6 +178,7 @@ export class SimulatedAgent {
           sequences: 1,
           log: silent,
         },
+        onUpdate: ({ type, id }, report) => void (type === 'update' && report({ type: 'updateState', id, state: 'staged' })),
         openLink: (events, hello) =>
           this.#withLateReplies(
             process,

@@ -64,7 +64,7 @@ export function checkpointOf(fence: Fence): Uint8Array {
 export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof AttemptProtocol, AttemptArgs> {
   return defineActor({
     protocol: AttemptProtocol,
-    start(context, { command, owner, signer, isQueued, calls }: AttemptArgs) {
+    start(context, { command, owner, signer, isQueued, onSaved, calls }: AttemptArgs) {
       const { fence, job, shard } = command;
       let program: SimulatedProgram | undefined;
       context.onStop(() => program?.become('stopped'));
@@ -143,7 +143,10 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
         start,
         checkpointMade: () => undefined,
         checkpointNow: () => undefined,
-        suspend: () => program?.become('suspended'),
+        suspend() {
+          program?.become('suspended');
+          onSaved?.();
+        },
         resume: () => program?.become('running'),
         uploadCheckpoint({ put }) {
           context.pipe(put === null ? Promise.resolve() : world.upload(bytes, put), (result) => {

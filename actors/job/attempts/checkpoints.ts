@@ -7,7 +7,7 @@ import type { JobRow } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
 import type { Store } from '#store/store.ts';
 
-const URL_TTL_SECONDS = 3_600;
+import { addressedBody } from './attempt-spec.ts';
 
 export interface CheckpointSource {
   readonly store: Pick<Store, 'checkpointsOf'>;
@@ -35,7 +35,7 @@ export async function withCheckpoint(source: CheckpointSource, lease: Lease, com
   for (const { object, steps, device } of rows.toSorted((a, b) => b.steps - a.steps)) {
     if ((await objects.head(object.sha256)) === null) continue;
     log.info({ job: job.id, shard: lease.index, device: lease.device, of: device, steps }, 'a shard resumes from a checkpoint');
-    return { ...command, checkpoint: { ...rule, from: { ...object, get: await objects.presignGet(object, URL_TTL_SECONDS) } } };
+    return { ...command, checkpoint: { ...rule, from: await addressedBody(object, objects) } };
   }
   return { ...command, checkpoint: rule };
 }

@@ -6,7 +6,8 @@ import { GridError } from '#runtime/errors.ts';
 
 import { type Asker, resolveEnvironment, type Resolver } from './resolve-environment.ts';
 
-const URL_TTL_SECONDS = 24 * 3600;
+/** A machine may sleep through a weekend during the download. */
+const URL_TTL_SECONDS = 72 * 3600;
 
 /** Finds or starts the build of an environment that a client wants to mount itself, as a job with default settings would. */
 export async function provideEnvironment(

@@ -210,7 +210,8 @@ class PersistentWorker implements KeptWorker {
         maxFileBytes: scratch.maxBytes + 1,
         started: () => {
           this.#lease.copied?.();
-          this.#watch = watchLimits(this.#host, { tree, limits, scratch, output, oomKills, end: (cause) => this.#end(cause) });
+          const isPaused = (): boolean => this.#shard?.suspension.isPaused() === true;
+          this.#watch = watchLimits(this.#host, { tree, limits, scratch, output, oomKills, isPaused, end: (cause) => this.#end(cause) });
           this.#shard?.attach(tree);
           reading = this.#read();
         },

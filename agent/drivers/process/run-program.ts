@@ -136,12 +136,21 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
 
   function started(): void {
     lease.copied?.();
-    watch = watchLimits(host, { tree, limits, scratch, output, oomKills: lease.oomKills, end: endFor });
+    watch = watchLimits(host, {
+      tree,
+      limits,
+      scratch,
+      output,
+      oomKills: lease.oomKills,
+      end: endFor,
+      isPaused: () => suspension.isPaused(),
+    });
     if (order !== undefined && store !== undefined) {
-      taker = takeCheckpoints(host, { order, store, tree, suspension, note: (text) => output.note(text) });
+      const note = (text: string): void => output.note(text);
+      taker = takeCheckpoints(host, { order, store, tree, suspension, note, warn: (text) => warn(request, 'logged', text) });
     }
     suspension.attach(tree);
-    request.started?.(suspension);
+    request.started?.({ ...suspension, save: taker?.save });
     order?.started?.(() => taker?.request());
   }
 

@@ -1,6 +1,6 @@
 import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
 
-import type { DriverCheckpoints, DriverHost } from '../driver.ts';
+import { type DriverCheckpoints, type DriverHost, HANDLER_MS } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
 import type { Suspension } from './suspension.ts';
@@ -16,13 +16,13 @@ import type { Suspension } from './suspension.ts';
 const POLL_MS = 50;
 /** The directory has settled when it has not changed for this long and no file in it is open for writing. */
 const QUIET_MS = 200;
-/** How long a program may take to react to the signal and finish writing. */
-const MAX_SETTLE_MS = 30_000;
 const MAX_FREEZE_MS = 5000;
 
 export interface CheckpointTaker {
   /** Takes a checkpoint now, or after the one in progress. */
   request(): void;
+  /** See `RunningProcess.save`. */
+  readonly save: () => Promise<string | undefined>;
   /** Abandons a checkpoint in progress. Never rejects. */
   stop(): Promise<void>;
 }
@@ -34,11 +34,13 @@ export interface CheckpointParts {
   readonly suspension: Suspension;
   /** Tells the user through the attempt's log. */
   readonly note: (text: string) => void;
+  /** Tells the user in the job's summary. */
+  readonly warn: (text: string) => void;
 }
 
 export function takeCheckpoints(
   { clock, scheduler }: DriverHost,
-  { order, store, tree, suspension, note }: CheckpointParts,
+  { order, store, tree, suspension, note, warn }: CheckpointParts,
 ): CheckpointTaker {
   const stopping = new AbortController();
   const noted = new Set<string>();
@@ -47,8 +49,11 @@ export function takeCheckpoints(
   let isRequested = false;
   /** The fingerprint at the last save. */
   let saved = '';
+  /** Of the last checkpoint. */
+  let problem: string | undefined;
 
   function noteOnce(text: string): void {
+    problem = text;
     if (!noted.has(text) && noted.size < 10) note(text);
     noted.add(text);
   }
@@ -63,6 +68,7 @@ export function takeCheckpoints(
   }
 
   async function settle(): Promise<void> {
+    problem = undefined;
     let seen = await store.fingerprint();
     let quietSince = clock.now();
     const handlers = order.signal === undefined ? 0 : await tree.signalHandlers(order.signal);
@@ -70,13 +76,17 @@ export function takeCheckpoints(
     let awaitsChange = handlers > 0;
     if (!awaitsChange && seen === saved) return;
     // A program that writes continuously never settles, and must still get a checkpoint in each interval.
-    await until(handlers > 0 ? MAX_SETTLE_MS : Math.min(MAX_SETTLE_MS, order.everyMs), async () => {
+    const isInTime = await until(handlers > 0 ? HANDLER_MS : Math.min(HANDLER_MS, order.everyMs), async () => {
       if (suspension.isPaused() || (awaitsChange && isRequested)) return true;
       const now = await store.fingerprint();
       if (now !== seen) [seen, quietSince, awaitsChange] = [now, clock.now(), false];
       if (awaitsChange || clock.now() - quietSince < QUIET_MS) return false;
       return !(await tree.openFiles()).some(({ path, isWritable }) => isWritable && path.startsWith(`${tree.checkpointPath}/`));
     });
+    if (handlers === 0 || stopping.signal.aborted || (isInTime && !suspension.isPaused())) return;
+    const text = `the handler of ${order.signal} did not finish a checkpoint within ${HANDLER_MS / 1000} s`;
+    noteOnce(text);
+    warn(text);
   }
 
   async function take(): Promise<void> {
@@ -113,6 +123,13 @@ export function takeCheckpoints(
 
   return {
     request,
+    async save() {
+      tree.setLowestPriority?.(true);
+      request();
+      await taking;
+      tree.setLowestPriority?.(false);
+      return problem;
+    },
     async stop() {
       stopping.abort();
       timer.cancel();

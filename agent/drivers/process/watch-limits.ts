@@ -17,6 +17,7 @@ const INTERVAL_MS = 200;
 const FOLLOW_INTERVAL_MS = 100;
 const MIN_INTERVAL_MS = 15;
 const MIN_STEADY_INTERVAL_MS = 50;
+const PAUSED_INTERVAL_MS = 500;
 const MAX_INTERVAL_MS = 1000;
 /** About as fast as one core can fill new memory. While a program grows, the next sample comes before it could reach its limit. */
 const GROWTH_BYTES_PER_MS = 4 * MIB;
@@ -29,6 +30,7 @@ export interface Watched {
   readonly scratch: ScratchMeter;
   readonly output: Pick<ProgramOutput, 'stdoutPath' | 'follow' | 'resultBytes'>;
   readonly oomKills: OomKills | null;
+  readonly isPaused?: () => boolean;
   readonly end: (cause: Cause) => void;
 }
 
@@ -41,7 +43,8 @@ export interface LimitWatch {
 }
 
 /** Polls a running program, and ends it when it exceeds a limit. The checks run independently, because each may be slow. */
-export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, scratch, output, oomKills, end }: Watched): LimitWatch {
+export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched): LimitWatch {
+  const { tree, limits, scratch, output, oomKills, isPaused, end } = watched;
   const within = (ms: number): number => Math.min(INTERVAL_MS, Math.max(MIN_INTERVAL_MS, ms));
   const untilFullMs = (bytes: number): number => within((limits.memoryMiB * MIB - bytes) / GROWTH_BYTES_PER_MS);
   let peakBytes = 0;
@@ -74,12 +77,21 @@ export function watchLimits({ clock, scheduler }: DriverHost, { tree, limits, sc
     return OOM_SAMPLE_MS;
   }
 
+  /** A suspended program changes nothing, so it is checked only once. */
+  function resting(check: () => Promise<number>): () => Promise<number> {
+    let rounds = 0;
+    return async () => {
+      rounds = isPaused?.() === true ? rounds + 1 : 0;
+      return rounds > 1 ? PAUSED_INTERVAL_MS : check();
+    };
+  }
+
   const failed = (): void => tree.kill();
   const checks = [
-    repeat(scheduler, untilFullMs(0), checkProcesses, failed),
-    repeat(scheduler, INTERVAL_MS, checkScratch, failed),
+    repeat(scheduler, untilFullMs(0), resting(checkProcesses), failed),
+    repeat(scheduler, INTERVAL_MS, resting(checkScratch), failed),
     repeat(scheduler, OOM_SAMPLE_MS, sampleOomKills, failed),
-    ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, FOLLOW_INTERVAL_MS, followOutput, failed)]),
+    ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, FOLLOW_INTERVAL_MS, resting(followOutput), failed)]),
   ];
   return {
     memoryBytes: () => lastBytes,

@@ -195,6 +195,7 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
   const { child, cgroup } = started;
   const { scheduler, memoryBytes, tasks, environment, hasChannel = false } = options;
   const root = `/proc/${started.pid}/root`;
+  let hasLowestPriority = false;
   let isClean = !hasChannel;
   let closing: Promise<void> | undefined;
   const supervisor = new Supervisor(started, scheduler, (report) => {
@@ -251,7 +252,7 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
     files: () => (overlay === undefined ? folder.files : { ...folder.files, workdir: overlay.folder }),
     async sample(withCpu = false) {
       const processes = isRunning() ? await listProcesses(root) : [];
-      for (const session of sessionFolders(processes)) lowerSession(session);
+      for (const session of sessionFolders(processes)) lowerSession(session, hasLowestPriority);
       const used = { tasks: countTasks(processes), memoryBytes: 0 };
       if (used.tasks <= tasks && isRunning()) used.memoryBytes = await measureMemory(processes, sharedFileBytes(root), memoryBytes);
       return { memoryBytes: used.memoryBytes, exceeded: exceededBy(used), ...(withCpu && { cpuSeconds: cpuSecondsOf(root, processes) }) };
@@ -261,6 +262,10 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
       const handlers = isRunning() ? (await listProcesses(root)).filter((each) => handlesSignal(each, signal)) : [];
       if (handlers.length > 0) supervisor.send(['signal', signal.slice('SIG'.length), ...handlers.map(({ pid }) => pid)]);
       return handlers.length;
+    },
+    setLowestPriority(isLowest) {
+      hasLowestPriority = isLowest;
+      cgroup?.setLowestPriority(isLowest);
     },
     freeze: () => supervisor.hold(isRunning()),
     async isFrozen() {

@@ -132,12 +132,14 @@ export async function startCommand(
     return end ?? { kind: 'lost', reason, exceeded: null };
   }
 
+  let hasLowestPriority = false;
   return {
     ended: run(),
+    setLowestPriority: (isLowest) => void (hasLowestPriority = isLowest),
     pipes: hasChannel ? workerPipes(child, 3) : undefined,
     async sample(withCpu = false) {
       const all = await processes();
-      for (const session of proc.sessionFolders(all)) lowerSession(session);
+      for (const session of proc.sessionFolders(all)) lowerSession(session, hasLowestPriority);
       if (proc.countTasks(all) > tasks) return { memoryBytes: 0, exceeded: 'tasks' };
       const memoryBytes = await proc.measureMemory(all, 0, maxBytes);
       return {

@@ -94,6 +94,7 @@ function printKinds({ kinds, sandbox, sandboxGrade = sandbox, peerAddresses }: D
 function printRelease({ release, releaseKey, update }: DeviceSummary): void {
   if (release === undefined) return;
   print(`runs release ${release.slice(0, 12)}; accepts ${releaseKey === undefined ? 'no updates' : `updates signed by ${releaseKey}`}`);
+  if (update?.state === 'draining' && update.reason !== undefined) print(`its update is ${update.reason}`);
   if (update?.state === 'failed') print(`its last update failed: ${onOneLine(update.reason ?? '')}`);
 }
 

@@ -16,7 +16,7 @@ import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 
 export interface UpdateOptions extends GridOptions {
   readonly parallel: string;
-  readonly grace: string;
+  readonly grace?: string;
   readonly timeout: string;
 }
 
@@ -68,7 +68,9 @@ async function follow(client: GridClient, started: DeviceSummary, release: strin
     const update = device.update?.id === started.update?.id ? device.update : undefined;
     if (update?.state === 'failed' && isConnected(device)) return update.reason ?? 'unknown';
     if (update?.state === 'downloading' || update?.state === 'draining') lastProgressAt = performance.now();
-    if (update !== undefined && update.state !== 'failed' && update.state !== shown) note(`${device.name}: ${(shown = update.state)}`);
+    const step = update?.reason === undefined ? update?.state : `${update.state}: ${update.reason}`;
+    const hint = update?.reason === undefined ? '' : `; \`corpgrid drain ${device.id}\` moves its work, until \`undrain\``;
+    if (update !== undefined && update.state !== 'failed' && step !== shown) note(`${device.name}: ${(shown = step)}${hint}`);
     if (performance.now() - lastProgressAt > (timeoutSeconds + RESTART_SECONDS) * 1_000) {
       return isConnected(device) ? 'the update was interrupted, and the old release is running' : 'the device has not reconnected';
     }
@@ -79,7 +81,7 @@ async function follow(client: GridClient, started: DeviceSummary, release: strin
 /** A device that is being updated finishes by itself if this command is interrupted. Running it again continues with the others. */
 export async function runUpdate(file: string, named: readonly string[], options: UpdateOptions): Promise<void> {
   const parallel = parseWhole(options.parallel, '--parallel', 1, 1_000);
-  const graceSeconds = parseWhole(options.grace, '--grace', 0, MAX_GRACE_SECONDS);
+  const graceSeconds = options.grace === undefined ? undefined : parseWhole(options.grace, '--grace', 0, MAX_GRACE_SECONDS);
   const connectSeconds = parseWhole(options.timeout, '--timeout', 1, CONNECT_SECONDS.max);
   const bytes = await readPackage(file);
   const ref = { sha256: sha256Hex(bytes), size: bytes.length };
@@ -116,6 +118,8 @@ export async function runUpdate(file: string, named: readonly string[], options:
     hasFailed ||= failure !== null;
     finish(device, failure === null ? 'updated' : 'failed', failure ?? undefined);
   }
+  // Idle devices go first, so that they do not wait for the shards of others.
+  queue.sort((a, b) => Math.sign(a.running) - Math.sign(b.running));
   await mapBounded(queue, parallel, updateOne);
 
   const acceptedByNone = count('updated') + count('current') === 0;

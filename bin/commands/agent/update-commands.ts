@@ -1,6 +1,5 @@
 import type { Command } from 'commander';
 
-import { GRACE_SECONDS } from '#actors/device/draining.ts';
 import { CONNECT_SECONDS } from '#contract/agent/agent-update.ts';
 
 import { withGrid } from '../jobs/job-commands.ts';
@@ -28,7 +27,7 @@ export function updateCommands(program: Command): void {
       .description('update agents one after the other; stops at the first one that fails or is rolled back'),
   )
     .option('--parallel <n>', 'how many devices are updated at once', '1')
-    .option('--grace <seconds>', 'time allowed for running work, as for `drain`', String(GRACE_SECONDS))
+    .option('--grace <seconds>', 'time allowed for running work, as for `drain` (default: wait for running and suspended shards)')
     .option('--timeout <seconds>', 'time for a new agent to connect before it is rolled back', String(CONNECT_SECONDS.default))
     .action(async (file: string, devices: string[], options: UpdateOptions) =>
       (await import('./run-update.ts')).runUpdate(file, devices, options),

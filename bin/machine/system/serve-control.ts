@@ -35,7 +35,17 @@ const json = z.literal(true).optional();
 const Request = z.discriminatedUnion('command', [
   z.strictObject({ command: z.enum(['status', 'resume', 'clean']), json }),
   z.strictObject({ command: z.literal('pause'), json, for: Text }),
-  z.strictObject({ command: z.literal('set'), json, cores: Text, memory: Text, disk: Text, hours: Text, ownerAny: Text, exec: Text }),
+  z.strictObject({
+    command: z.literal('set'),
+    json,
+    cores: Text,
+    memory: Text,
+    suspendedMemory: Text,
+    disk: Text,
+    hours: Text,
+    ownerAny: Text,
+    exec: Text,
+  }),
 ]);
 
 const REFUSED: ControlReply = {

@@ -6,7 +6,7 @@ import { loadWin32, mustOpen, wideString, Win32Error } from './win32.ts';
 /**
  * Runs `serve` as the service that Windows has started this process for, and reports it as stopped when `serve` has ended.
  *
- * @param serve its signal aborts when the service is to stop, or the machine shuts down
+ * @param serve its signal aborts when the service is to stop, or before a shutdown, while the network still works
  * @returns false if Windows has not started this process as a service
  */
 export async function runAsService(name: string, serve: (stopping: AbortSignal) => Promise<void>): Promise<boolean> {
@@ -16,12 +16,12 @@ export async function runAsService(name: string, serve: (stopping: AbortSignal) 
   let handle: bigint;
 
   function report(dwCurrentState: number): void {
-    const dwControlsAccepted = dwCurrentState === WIN.SERVICE_RUNNING ? WIN.SERVICE_ACCEPT_STOP | WIN.SERVICE_ACCEPT_SHUTDOWN : 0;
+    const dwControlsAccepted = dwCurrentState === WIN.SERVICE_RUNNING ? WIN.SERVICE_ACCEPT_STOP | WIN.SERVICE_ACCEPT_PRESHUTDOWN : 0;
     win32.call('SetServiceStatus', handle, { dwServiceType: WIN.SERVICE_WIN32_OWN_PROCESS, dwCurrentState, dwControlsAccepted });
   }
 
   function control(code: number): void {
-    if (code !== WIN.SERVICE_CONTROL_STOP && code !== WIN.SERVICE_CONTROL_SHUTDOWN) return;
+    if (code !== WIN.SERVICE_CONTROL_STOP && code !== WIN.SERVICE_CONTROL_PRESHUTDOWN) return;
     report(WIN.SERVICE_STOP_PENDING);
     stopping.abort();
   }

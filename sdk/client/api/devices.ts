@@ -25,7 +25,7 @@ export function deviceRoutes({ get, post, put, remove }: Verbs) {
     deviceAvailability: (id: string) => get<DeviceAvailability>(`${device(id)}/availability`),
     deviceAction: (id: string, action: 'drain' | 'undrain' | 'revoke', options?: { graceSeconds: number }) =>
       post<DeviceSummary>(`${device(id)}/${action}`, options),
-    updateDevice: (id: string, update: { package: ObjectRef; graceSeconds: number; connectSeconds: number }) =>
+    updateDevice: (id: string, update: { package: ObjectRef; graceSeconds?: number | undefined; connectSeconds: number }) =>
       post<DeviceSummary>(`${device(id)}/update`, update),
     joinScripts: () => get<JoinScripts>('/api/join'),
 

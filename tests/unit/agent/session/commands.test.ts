@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { SHORT_SUSPENSION_MS } from '#agent/session/preemption.ts';
+import { LAST_CHECKPOINT_MS, SHORT_SUSPENSION_MS } from '#agent/session/preemption.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { type FromAgent, resultTimeoutMs, type ToAgent } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
@@ -276,8 +276,12 @@ describe('a machine that its owner has paused', () => {
     expect(heartbeats.flatMap(({ vitals }) => vitals?.paused ?? [])).toEqual([{ until: null }]);
     session.checkpoint({ type: 'checkpoint', fence: fence(3), event: 'stored', checkpoint: { sha256: 'c'.repeat(64), size: 1 }, steps: 1 });
     await pass(100);
+    // That checkpoint may be one from before the pause.
+    expect(released(reported)).toEqual([1]);
+    session.saved({ fence: fence(3), problem: undefined });
+    await pass(35_000);
     expect(released(reported)).toEqual([1, 3]);
-    await pass(5_000);
+    await pass(LAST_CHECKPOINT_MS - 35_000);
     expect([released(reported), await running(session)]).toEqual([[1, 3, 2], 0]);
   });
 

@@ -6,7 +6,10 @@ import { hoursDoubt, HOURS_EXAMPLE } from '#contract/agent/hours.ts';
 describe('a variable that is no setting', () => {
   it.each([
     ['CORPGRID_LIMIT_CORE', 'did you mean CORPGRID_LIMIT_CORES?'],
-    ['CORPGRID_LIMIT_RAM', 'there are CORPGRID_LIMIT_CORES, CORPGRID_LIMIT_MEMORY, CORPGRID_LIMIT_DISK, CORPGRID_LIMIT_HOURS'],
+    [
+      'CORPGRID_LIMIT_RAM',
+      'there are CORPGRID_LIMIT_CORES, CORPGRID_LIMIT_MEMORY, CORPGRID_LIMIT_DISK, CORPGRID_LIMIT_HOURS, CORPGRID_LIMIT_SUSPENDED_MEMORY',
+    ],
     ['CORPGRID_API_KEY', 'did you mean CORPGRID_KEY?'],
     ['CORP_GRID_URL', 'did you mean CORPGRID_URL?'],
     ['CORPGRID_SLOTS', 'use the option --slots'],

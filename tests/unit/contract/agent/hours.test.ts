@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 
-import { describeHours, hoursProblem, outsideHours } from '#contract/agent/hours.ts';
+import { describeHours, hoursProblem, nextClosing, outsideHours } from '#contract/agent/hours.ts';
 import { MachineLimits } from '#contract/agent/machine-limits.ts';
 
 afterEach(() => vi.unstubAllEnvs());
@@ -65,4 +65,19 @@ describe('the hours of a machine', () => {
   it('are shown so that a day without times is not misread', () => {
     expect(describeHours('Mon,Wed  19:00-07:00, 12:00-13:00')).toBe('Mon all day, Wed 19:00-07:00, daily 12:00-13:00');
   });
+});
+
+it.each([
+  ['01T19:00:30', ['Mon-Fri 19:00-07:00'], ['02T07:00', '02T19:00']],
+  ['02T06:59:59', ['Mon-Fri 19:00-07:00'], ['02T07:00', '02T19:00']],
+  ['05T20:00', ['Mon-Fri 19:00-07:00,Sat-Sun'], ['08T00:00', '08T19:00']],
+  ['01T21:00', ['19:00-07:00', '20:00-05:00'], ['02T05:00', '02T20:00']],
+  ['06T22:00', ['Sat 22:00-02:00'], ['07T02:00', '13T22:00']],
+  ['01T12:00', ['Mon-Sun'], undefined],
+  ['01T12:00', [], undefined],
+])('the next closing after June %s of %j is %j', (now, hours, expected) => {
+  vi.stubEnv('TZ', 'Asia/Kathmandu');
+  const timeOf = (time: string): number => Date.parse(`2026-06-${time}+05:45`);
+  const closing = nextClosing(hours, timeOf(now));
+  expect(closing && [closing.at, closing.until]).toEqual(expected?.map(timeOf));
 });
