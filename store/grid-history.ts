@@ -29,6 +29,7 @@ export interface RunningAttempt {
   readonly tenant: string;
   readonly shard: number;
   readonly leasedAt: number;
+  readonly suspended?: true;
 }
 
 /** The data behind the overview, the cluster map and the device page. */

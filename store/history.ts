@@ -1,8 +1,9 @@
+import type { AttemptMarks, JobInterruptions } from '#contract/api/live.ts';
 import type { AttemptState } from '#contract/jobs/job-states.ts';
 import type { Fence } from '#contract/primitives.ts';
 
 /** An event in a shard's history: an attempt started or ended, or a vote was refused. */
-export interface HistoryRow {
+export interface HistoryRow extends AttemptMarks {
   readonly at: number;
   readonly index: number;
   readonly device: string;
@@ -23,6 +24,8 @@ export interface HistoryQuery {
 export interface HistoryMethods {
   /** The most recent events, newest first. */
   historyOf(job: string, query: HistoryQuery): Promise<readonly HistoryRow[]>;
+  /** Null if each attempt of the job has run undisturbed. */
+  countInterruptions(job: string): Promise<JobInterruptions | null>;
 }
 
 /** The events that are not failures. */

@@ -1,3 +1,4 @@
+import type { JobInterruptions } from '#contract/api/live.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 
 /** A job's progress: its shards by state, and the number of counted votes. */
@@ -6,6 +7,12 @@ export interface JobTally {
   votes: number;
   /** The number of shards that a trusted device decided, as of the last review of the results; absent if there are none. */
   byTrusted?: number;
+  interruptions?: JobInterruptions;
+}
+
+/** Leaves the field out if attempts have only failed, been cancelled, or been taken back from a queue. */
+export function interruptionsField(sums: JobInterruptions | null | undefined): Pick<JobTally, 'interruptions'> {
+  return sums && Object.values({ ...sums, requeued: 0 }).some((sum) => sum > 0) ? { interruptions: sums } : {};
 }
 
 export function emptyTally(): JobTally {

@@ -1,10 +1,12 @@
 import type { NoticeFilter, NoticeSummary, NoticeTarget } from '#contract/api/notices.ts';
 
+import type { JobTally } from './job-tally.ts';
+
 /** A target as jobs, schedules and tenants store it. Equal targets of a tenant have the same `digest`. Only a webhook has `ciphertext`, its URL. */
 export type StoredTarget = NoticeTarget & { readonly digest: string; readonly ciphertext?: string };
 
 /** A notice is pending while it has `nextAt`. Afterwards it has failed if it has an `error`, and was delivered otherwise. */
-export type NoticeRow = Omit<NoticeSummary, 'to' | 'state'> & { readonly target: StoredTarget };
+export type NoticeRow = Omit<NoticeSummary, 'to' | 'state'> & { readonly target: StoredTarget } & Pick<JobTally, 'interruptions'>;
 
 /** The transaction of an event inserts its notices: one for each distinct target of its job or schedule, and of its tenant. */
 export interface NoticeMethods {

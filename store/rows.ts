@@ -1,5 +1,6 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
+import type { JobInterruptions } from '#contract/api/live.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -194,6 +195,7 @@ export interface ActiveJob {
   readonly votes: readonly VoteRow[];
   /** The number of counted votes on all shards. */
   readonly voteCount: number;
+  readonly interruptions: JobInterruptions | null;
 }
 
 export interface Session {

@@ -58,7 +58,7 @@ export function createDeviceService({ store, devices, placement, clock }: Device
       const [running, ledgers] = await Promise.all([store.runningAttempts(id), placement.ledgers(id, ASK)]);
       const visible = running.filter((attempt) => !isPrivateJob(attempt.job) && (tenant === null || attempt.tenant === tenant));
       return {
-        attempts: visible.map(({ job, shard, leasedAt }) => ({ job, shard, leasedAt })),
+        attempts: visible.map(({ job, shard, leasedAt, suspended }) => ({ job, shard, leasedAt, ...(suspended && { suspended }) })),
         otherAttempts: running.length - visible.length,
         gpuJobBytes: ledgers.find(({ device }) => device === id)?.gpus.map((gpu) => gpu.vramClaimedBytes) ?? [],
       };

@@ -81,6 +81,7 @@ export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
       v.paused,
       v.outsideHours,
       v.limits,
+      v.suspended?.length,
       isDiskFull(v),
     ]);
   return shown(a) !== shown(b);
@@ -90,6 +91,7 @@ export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
 export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): DeviceSummary {
   const c = row.capabilities;
   const { owner, power, worksOnBattery, celsius, paused, outsideHours, limits } = session.vitals;
+  const suspended = Math.min(session.running, session.vitals.suspended?.length ?? 0);
   return {
     id: row.id,
     name: row.name,
@@ -113,6 +115,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(session.drained ? { drained: true } : {}),
     ...(paused && (outsideHours === true ? { outsideHours: paused } : { paused })),
     ...(limits && { limits }),
+    ...(suspended > 0 && { suspended }),
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
     ...((owner === 'present' || owner === 'unknown') && outsideHours !== true && { inUse: true }),
     ...(session.tooHot && { tooHot: true }),

@@ -23,6 +23,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     attempt: ignore,
     recall: ignore,
     paced: ignore,
+    disturbed: ignore,
     leaseEvent: ignore,
     appendForCalls: ignore,
     checkpoint: ignore,

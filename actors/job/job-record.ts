@@ -1,4 +1,5 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
+import { interruptionsText, isSuspended } from '#contract/api/interruptions.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
@@ -6,9 +7,12 @@ import { type JobState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { keepingClosed, takesShards } from '#contract/jobs/open-job.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import { interruptionsField } from '#store/job-tally.ts';
 import type { ActiveJob, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
+import { LOSING, losingWarning } from './explain/losing-progress.ts';
+import { InterruptionCounter } from './interruption-counter.ts';
 import { JobProgress } from './views/job-progress.ts';
 import { jobSummary } from './views/job-view.ts';
 import type { JobProtocol, Pace } from './job.protocol.ts';
@@ -23,7 +27,7 @@ export type JobContext = Context<typeof JobProtocol>;
 
 export interface JobRecordOptions {
   readonly context: JobContext;
-  readonly store: Pick<Store, 'moveJob' | 'findJob' | 'noteWarning'>;
+  readonly store: Pick<Store, 'moveJob' | 'findJob' | 'noteWarning' | 'countInterruptions'>;
   readonly log: Pick<Log, 'warn'>;
   readonly feed: FeedRef;
   readonly epoch: number;
@@ -38,7 +42,7 @@ export class JobRecord {
   byTrusted: number | undefined;
   shards: ShardTable;
   progress: JobProgress;
-  pace: Pace | undefined;
+  readonly interruptions: InterruptionCounter;
   /** Resolves when the warnings so far are stored, or the store has failed. */
   warningsStored = Promise.resolve();
   /** By topic. The job's `warning` has one line for each. */
@@ -55,6 +59,8 @@ export class JobRecord {
     this.shards = new ShardTable(active.states);
     this.progress = new JobProgress();
     this.#options = options;
+    const count = () => options.store.countInterruptions(active.job.id);
+    this.interruptions = new InterruptionCounter(options.context, active.interruptions, count, () => this.publish());
     if (active.job.warning !== undefined) this.#warnings.set('earlier', active.job.warning);
     this.#incarnation = `${options.epoch}.${options.context.clock.now()}`;
   }
@@ -73,6 +79,8 @@ export class JobRecord {
       const stored = this.state === to ? null : await store.findJob(this.row.id);
       if (stored?.state !== to) return false;
     }
+    // If this fails, the job has ended nevertheless, and later requests read the sums from the store.
+    if (isFinal(to)) await this.interruptions.finish().catch(() => {});
     this.update({ state: to, reason, ...(failure && { failure }), finishedAt: isFinal(to) ? at : null });
     return true;
   }
@@ -88,6 +96,18 @@ export class JobRecord {
   /** Shows what the coordinator does for a job in this state. It is not stored. */
   showProgress(state: JobState, reason: string | null): void {
     if (this.state === state && this.row.reason !== reason) this.update({ reason });
+  }
+
+  paced(pace: Pace): void {
+    if (this.progress.paced(pace, this.#options.context.clock.now())) this.publish();
+    if (pace.losing && this.row.warning?.includes(LOSING) !== true) this.warn('losing', losingWarning(this.row.spec, pace.losing));
+  }
+
+  /** What the client of an open job shows of its interruptions. */
+  notes(): { notes?: string[] } {
+    const text = this.interruptions.sums && interruptionsText(this.interruptions.sums);
+    if (text === null) return {};
+    return { notes: [text, ...(this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []))] };
   }
 
   hasWarning(topic: string): boolean {
@@ -115,10 +135,11 @@ export class JobRecord {
   }
 
   summary(): JobSummary {
-    const { row, shards, votes, byTrusted } = this;
-    const view = jobSummary(row, { counts: shards.counts(), votes, ...(byTrusted !== undefined && { byTrusted }) });
+    const [{ row, shards, votes, byTrusted }, now] = [this, this.#options.context.clock.now()];
+    const tally = { counts: shards.counts(), votes, ...interruptionsField(this.interruptions.sums) };
+    const view = jobSummary(row, { ...tally, ...(byTrusted !== undefined && { byTrusted }) });
     if (row.state !== 'running' || takesShards(row.spec) || view.shards === 0) return view;
-    return { ...view, progress: this.progress.view(this.#options.context.clock.now(), shards.finished, shards.states.length) };
+    return { ...view, progress: this.progress.view(now, shards.finished, shards.states.length, isSuspended(view)) };
   }
 
   snapshot(): JobSnapshot {

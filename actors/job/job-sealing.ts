@@ -131,6 +131,7 @@ export function createJobSealing(
     if (!(await store.seal(manifest, epoch, failed?.reason, failed?.failure)))
       throw new Error(`job ${id} could not be sealed: a shard is not provisional`);
     if (!evidence.sealed.plain) job.byTrusted = (await services.retrying(() => store.tallyJobs([id]))).get(id)?.byTrusted;
+    await services.retrying(() => job.interruptions.finish());
     if (failed === undefined) job.shards.setAll('provisional', 'sealed');
     job.update({ ...(failed === undefined ? { state: 'done' } : { state: 'failed', ...failed }), finishedAt: at });
     log.info({ job: id, shards: job.shards.states.length, votes: job.votes }, 'job sealed');

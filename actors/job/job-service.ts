@@ -1,6 +1,7 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import { suspensionText } from '#contract/api/interruptions.ts';
 import type { JobSnapshot } from '#contract/api/live.ts';
 import { shownTargets } from '#contract/api/notices.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
@@ -79,9 +80,13 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
 
   async function whyOf(job: JobRow, index: number | null): Promise<WhyPending> {
     const [devices, tallies] = await Promise.all([store.listDevices(), store.tallyJobs([job.id])]);
-    const { counts } = tallies.get(job.id) ?? emptyTally();
+    const { counts, interruptions } = tallies.get(job.id) ?? emptyTally();
     const { why } = await readWhy({ store, placement, clock }, { job: outlineOf(job), index, counts, devices });
-    return withMachineFault(store, why);
+    const leased = index === null || !interruptions ? [] : (await store.attemptsOf(job.id, index)).filter((a) => a.state === 'leased');
+    const suspended = index === null ? interruptions?.suspended : Number(leased.length > 0 && leased.every((one) => one.suspendedAt));
+    if (!suspended || job.state !== 'running') return withMachineFault(store, why);
+    const others = index === null && (counts.pending > 0 || why.shard !== null) ? `; for the next shard, ${why.text}` : '';
+    return withMachineFault(store, { ...why, text: suspensionText(suspended) + others });
   }
 
   return {
@@ -156,8 +161,8 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       await requireJob(store, id, tenant);
       const [rows, devices] = await Promise.all([store.historyOf(id, query), store.listDevices()]);
       const names = new Map(devices.map((d) => [d.id, d.name]));
-      return rows.map(({ at, index, device, event, reason }) => {
-        return { at, shard: index, device, deviceName: names.get(device) ?? device, event, reason };
+      return rows.map(({ at, index, device, fence: _fence, ...event }) => {
+        return { at, shard: index, device, deviceName: names.get(device) ?? device, ...event };
       });
     },
     async why(id, index, tenant) {

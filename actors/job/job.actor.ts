@@ -55,7 +55,8 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
     leaseEvent: (event) => calls.reported(event),
     report: (reports) => leases.reported(reports),
     recall: (order) => void shards.recall(order),
-    paced: (pace) => void (job.pace = pace),
+    paced: (pace) => job.paced(pace),
+    disturbed: () => job.interruptions.changed(true),
     quorum: () => quorum,
     attempt(event) {
       // An agent must not escape the count of failures by claiming that its attempt was entered.
@@ -66,6 +67,7 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
     failedFiles: (event) => void shards.failedFiles(event),
     decided({ counted, provisional, outcomes }) {
       job.votes += counted.length;
+      job.interruptions.changed();
       for (const { index } of counted) job.shards.set(index, afterVote(job.shards.get(index)));
       for (const { index, output } of provisional) results.accepted(index, output);
       results.announce(quorum);
@@ -79,7 +81,8 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
     },
     reopened({ index, lost, fence }) {
       calls.reopened(index, fence);
-      job.progress.forget(index);
+      job.interruptions.changed();
+      job.progress.forget(index, fence?.seq);
       if (lost) placement.lost(id);
       else placement.wake(id);
     },
@@ -105,9 +108,9 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
     shardWarned({ index, warnings }) {
       for (const { code, text } of warnings) if (!job.hasWarning(code)) job.warn(code, `shard ${index}: ${text}`);
     },
-    progress({ index, fraction }) {
+    progress({ index, attempt, fraction }) {
       if (isClosed(job.shards.get(index))) return;
-      job.progress.report(index, fraction);
+      job.progress.report(index, attempt, fraction);
       job.publish();
     },
     entered: (mark) => job.update({ entered: [...(job.row.entered ?? []), mark] }),

@@ -36,7 +36,8 @@ export interface FailedShard {
 export interface Pace extends Pick<Plan, 'suspended' | 'atLeastMs'> {
   /** The shards that need an attempt and have none. */
   readonly waiting: number;
-  readonly copies: number;
+  /** The fence numbers of the leased attempts. */
+  readonly attempts: ReadonlySet<number>;
   /** A shard that keeps losing its progress. */
   readonly losing?: { readonly index: number; readonly times: number; readonly lostMs: number } | undefined;
 }
@@ -82,7 +83,7 @@ export interface FinishedQuery {
   readonly takesOutcomes?: boolean;
 }
 
-export interface FinishedShards extends Pick<ResultsPage, 'shards' | 'unfinished' | 'state' | 'closed'> {
+export interface FinishedShards extends Pick<ResultsPage, 'shards' | 'unfinished' | 'state' | 'closed' | 'notes'> {
   /** Finished shards that were not delivered, in ascending order. Their outcomes and logs are in the store. */
   readonly indexes: readonly number[];
   /** What the store has on all of them, if the actor has just seen their commit. */
@@ -101,6 +102,8 @@ export const JobProtocol = protocol('job', {
   report: tell<AttemptReport[]>(),
   recall: tell<AttemptRecall>(),
   paced: tell<Pace>(),
+  /** From the ShardActor: it has committed a suspension, an adoption, or the end of an attempt without a vote. */
+  disturbed: tell(),
   /** From the QuorumActor: votes that are durable and count, and the results that they decided. */
   decided: tell<{
     readonly counted: readonly { readonly index: number; readonly fence: Fence }[];
@@ -115,7 +118,7 @@ export const JobProtocol = protocol('job', {
   warn: tell<string>(),
   shardWarned: tell<{ index: number; warnings: readonly ShardWarning[] }>(),
   /** The share of a running shard's work that its program reports as done. */
-  progress: tell<{ index: number; fraction: number }>(),
+  progress: tell<{ index: number; attempt: number; fraction: number }>(),
   /** From the ShardActor: the shard needs another attempt. `lost`: the last one was lost or released, and did not fail. */
   reopened: tell<{ index: number; lost?: boolean; fence?: Fence }>(),
   /** Another job has ended, which may be a dependency of this one. */

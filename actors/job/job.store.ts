@@ -14,6 +14,7 @@ type StateMethods =
   | 'setPriority'
   | 'resolveSpec'
   | 'noteWarning'
+  | 'countInterruptions'
   | 'unblockMerge'
   | 'noteDecided'
   | 'seal';

@@ -131,7 +131,8 @@ export const jobsActor = defineActor({
       attemptReport({ warnings, ...report }) {
         reports.add(report);
         if (warnings !== undefined) live.get(report.job)?.shardWarned({ index: report.index, warnings });
-        if (report.progress !== undefined) live.get(report.job)?.progress({ index: report.index, fraction: report.progress });
+        const { job, index, attempt, progress: fraction } = report;
+        if (fraction !== undefined) live.get(job)?.progress({ index, attempt, fraction });
       },
       report(held) {
         for (const [job, list] of Map.groupBy(held, ({ attempt }) => attempt.job)) live.get(job)?.report(list);

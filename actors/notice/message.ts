@@ -1,3 +1,4 @@
+import { interruptionsText } from '#contract/api/interruptions.ts';
 import { inert } from '#contract/inert-text.ts';
 import { splitNotes } from '#contract/jobs/job-notes.ts';
 import type { NoticeRow } from '#store/notices.ts';
@@ -18,7 +19,8 @@ const SLACK = /\.slack(-gov)?\.com$/;
 const TEAMS = /\.(logic\.azure|powerplatform|powerautomate|flow\.microsoft|webhook\.office)\.(com|us)$/;
 
 /** @param quote wraps the name */
-export function wordsOf({ type, job, name, reason, warning, schedule }: NoticeRow, gridUrl: string, quote = (text: string) => `"${text}"`) {
+export function wordsOf(notice: NoticeRow, gridUrl: string, quote = (text: string) => `"${text}"`) {
+  const { type, job, name, reason, warning, schedule, interruptions } = notice;
   const [subject, verb] = EVENTS[type];
   const line = (text: string): string => inert(text).replaceAll(/\p{Cc}/gu, ' ');
   const warnings = splitNotes(warning).warnings.map((text) => `warning: ${text}`);
@@ -26,14 +28,14 @@ export function wordsOf({ type, job, name, reason, warning, schedule }: NoticeRo
   const texts = [line(reason ?? '').replace(LONG_REASON, '$1 … $2'), warnings.map(line).join('\n').replace(LONG_WARNINGS, '$1 …')];
   return {
     title: `The ${subject} ${quote(line(name))}${of} ${verb}${warnings.length === 0 ? '' : ', with warnings'}`,
-    detail: texts.filter(Boolean).join('\n'),
+    detail: [...texts, interruptionsText(interruptions)].filter(Boolean).join('\n'),
     link: `${gridUrl}/${job === null ? 'schedules' : `jobs/${job}`}`,
   };
 }
 
 /** One JSON object for programs (`type`, `timestamp`, `data`), Slack and Mattermost (`text`), and Teams (the card). */
 export function webhookBody(notice: NoticeRow, gridUrl: string, host: string): string {
-  const { type, tenant, job, name, reason, warning, schedule, at } = notice;
+  const { type, tenant, job, name, reason, warning, schedule, at, interruptions } = notice;
   // Both chats act on <!channel> and <URL|text> even inside code. Only Slack decodes entities there.
   const [and, less, greater] = SLACK.test(host) ? ['&amp;', '&lt;', '&gt;'] : ['&', '‹', '›'];
   const code = (text: string): string => text.replaceAll('&', and).replaceAll('<', less).replaceAll('>', greater).replaceAll('`', 'ˋ');
@@ -50,7 +52,7 @@ export function webhookBody(notice: NoticeRow, gridUrl: string, host: string): s
   return JSON.stringify({
     type: TEAMS.test(host) ? 'message' : type,
     timestamp: new Date(at).toISOString(),
-    data: { type, tenant, job, name, reason, warnings: splitNotes(warning).warnings, schedule, url: link },
+    data: { type, tenant, job, name, reason, warnings: splitNotes(warning).warnings, schedule, interruptions, url: link },
     text: [headline, ...(detail === '' ? [] : ['```', code(detail), '```']), link].join('\n'),
     // Teams posts each attachment as a card. Mattermost refuses an unknown `type` unless there is an attachment.
     attachments: [{ contentType: 'application/vnd.microsoft.card.adaptive', content, title: 'Open in CorpGrid', title_link: link }],

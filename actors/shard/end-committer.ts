@@ -3,6 +3,7 @@ import type { AttemptEvent } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import type { Context } from '#runtime/actor/actor.ts';
+import { RECLAIMED } from '#store/history.ts';
 import type { JobRow } from '#store/rows.ts';
 import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
 import { isHandedOver } from '#store/stale-epoch.ts';
@@ -53,6 +54,7 @@ export function createEndCommitter(
         throw result.error;
       }
       const [{ applied, shardState, failures } = { applied: false, shardState: null, failures: 0 }] = result.value;
+      if (reason !== RECLAIMED) owner.disturbed();
       const hasFailed = state === 'failed' && failures >= job.spec.maxFailures;
       // A commit whose answer was lost is repeated, and then applies nothing. The job must still learn that the shard has failed.
       const isClosed = hasFailed && shardState === 'failed';

@@ -183,6 +183,6 @@ export class JobPacer {
       times: losses.size,
       lostMs: [...losses.values()].reduce((a, b) => a + b),
     }));
-    owner.paced({ waiting, suspended, copies: spares.length, atLeastMs, losing: first });
+    owner.paced({ waiting, suspended, attempts: new Set(attempts.map(({ fence }) => fence.seq)), atLeastMs, losing: first });
   }
 }

@@ -75,6 +75,7 @@ export class ShardAttempts {
         throw result.error;
       }
       for (const [n, outcome] of result.value.entries()) if (changes[n] !== undefined) this.#stored(changes[n].fence, outcome);
+      if (changes.length > 0) this.#args.owner.disturbed();
       for (const device of new Set(reports.flatMap(({ session, isRoutine }) => (isRoutine === true ? [] : session.device))))
         placement.adopted({ job: job.id, device });
     });

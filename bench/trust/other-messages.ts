@@ -10,6 +10,7 @@ const UNHEARD = {
   entered: unasked,
   recall: ignore,
   paced: ignore,
+  disturbed: ignore,
   warn: ignore,
   shardWarned: ignore,
   progress: ignore,

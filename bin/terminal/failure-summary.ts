@@ -39,11 +39,12 @@ function raisedLimits(failures: readonly ShardFailure[]): string {
   return [...raised.values()].join('');
 }
 
-/** The last lines of each stream of the shard's last attempt, except the one that was `quoted` already. */
-async function lastWords(client: GridClient, job: string, shard: number, quoted: LogStream | undefined): Promise<string[]> {
+/** The last lines of each stream of the shard's failed attempt, except the one that was `quoted` already. */
+async function lastWords(client: GridClient, job: string, report: ShardReport, quoted: LogStream | undefined): Promise<string[]> {
   let last = -1;
   const tails = new Map<LogStream, Buffer>();
-  await readLogs(client, job, { shard }, ({ attempt, stream, base64 }) => {
+  await readLogs(client, job, { shard: report.shard }, ({ attempt, stream, base64 }) => {
+    if (attempt !== (report.attempt ?? attempt)) return;
     if (attempt !== last) tails.clear();
     last = attempt;
     tails.set(stream, Buffer.concat([tails.get(stream) ?? Buffer.alloc(0), Buffer.from(base64, 'base64')]).subarray(-TAIL.bytes));
@@ -55,7 +56,7 @@ async function lastWords(client: GridClient, job: string, shard: number, quoted:
       .filter((line) => line.trim() !== '');
     if (lines.length === 0 || bytes.includes(0) || stream === quoted) return [];
     return [
-      `  the ${stream} of shard ${shard} ends:`,
+      `  the ${stream} of shard ${report.shard} ends:`,
       ...lines.slice(-TAIL.lines).map((line) => `    ${onOneLine(line.slice(-TAIL.lineLength))}`),
     ];
   });
@@ -108,7 +109,7 @@ export async function failureSummary(
       `  shard ${shard}${label === '' ? '' : ` (${label})`} on ${deviceName}: ${quotesLog && shard === first.shard ? headlineOf(failure) : reason}`,
     );
   });
-  const words = await lastWords(client, job.id, first.shard, quotesLog ? undefined : failure.quote?.stream);
+  const words = await lastWords(client, job.id, first, quotesLog ? undefined : failure.quote?.stream);
   const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
   const lines = [

@@ -1,3 +1,4 @@
+import { estimateText, isSuspended, repetitionsText, shardActivity } from '#contract/api/interruptions.ts';
 import { soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -17,20 +18,16 @@ export function progressLine(job: JobSummary, why: string | null): string {
   // The remaining shards of a failed or cancelled job neither run nor wait.
   const [started, untouched] = isOver(job) && state !== 'done' ? ['stopped', 'not run'] : ['running', 'waiting'];
   const failed = counts.failed > 0 ? `${counts.failed} failed, ` : '';
-  const line = `${onOneLine(name)}: ${state}, ${accepted}, ${failed}${counts.leased + counts.voting} ${started}, ${counts.pending + counts.blocked} ${untouched}`;
-  const progress = progressNote(job);
-  return why === null ? `${line}${progress === null ? '' : `; ${progress}`}` : `${line}: ${why}`;
-}
-
-function duration(seconds: number): string {
-  if (seconds < 90) return `${seconds} s`;
-  return seconds < 90 * 60 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
+  const { running, suspended, waiting } = shardActivity(job);
+  const open = `${running} ${started}, ${suspended > 0 ? `${suspended} suspended, ` : ''}${waiting} ${untouched}`;
+  const line = `${onOneLine(name)}: ${isSuspended(job) ? 'suspended' : state}, ${accepted}, ${failed}${open}`;
+  return why === null ? [line, repetitionsText(job.interruptions), progressNote(job)].filter(Boolean).join('; ') : `${line}: ${why}`;
 }
 
 /** The share of a running job that is done and the time left; null until there is any. */
 export function progressNote({ progress }: JobSummary): string | null {
   if (progress === undefined || progress.fraction === 0) return null;
-  return `${Math.floor(progress.fraction * 100)}% done${progress.secondsLeft === null ? '' : `, about ${duration(progress.secondsLeft)} left`}`;
+  return [`${Math.floor(progress.fraction * 100)}% done`, estimateText(progress)].filter(Boolean).join(', ');
 }
 
 /** Says why a job with `cache` reused nothing. It never rejects: a released coordinator cannot tell. */
@@ -75,6 +72,11 @@ export function showJobProgress(
         for (const line of isOver(job) ? [] : warningLines(job, { before })) {
           progress.end();
           note(line);
+        }
+        const repetitions = repetitionsText(job.interruptions);
+        if (onlyWaiting && !isOver(job) && repetitions !== null && repetitions !== repetitionsText(before?.interruptions)) {
+          progress.end();
+          note(`${onOneLine(job.name)}: ${repetitions}`);
         }
         before = job;
         // A step of a build may print nothing for minutes.

@@ -1,3 +1,4 @@
+import { interruptionsText, isSuspended, repetitionsText } from '#contract/api/interruptions.ts';
 import { hasResultsInBucket, isGrowing, soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
@@ -28,19 +29,20 @@ const BEFORE_CHANGE = '; shards.json and the receipts say which ran with earlier
 export function jobLines(job: JobSummary, waiting: string | null = null, hasFlags = job.open === undefined): string[] {
   const accepted = job.counts.sealed + job.counts.provisional;
   const rule = job.maxError === undefined ? `quorum ${job.quorum}` : `error at most ${job.maxError}`;
-  const ranOnce = ` (each ran once${hasFlags ? COMPARE : ''})`;
+  const ranOnce = repetitionsText(job.interruptions) === null ? ` (each ran once${hasFlags ? COMPARE : ''})` : '';
   const done = job.state === 'done' ? '' : ' done';
   const checks = job.verified ? `${done}, ${counted(job.votes, 'vote')}, ${rule}` : done || ranOnce;
   const reasons = job.reasons.map(({ reason, shards }) => `${shards > 1 && job.state !== 'failed' ? `${shards} shards: ` : ''}${reason}`);
   const details = [
     job.shardsUnknown === true
       ? `${job.state}: no shards have been made from the files of its sources`
-      : `${job.skipped ? 'skipped' : (job.waiting?.status ?? job.state)}: ${accepted} of ${job.shards} shards${soFar(job)}${checks}`,
+      : `${job.skipped ? 'skipped' : isSuspended(job) ? 'suspended' : (job.waiting?.status ?? job.state)}: ${accepted} of ${job.shards} shards${soFar(job)}${checks}`,
     job.from === undefined ? [] : `from: ${job.from.join(', ')}`,
     job.schedule === undefined ? [] : `a run of the schedule ${job.schedule.name}, due at ${new Date(job.schedule.dueAt).toISOString()}`,
     hasResultsInBucket(job) ? `its results are in ${job.buckets?.out}` : [],
     isGrowing(job) ? 'open: its client may append more shards' : [],
     progressNote(job) ?? [],
+    (isSuspended(job) ? repetitionsText : interruptionsText)(job.interruptions) ?? [],
     job.inherited === undefined
       ? []
       : `${job.inherited.shards} results are inherited from job ${shortId(job.inherited.job)}${job.inherited.beforeChange ? BEFORE_CHANGE : ''}`,

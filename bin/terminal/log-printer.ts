@@ -40,7 +40,7 @@ export interface LogPrinterOptions {
   readonly notes?: Output;
 }
 
-/** Prints log entries, and marks omitted bytes and later attempts. */
+/** Prints log entries, and marks omitted bytes and each change of a shard's attempt. */
 export class LogPrinter {
   readonly #options: Required<LogPrinterOptions>;
   readonly #sources = new Map<string, Source>();
@@ -56,8 +56,9 @@ export class LogPrinter {
     const source = this.#sources.get(key) ?? { label: `[${shard}] `, decoder: new StringDecoder('utf8'), next: 0, held: '' };
     this.#sources.set(key, source);
     const latest = this.#attempts.get(shard) ?? attempt;
-    this.#attempts.set(shard, Math.max(latest, attempt));
-    if (attempt > latest) await writeTo(this.#options.notes, `corpgrid: shard ${shard}: another attempt, on ${onOneLine(device)}\n`);
+    this.#attempts.set(shard, attempt);
+    const which = attempt > latest ? 'another' : 'an earlier';
+    if (attempt !== latest) await writeTo(this.#options.notes, `corpgrid: shard ${shard}: ${which} attempt, on ${onOneLine(device)}\n`);
     if (offset > source.next) await this.#write(source, Buffer.from(`\n[… ${offset - source.next} bytes omitted …]\n`));
     const bytes = Buffer.from(base64, 'base64');
     source.next = offset + bytes.length;

@@ -1,3 +1,4 @@
+import { interruptionsText, isSuspended } from '#contract/api/interruptions.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { heldBySteps, stepsBefore } from '#contract/api/step-status.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
@@ -18,10 +19,11 @@ function stepStatus(job: JobSummary, steps: readonly JobSummary[], why: string |
   if (state === 'queued') return why === null ? 'starting' : `starting: ${why}`;
   if (job.shardsUnknown === true) return state;
   const parts = [
-    state,
+    isSuspended(job) ? 'suspended' : state,
     `${counts.provisional + counts.sealed} of ${counted(shards, 'shard')}`,
     reused === 0 ? [] : `${reused} reused`,
     counts.failed === 0 ? [] : `${counts.failed} failed`,
+    (why === null && interruptionsText(job.interruptions)) || [],
     isOver(job) ? [] : (why ?? progressNote(job) ?? []),
   ];
   return parts.flat().join(', ');

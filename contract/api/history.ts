@@ -59,7 +59,7 @@ export type AttemptResourceUse = z.infer<typeof AttemptResourceUse>;
 /** What a device runs now. */
 export const DeviceActivity = z.strictObject({
   /** The attempts of jobs that the key may see, oldest first. */
-  attempts: z.array(z.strictObject({ job: JobId, shard: z.number().int(), leasedAt: z.number() })),
+  attempts: z.array(z.strictObject({ job: JobId, shard: z.number().int(), leasedAt: z.number(), suspended: z.literal(true).optional() })),
   /** The number of attempts of other tenants and of transcriptions. */
   otherAttempts: z.number().int(),
   /** For each GPU, the memory that is reserved for attempts. Empty if the device is not connected. */

@@ -33,6 +33,7 @@ export interface JobDescription {
   readonly limits: Limits;
   readonly resources?: Resources | undefined;
   readonly retries: number;
+  readonly copies?: boolean | undefined;
   readonly maxParallel?: number | undefined;
   /** The operating systems that the job names, as `linux`, `darwin` and `win32`. */
   readonly os?: readonly string[] | undefined;

@@ -1,14 +1,16 @@
 import type { JobFailure } from '../jobs/failure.ts';
 import type { JobState } from '../jobs/job-states.ts';
 import { jobFailureOf } from '../jobs/legacy/failure-texts.ts';
+import { interruptionsText, isSuspended } from './interruptions.ts';
 import type { JobSummary } from './live.ts';
 
 /** The word for a job in lists. It is the job's `state`, except for a `running` job of which no shard runs, and a skipped one. */
-export type JobStatus = JobState | 'waiting' | 'unplaceable' | 'skipped';
+export type JobStatus = JobState | 'waiting' | 'unplaceable' | 'suspended' | 'skipped';
 
-export function jobStatus(job: Pick<JobSummary, 'state' | 'waiting' | 'counts' | 'votes' | 'skipped'>): JobStatus {
+export function jobStatus(job: Pick<JobSummary, 'state' | 'waiting' | 'counts' | 'votes' | 'skipped' | 'interruptions'>): JobStatus {
   const { state, waiting, counts, votes, skipped } = job;
   if (state !== 'running') return skipped ? 'skipped' : state;
+  if (isSuspended(job)) return 'suspended';
   if (waiting !== undefined) return waiting.status;
   // The coordinator needs about two seconds to explain a wait.
   const hasStarted = votes + counts.leased + counts.voting + counts.failed > 0;
@@ -39,7 +41,7 @@ export function jobStatusNote(job: JobSummary): string | null {
   const { state, waiting, reasons, counts, shards } = job;
   if (state === 'running' && isGrowing(job) && counts.provisional + counts.failed === shards)
     return 'open: waits for shards from its client';
-  return waiting?.text ?? reasons[0]?.reason ?? null;
+  return waiting?.text ?? reasons[0]?.reason ?? interruptionsText(job.interruptions);
 }
 
 /** The start of the warning of a job that had no file to write to its bucket. */

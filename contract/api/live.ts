@@ -20,6 +20,25 @@ import { JobEnvironment } from './environments.ts';
 export const ShardCounts = z.record(ShardState, z.number().int().nonnegative());
 export type ShardCounts = z.infer<typeof ShardCounts>;
 
+export const JobInterruptions = z.strictObject({
+  /** The shards whose attempts are all suspended now, and those that wait for another attempt. `counts` has both as started. */
+  suspended: z.number().int(),
+  requeued: z.number().int(),
+  /** The spare copies so far, and the attempts that replaced a lost or failed one. */
+  copies: z.number().int(),
+  restarts: z.number().int(),
+  /** The run time of interrupted and needless attempts after their last checkpoints. */
+  lostSeconds: z.number(),
+  /** The sum of the suspensions that have ended, including the silences of devices. */
+  suspendedSeconds: z.number(),
+});
+export type JobInterruptions = z.infer<typeof JobInterruptions>;
+
+/** Whether an attempt is a spare copy, whether it is suspended now, and the sum of its earlier suspensions. */
+const AttemptMarks = z.strictObject({ copy: z.literal(true), suspended: z.literal(true), suspendedSeconds: z.number() }).partial();
+export type AttemptMarks = z.infer<typeof AttemptMarks>;
+
+const NoEstimate = z.enum(['suspended', 'overdue']);
 export const JobSummary = z.strictObject({
   id: JobId,
   name: z.string(),
@@ -81,8 +100,10 @@ export const JobSummary = z.strictObject({
   open: z.strictObject({ closed: z.boolean() }).optional(),
   environment: JobEnvironment.optional(),
   /** While it runs: the share of its work that is done, including what programs report. `secondsLeft` is null until a rate is known. */
-  progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable() }).optional(),
-  /** Present while its state is `running` but no shard has run for about two seconds. `job` events omit it. */
+  progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable(), noEstimate: NoEstimate.optional() }).optional(),
+  /** Absent if no shard was suspended, copied or restarted. */
+  interruptions: JobInterruptions.optional(),
+  /** Present while its state is `running` but no shard has run for about two seconds. `job` events have it only for suspensions. */
   waiting: JobWait.optional(),
   /** Something that its submitter should know, such as results that differ between machines. Each line is one warning. */
   warning: z.string().optional(),
@@ -146,11 +167,12 @@ export const AttemptDetail = z.strictObject({
   reason: z.string().nullable(),
   /** Present if the attempt has failed. */
   failure: ShardFailure.optional(),
+  ...AttemptMarks.shape,
 });
 export type AttemptDetail = z.infer<typeof AttemptDetail>;
 
 /** Something that happened to a shard of a job: an attempt began (`leased`) or ended, or a vote was refused. */
-export interface HistoryEntry {
+export interface HistoryEntry extends AttemptMarks {
   readonly at: number;
   readonly shard: number;
   readonly device: string;
@@ -247,6 +269,8 @@ export const DeviceSummary = z.strictObject({
   memoryBytes: z.number().nullable(),
   slots: z.number().int().nullable(),
   running: z.number().int(),
+  /** How many of those attempts are suspended; absent if none. */
+  suspended: z.number().int().optional(),
   load: z.number().nullable(),
   gpus: z.array(GpuSummary),
   models: z.array(

@@ -92,6 +92,8 @@ export const ResultsPage = z.strictObject({
   closed: z.boolean(),
   /** The job has ended, and the cursor covers all its results. */
   ended: z.boolean(),
+  /** Lines for the user on the job's suspensions, copies and restarts. */
+  notes: z.array(z.string()).optional(),
   waiting: ShardsWait.optional(),
 });
 export type ResultsPage = z.infer<typeof ResultsPage>;

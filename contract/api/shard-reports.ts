@@ -2,6 +2,7 @@ import type { LogStream } from '../agent/attempt-report.ts';
 import type { ShardFailure } from '../jobs/failure.ts';
 import type { ShardState } from '../jobs/job-states.ts';
 import type { ObjectRef } from '../primitives.ts';
+import type { AttemptMarks } from './live.ts';
 
 /** What `GET /api/jobs/ID/shards` and `GET /api/jobs/ID/logs` return. */
 
@@ -17,11 +18,13 @@ export interface ShardInput {
   readonly values?: Readonly<Record<string, string>>;
 }
 
-/** One shard. The device and the usage are those of the accepted attempt, or else of the latest one. They are reported, not signed. */
-export interface ShardReport {
+/** One shard. The device and the usage are those of the accepted attempt, else of a running one, else of the last. They are not signed. */
+export interface ShardReport extends AttemptMarks {
   readonly shard: number;
   readonly state: ShardState;
   readonly input: ShardInput;
+  /** The attempt's number in the logs, if the shard has had several. */
+  readonly attempt?: number;
   readonly device: string | null;
   readonly deviceName: string | null;
   readonly exitCode: number | null;

@@ -158,6 +158,7 @@ const Work = {
   maxFailures: z.number().int().min(1).max(100).optional(),
   onFailure: OnFailure.optional(),
   cache: z.boolean().optional(),
+  copies: z.boolean().optional(),
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),

@@ -55,11 +55,12 @@ export function execRoutes(app: FastifyInstance, { tenants, jobs, deviceService,
     if (finishedAt !== null) throw new GridError('CONFLICT', `the job is ${state}`, { fix: LOCALLY });
   }
 
-  /** The first attempt that its agent would let a user enter. Asking first keeps a refusal from marking the attempt. */
+  /** The first attempt that its agent would let a user enter, running ones first. Asking keeps a refusal from marking the attempt. */
   async function findRunning(job: string, shards: readonly number[]): Promise<AttemptRow> {
     let first: ExecRefusal = 'not-running';
     for (const index of shards) {
-      for (const attempt of (await store.attemptsOf(job, index)).filter(({ state }) => VOTING_ATTEMPT_STATES.includes(state))) {
+      const live = (await store.attemptsOf(job, index)).filter(({ state }) => VOTING_ATTEMPT_STATES.includes(state));
+      for (const attempt of live.sort((a, b) => (a.suspendedAt ?? a.endedAt ?? 0) - (b.suspendedAt ?? b.endedAt ?? 0))) {
         const answer = await deviceService.exec(attempt.device, { fence: attempt.fence });
         if (answer !== null && answer.refusal === undefined && answer.pending !== true) return attempt;
         if (first === 'not-running') first = answer?.refusal ?? first;

@@ -20,7 +20,7 @@ type Listener = (hasEnded: boolean) => void;
 
 /** The estimate of the time left changes with the clock alone, so it is not part of the version. */
 function versionOf({ progress, ...job }: JobSummary): string {
-  return hash('sha256', JSON.stringify([job, progress?.fraction])).slice(0, 16);
+  return hash('sha256', JSON.stringify([job, progress?.fraction, progress?.noEstimate])).slice(0, 16);
 }
 
 /** Answers the long polls for jobs. The live feed wakes them, so a job that does not change costs nothing. */

@@ -25,7 +25,8 @@ const SHOWN_RUNS = 20;
 function statusOfRun(listed: readonly ListedJob[]): JobStatus | null {
   const jobs = listed.map(listedSummary);
   const telling = jobs.findLast((job) => !isOver(job)) ?? jobs.findLast((job) => job.state !== 'done' && !job.skipped) ?? jobs.at(-1);
-  return telling ? jobStatus(telling) : null;
+  // Released clients do not know the status `suspended`.
+  return telling ? jobStatus({ ...telling, interruptions: undefined }) : null;
 }
 
 export function scheduleRoutes(app: FastifyInstance, { tenants, jobs, services, host: { clock }, randomId }: GatewayArgs): void {

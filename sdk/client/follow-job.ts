@@ -1,3 +1,4 @@
+import { isSuspended } from '#contract/api/interruptions.ts';
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
@@ -44,7 +45,7 @@ async function explainWait(client: Pick<GridClient, 'why'>, job: JobSummary): Pr
   if (!isWaiting(job)) return NOT_WAITING;
   const { shard, text, lacks = [] } = await client.why(job.id);
   // A shard that has one vote may have other attempts running. The coordinator names no shard in that case.
-  return shard === null && job.counts.pending + job.counts.blocked === 0
+  return shard === null && job.counts.pending + job.counts.blocked === 0 && !isSuspended(job)
     ? NOT_WAITING
     : { why: text, lacks: lacks.map((lack) => lack.text) };
 }

@@ -48,7 +48,7 @@ function filesText({ files, stdinBytes }: JobDescription): string {
 }
 
 function limitsText(
-  { limits, resources, retries, maxParallel, os, pools }: JobDescription,
+  { limits, resources, retries, maxParallel, copies, os, pools }: JobDescription,
   { quorum, maxError, priority = 0 }: JobSummary,
 ): string {
   const gpus = resources?.gpu?.count;
@@ -63,6 +63,7 @@ function limitsText(
     `${joined(perShard)} and at most ${durationText(limits.timeoutSeconds)} per shard`,
     retries > 0 && `${retries} ${retries === 1 ? 'retry' : 'retries'}`,
     maxParallel !== undefined && `${maxParallel} at once`,
+    copies === false && 'no spare copies',
     maxError === undefined ? quorum > 1 && `quorum ${quorum}` : `error at most ${maxError}`,
     os && `on ${os.map(systemName).join(' or ')}`,
     priority !== 0 && `priority ${priority}`,

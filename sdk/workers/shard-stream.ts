@@ -91,6 +91,7 @@ export class ShardStream extends JobStream {
   #added = 0;
   #isAppending = false;
   #isReceiving = false;
+  #notes: readonly string[] = [];
 
   hasRoom(maxShards: number): boolean {
     return this.#added < maxShards;
@@ -137,6 +138,8 @@ export class ShardStream extends JobStream {
     this.#isReceiving = true;
     while (this.#unfinished.size > 0) {
       const page = await this.job.next(MAX_RESULTS_WAIT_MS);
+      for (const line of page.notes ?? []) if (!this.#notes.includes(line)) this.listener.waiting(line);
+      this.#notes = page.notes ?? [];
       for (const result of page.results) {
         const outcome = await this.outcomeOf(result);
         this.#unfinished.get(result.shard)?.finish(outcome);

@@ -25,6 +25,7 @@ type JobSettings = Pick<
   | 'constraints'
   | 'priority'
   | 'maxParallel'
+  | 'copies'
   | 'tenant'
   | 'worker'
 >;

@@ -180,6 +180,8 @@ export const UnbegunShards = defineEntity({
   },
 });
 
+const DISTURBED = 'reason is not null or copy_of is not null or suspended_at is not null or suspended_ms is not null';
+
 /** One lease of a shard to a device, and the resulting vote. The primary key is the fence that every message about the attempt carries. */
 export const ShardAttempt = defineEntity({
   name: 'ShardAttempt',
@@ -222,6 +224,7 @@ export const ShardAttempt = defineEntity({
     { name: 'shard_attempts_of_device', properties: ['device'], where: "state in ('leased', 'suspect', 'expired')" },
     /** Finds outputs that are stored as objects. Small outputs are inline in `bytes`. */
     { name: 'shard_attempts_objects', properties: ['sha256'], where: "state = 'voted' and bytes is null" },
+    { name: 'shard_attempts_disturbed', properties: ['job'], where: DISTURBED },
     { name: 'shard_attempts_failures', properties: ['endedAt'], where: "state in ('failed', 'refused', 'expired')" },
   ],
   uniques: [

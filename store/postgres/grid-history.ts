@@ -108,13 +108,13 @@ export function gridHistoryMethods(db: Database): GridHistoryMethods {
     },
     async runningAttempts(device) {
       const { rows } = await sql<RunningAttempt>`
-        select a.job_id as job, j.tenant, a.shard_index as shard, a.leased_at as "leasedAt" from (
-          select seq, job_id, shard_index, leased_at from shard_attempts where device = ${device} and state = 'leased'
+        select a.job_id as job, j.tenant, a.shard_index as shard, a.leased_at as "leasedAt", a.suspended_at is not null as suspended from (
+          select seq, job_id, shard_index, leased_at, suspended_at from shard_attempts where device = ${device} and state = 'leased'
           union all
-          select seq, job_id, shard_index, leased_at from (${chunkedAttempts(sql`d.state = 'leased' and d.device = ${device}`)}) chunked
+          select seq, job_id, shard_index, leased_at, null from (${chunkedAttempts(sql`d.state = 'leased' and d.device = ${device}`)}) chunked
         ) a join jobs j on j.id = a.job_id order by a.seq
       `.execute(db);
-      return rows;
+      return rows.map(({ suspended, ...row }) => ({ ...row, ...(suspended && { suspended }) }));
     },
     async lowestReputations() {
       const { rows } = await sql<{ device: string; belief: number; quarantined: boolean }>`

@@ -3,8 +3,10 @@ import { type RawBuilder, sql } from 'kysely';
 import { SKIPPED } from '#contract/jobs/needs.ts';
 import { isPrivateJob } from '#contract/jobs/private-job.ts';
 
+import { interruptionsField } from '../job-tally.ts';
 import type { NoticeMethods, NoticeRow, StoredTarget } from '../notices.ts';
 import { storableText } from '../rules/storable-text.ts';
+import { interruptionsJson } from './jobs/interruptions.ts';
 import type { Database } from './transaction.ts';
 
 const COLUMNS = sql`id, tenant, type, job, name, reason, warning, schedule, at, target, attempts, next_at as "nextAt", error`;
@@ -48,9 +50,9 @@ export function noticeMethods(db: Database): NoticeMethods {
         update notices set attempts = attempts + 1, next_at = ${until} where id = (
           select id from notices where next_at <= ${at} and tenant || ' ' || (target ->> 'to') <> all(${[...skipped]}::text[])
           order by next_at limit 1 for update skip locked
-        ) returning ${COLUMNS}
+        ) returning ${COLUMNS}, ${interruptionsJson(sql`notices.job`)} as interruptions
       `.execute(db);
-      return rows[0] ?? null;
+      return rows.map(({ interruptions, ...row }) => ({ ...row, ...interruptionsField(interruptions) }))[0] ?? null;
     },
     async settleNotice({ id, attempts, nextAt, error }) {
       await sql`

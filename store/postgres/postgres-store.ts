@@ -11,6 +11,7 @@ import { renewSessions } from './devices/renew-sessions.ts';
 import { checkpointMethods } from './jobs/checkpoints.ts';
 import { claim } from './claims/claim.ts';
 import { clusterSecret } from './cluster-secret.ts';
+import { countInterruptions } from './jobs/interruptions.ts';
 import { commit } from './shards/commit.ts';
 import { createEnrolmentToken, findEnrolmentToken, listEnrolmentTokens, revokeEnrolmentToken } from './devices/enrolment-tokens.ts';
 import { createJob } from './jobs/create-job.ts';
@@ -128,6 +129,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     commit: (changes) => commit(db, changes),
 
     votesOf: (job, range) => votesOf(db, job, range),
+    countInterruptions: (job) => countInterruptions(db, job),
     attemptsOf: (job, range) => attemptsOf(db, job, range),
     historyOf: (job, query) => historyOf(db, job, query),
     shardsOf: (job, range) => shardsOf(db, job, range),

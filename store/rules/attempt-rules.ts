@@ -1,3 +1,4 @@
+import type { AttemptMarks } from '#contract/api/live.ts';
 import type { AttemptState } from '#contract/jobs/job-states.ts';
 import type { Fence } from '#contract/primitives.ts';
 
@@ -53,6 +54,15 @@ export function adoptionOf<T extends GroupedAttempt>(
   const newest = Math.max(...later.filter(({ state }) => state === 'leased').map(groupOf));
   const replacement = later.filter((other) => groupOf(other) === newest);
   return replacement.length > 0 ? replacement : null;
+}
+
+/** What clients learn of an attempt's interruptions. That excludes when a suspension began. */
+export function marksOf({ state, copyOf, suspendedAt, suspendedMs = 0 }: Interruptions & { readonly state: string }): AttemptMarks {
+  return {
+    ...(copyOf !== undefined && { copy: true }),
+    ...(state === 'leased' && suspendedAt !== undefined && { suspended: true }),
+    ...(suspendedMs >= 500 && { suspendedSeconds: Math.round(suspendedMs / 1_000) }),
+  };
 }
 
 /** All time that the attempt has been suspended or silent until `at`. */

@@ -19,6 +19,28 @@ export function storeCopiesContract(open: OpenStore): void {
       expect((await scene.shard()).wanted).toBe(1);
     });
 
+    it('are summed with the suspensions, restarts and lost time of their job', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ trust: { quorum: 1 } });
+      const [{ store }, first] = [scene, await scene.lease('a')];
+      const sums = () => store.countInterruptions(first.job);
+      expect(await sums()).toBeNull();
+      await scene.one(scene.end(first, 'released'));
+      expect(await sums()).toMatchObject({ requeued: 1, restarts: 0, lostSeconds: 2 });
+      const second = await scene.lease('a');
+      await scene.one(scene.hold(second, true, 3_000));
+      expect(await sums()).toMatchObject({ requeued: 0, restarts: 1, suspended: 1 });
+      expect(await store.runningAttempts('a')).toMatchObject([{ suspended: true }]);
+      const [copy] = (await scene.copy(second, 'b')) as [Lease];
+      expect(await sums()).toMatchObject({ suspended: 0, copies: 1 });
+      const history = await store.historyOf(first.job, { index: 0, limit: 3, trouble: false });
+      expect(history).toMatchObject([{ event: 'released' }, { copy: true }, { suspended: true }]);
+      await scene.one(scene.vote(copy, 'accept', { at: 10_000 }));
+      const interruptions = { suspended: 0, requeued: 0, copies: 1, restarts: 1, lostSeconds: 3, suspendedSeconds: 7 };
+      expect((await store.tallyJobs([first.job])).get(first.job)).toMatchObject({ interruptions });
+      expect(await store.activateJob(first.job, scene.epoch(first.job))).toMatchObject({ interruptions });
+    });
+
     it('include the replacement of an adopted attempt, and cast one vote together', async () => {
       const scene = await Scene.open(open);
       await scene.runningJob({ trust: { quorum: 2 } });

@@ -76,6 +76,7 @@ export async function describeJob(objects: Pick<ObjectReader, 'open'>, spec: Job
     resources,
     retries: spec.maxFailures - 1,
     maxParallel,
+    copies: spec.copies,
     os: spec.constraints?.os,
     pools: spec.constraints?.pools,
     trusted: spec.constraints?.trusted,

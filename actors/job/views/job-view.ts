@@ -1,3 +1,4 @@
+import { isSuspended, shardActivity, suspensionText } from '#contract/api/interruptions.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { splitNotes } from '#contract/jobs/job-notes.ts';
 import { jobFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
@@ -16,6 +17,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
   const effect = outline.verified ? 'an entered attempt does not count, and its shard runs again' : 'a user may have changed the result';
   const { warnings: stored, notes } = splitNotes(job.warning);
   const warnings = [stored, entered ? `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` : []].flat();
+  const text = isSuspended({ ...tally, state: job.state }) && suspensionText(shardActivity(tally).suspended);
   return {
     id: job.id,
     state: job.state,
@@ -26,6 +28,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     priority: job.priority,
     ...outline,
     ...tally,
+    ...(text && { waiting: { status: 'waiting', reason: 'owner', text } }),
     ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
     ...(warnings.length > 0 && { warning: warnings.join('\n') }),
     ...(notes.length > 0 && { notes }),

@@ -3,6 +3,7 @@ import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
 import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { JobRow } from '#store/rows.ts';
+import { marksOf } from '#store/rules/attempt-rules.ts';
 
 import { resultOf } from '../evidence/manifest.ts';
 import { provingVotes } from '../evidence/proving-votes.ts';
@@ -40,7 +41,7 @@ export async function readShard({ store, objects }: EvidenceSource, job: JobRow,
       agrees: v.refusal === null && resultOf(v, groups) === shard.output?.sha256,
       at: v.at,
     })),
-    attempts: attempts.map(({ fence, device, state, leasedAt, endedAt, reason, failure }) => ({
+    attempts: attempts.map(({ fence, device, state, leasedAt, endedAt, reason, failure, ...others }) => ({
       fence,
       device,
       deviceName: names.get(device) ?? device,
@@ -48,6 +49,7 @@ export async function readShard({ store, objects }: EvidenceSource, job: JobRow,
       leasedAt,
       endedAt,
       reason,
+      ...marksOf({ state, ...others }),
       ...(state === 'failed' && { failure: shardFailureOf({ reason, failure }) }),
     })),
   };

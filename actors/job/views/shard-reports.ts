@@ -8,6 +8,7 @@ import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { AttemptReportRow } from '#store/attempt-reports.ts';
 import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
+import { marksOf } from '#store/rules/attempt-rules.ts';
 
 import { earlierRunOf } from '../earlier-runs.ts';
 import { originOf, provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
@@ -81,8 +82,11 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
   const vote = known.votes.get(index)?.find((each) => each.refusal === null && each.output.sha256 === output?.sha256);
   const attempts = known.attempts.get(index) ?? [];
   const failed = attempts.findLast((attempt) => attempt.state === 'failed');
-  const running = attempts.findLast((attempt) => attempt.state === 'leased');
-  const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? attempts.at(-1);
+  const leased = attempts.filter((attempt) => attempt.state === 'leased');
+  const running = leased.find(({ suspendedAt }) => suspendedAt === undefined) ?? leased[0];
+  const last = attempts.findLast((attempt) => attempt.copyOf === undefined || attempt === failed);
+  const reported = leased.flatMap(({ fence }) => known.usage.get(fence.seq)?.progress ?? []);
+  const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? running ?? last;
   const { exitCode, seconds, peakMemoryBytes, progress } = (attempt && known.usage.get(attempt.fence.seq)) ?? NO_USAGE;
   const failedOutput = output === null ? failed && known.usage.get(failed.fence.seq)?.failedFiles : undefined;
   const { okExitCodes = [0] } = spec;
@@ -91,14 +95,15 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
     shard: index,
     state,
     input: shardInputOf(spec, index, row),
+    ...(attempt && attempts.length > 1 && { attempt: attempt.fence.seq }),
     device: attempt?.device ?? null,
     deviceName: attempt === undefined ? null : (known.names.get(attempt.device) ?? attempt.device),
     // A reused result has no report, and a restart can lose one.
     exitCode: exitCode ?? (output !== null && spec.run !== undefined && okExitCodes.length === 1 ? (okExitCodes[0] ?? null) : null),
     seconds,
-    ...(output === null && running && { leasedAt: running.leasedAt }),
+    ...(output === null && running && { leasedAt: running.leasedAt, ...marksOf(running) }),
     peakMemoryBytes,
-    progress: output === null ? progress : 1,
+    progress: output !== null ? 1 : reported.length > 0 ? Math.max(...reported) : progress,
     reason: output === null ? (failed?.reason ?? null) : null,
     ...(output === null && failed && { failure: shardFailureOf(failed) }),
     output,

@@ -39,7 +39,7 @@ function printDevices(devices: readonly DeviceSummary[]): void {
       d.cores,
       size(d.memoryBytes),
       gpuWords(d.gpus),
-      d.running,
+      d.suspended === undefined ? d.running : `${d.running - d.suspended} (${d.suspended} suspended)`,
       d.slots,
       d.fingerprint,
       d.pools?.join(','),

@@ -4,6 +4,7 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { printJob } from '#bin/terminal/job-summary.ts';
 import { note, onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { resourceLines, unlessUnavailable } from '#bin/terminal/resource-lines.ts';
+import { interruptionsText } from '#contract/api/interruptions.ts';
 import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
@@ -75,10 +76,11 @@ export function jobCommands(program: Command): void {
         if (id === undefined) throw new GridError('BAD_REQUEST', 'a job is required', { path: 'ID', fix: 'corpgrid jobs ID --why' });
         const index = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, 1_000_000);
         const found = await findJob(client, id, newest);
-        const [why, { warning }] = await Promise.all([client.why(found, index), client.job(found)]);
+        const [why, { warning, interruptions }] = await Promise.all([client.why(found, index), client.job(found)]);
         const resources = index === undefined ? undefined : await client.shardResources(found, index).catch(unlessUnavailable);
-        if (options.json) return printJson({ ...why, resources });
+        if (options.json) return printJson({ ...why, resources, interruptions });
         if (warning !== undefined) print(`warning: ${warning}`);
+        if (interruptions !== undefined) print(`the job so far: ${interruptionsText(interruptions)}`);
         printWhy(resources?.length ? { ...why, reasons: [] } : why);
         for (const attempt of resources ?? [])
           for (const line of resourceLines(`on ${onOneLine(attempt.deviceName)}`, attempt)) print(line);
@@ -102,7 +104,7 @@ export function jobCommands(program: Command): void {
           j.quorum,
           j.schedule === undefined ? j.submittedBy : `${j.submittedBy} (schedule ${j.schedule.name})`,
           durationText(Math.max(0, (j.finishedAt ?? Date.now()) - j.submittedAt) / 1_000),
-          isOver(j) ? null : jobStatusNote(j),
+          isOver(j) ? interruptionsText(j.interruptions) : jobStatusNote(j),
         ]),
       );
     });

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { LogPrinter } from '#bin/terminal/log-printer.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import { warningLines } from '#bin/terminal/warning-lines.ts';
+import { attemptText } from '#contract/api/interruptions.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
 import { stateWord } from '#contract/api/state-words.ts';
 import type { LogEntry } from '#contract/api/shard-reports.ts';
@@ -99,7 +100,8 @@ async function showEvents(
   else if (entries.length === 0) print('no events so far');
 }
 
-function lineOf({ at, shard, deviceName, event, reason }: HistoryEntry): string {
-  const line = `${new Date(at).toISOString()}  shard ${shard}  ${deviceName}  ${stateWord(event)}`;
+function lineOf({ at, shard, deviceName, event, reason, ...marks }: HistoryEntry): string {
+  const word = attemptText(stateWord(event), event === 'leased' ? { copy: marks.copy } : marks);
+  const line = `${new Date(at).toISOString()}  shard ${shard}  ${deviceName}  ${word}`;
   return reason === null ? line : `${line}: ${reason}`;
 }

@@ -31,6 +31,7 @@ export interface JobFlags {
   readonly processes?: string;
   readonly scratch?: string;
   readonly maxOutput?: string;
+  readonly copies?: string;
   readonly maxParallel?: string;
   readonly retries?: string;
   readonly allowHost?: readonly string[];

@@ -49,6 +49,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['limits.outputMiB', '--max-output'],
   ['constraints.os', '--os'],
   ['constraints.pools', '--pool'],
+  ['copies', '--copies'],
   ['maxParallel', '--max-parallel'],
   ['maxFailures', '--retries'],
   ['cache', '--cache'],
@@ -134,6 +135,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
       pools: given(options.pool, itemsOf),
     }),
     maxParallel: given(options.maxParallel, (text) => parseWhole(text, '--max-parallel', 1, MAX_SHARDS)),
+    copies: given(options.copies, copiesOfFlag),
     maxFailures: given(options.retries, (text) => parseWhole(text, '--retries', 0, 99) + 1),
     onFailure: options.failFast === true ? 'stop' : undefined,
     cache: options.cache === true ? true : undefined,
@@ -184,6 +186,11 @@ function systemsOfFlag(values: readonly string[]): System[] {
   const { data } = Systems.safeParse(itemsOf(values));
   if (data !== undefined) return data;
   throw badFlag('--os', `${JSON.stringify(values.join(','))} names no operating system`, 'give linux, windows, macos or any');
+}
+
+function copiesOfFlag(value: string): boolean {
+  if (value === 'on' || value === 'off') return value === 'on';
+  throw badFlag('--copies', `${JSON.stringify(value)} is not a switch`, 'give on or off');
 }
 
 function powerOfFlag(value: string): string {

@@ -24,6 +24,7 @@ import {
   stateList,
 } from '../rows.ts';
 import { type Database, inTransaction } from '../transaction.ts';
+import { interruptionsJson } from './interruptions.ts';
 
 /** Reads a job for its actors in one snapshot: a concurrent claim or commit is either fully included or not at all. */
 export async function activateJob(db: Database, id: string, epoch: number): Promise<ActiveJob | null> {
@@ -57,9 +58,9 @@ export async function activateJob(db: Database, id: string, epoch: number): Prom
           where a.job_id = ${id} and s.state in (${stateList(STARTED_SHARD_STATES)})`,
         chunked: startedInChunks,
       });
-      const counted = await sql<{ votes: number }>`
+      const counted = await sql<{ votes: number; sums: ActiveJob['interruptions'] }>`
       select (select count(*) from shard_attempts where job_id = ${id} and state = 'voted')
-        + (${chunkedVotes(sql`c.job_id = ${id}`)}) as votes
+        + (${chunkedVotes(sql`c.job_id = ${id}`)}) as votes, ${interruptionsJson(sql`${id}::uuid`)} as sums
     `.execute(tx);
       return {
         job: jobRow(job),
@@ -68,6 +69,7 @@ export async function activateJob(db: Database, id: string, epoch: number): Prom
         attempts: attempts.rows.map(attemptRow),
         votes: [...votes].sort(byTime),
         voteCount: counted.rows[0]?.votes ?? 0,
+        interruptions: counted.rows[0]?.sums ?? null,
       };
     },
     'repeatable read',

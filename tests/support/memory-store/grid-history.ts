@@ -87,9 +87,11 @@ export function gridHistoryMethods(connection: Connection, tables: Tables): Grid
         [...tables.attempts.values()]
           .filter((attempt) => attempt.device === device && attempt.state === 'leased')
           .sort((a, b) => a.fence.seq - b.fence.seq)
-          .flatMap(({ job, index, leasedAt }) => {
+          .flatMap(({ job, index, leasedAt, suspendedAt }) => {
             const tenant = tables.jobs.get(job)?.row.tenant;
-            return tenant === undefined ? [] : [{ job, tenant, shard: index, leasedAt }];
+            return tenant === undefined
+              ? []
+              : [{ job, tenant, shard: index, leasedAt, ...(suspendedAt !== undefined && { suspended: true as const }) }];
           }),
       ),
     lowestReputations: () =>

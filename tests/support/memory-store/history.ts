@@ -1,18 +1,47 @@
-import { NORMAL_EVENTS, NORMAL_REASONS, type HistoryRow, type HistoryMethods } from '#store/history.ts';
+import type { JobInterruptions } from '#contract/api/live.ts';
+import { fenceText } from '#contract/primitives.ts';
+import { NORMAL_EVENTS, NORMAL_REASONS, NOT_NEEDED, RECLAIMED, type HistoryRow, type HistoryMethods } from '#store/history.ts';
+import { marksOf } from '#store/rules/attempt-rules.ts';
 import { attemptsOfShard, type MemoryAttempt, type Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
 
-function historyOf({ fence, index, device, leasedAt, endedAt, state, reason }: MemoryAttempt): HistoryRow[] {
-  const began: HistoryRow = { at: leasedAt, index, device, fence, event: 'leased', reason: null };
-  return endedAt === null ? [began] : [began, { at: endedAt, index, device, fence, event: state, reason }];
+function historyOf({ fence, index, device, leasedAt, endedAt, state, reason, ...others }: MemoryAttempt): HistoryRow[] {
+  const marks = marksOf({ state, ...others });
+  const began: HistoryRow = { at: leasedAt, index, device, fence, event: 'leased', reason: null, ...marks };
+  return endedAt === null ? [began] : [began, { at: endedAt, index, device, fence, event: state, reason, ...marks }];
 }
 
 const isProblem = ({ event, reason }: HistoryRow): boolean => !NORMAL_EVENTS.includes(event) && !NORMAL_REASONS.includes(reason);
 
 const newestFirst = (a: HistoryRow, b: HistoryRow): number => b.at - a.at || b.fence.seq - a.fence.seq || (a.event < b.event ? 1 : -1);
 
+export function countInterruptions(tables: Tables, id: string): JobInterruptions | null {
+  const hasEnded = ({ state }: MemoryAttempt): boolean => state !== 'leased' && state !== 'voted';
+  const disturbed = [...tables.attempts.values()].filter(
+    (a) => a.job === id && (hasEnded(a) || (a.copyOf ?? a.suspendedAt ?? a.suspendedMs) !== undefined),
+  );
+  if (disturbed.length === 0) return null;
+  const usageOf = (a: MemoryAttempt) => tables.attemptUsage.get(fenceText(a.fence));
+  const others = (a: MemoryAttempt) => attemptsOfShard(tables, { id: a.shardId });
+  const leased = (a: MemoryAttempt) => others(a).filter(({ state }) => state === 'leased');
+  const shards = (has: (a: MemoryAttempt) => boolean): number => new Set(disturbed.filter(has).map(({ index }) => index)).size;
+  const seconds = (msOf: (a: MemoryAttempt) => number | undefined): number => disturbed.reduce((sum, a) => sum + (msOf(a) ?? 0), 0) / 1_000;
+  const follows = (a: MemoryAttempt, { copyOf, fence: { seq }, leasedAt }: MemoryAttempt): boolean =>
+    copyOf === undefined && (seq > (usageOf(a)?.replacedAfter ?? Infinity) || (seq > a.fence.seq && leasedAt >= (a.endedAt ?? Infinity)));
+  const ended = disturbed.filter((a) => a.copyOf === undefined && ![null, NOT_NEEDED, RECLAIMED].includes(a.reason));
+  return {
+    suspended: shards((a) => a.state === 'leased' && leased(a).every(({ suspendedAt }) => suspendedAt !== undefined)),
+    requeued: shards((a) => (tables.jobs.get(id)?.shards[a.index]?.wanted ?? 0) > 0 && leased(a).length === 0),
+    copies: disturbed.filter(({ copyOf }) => copyOf !== undefined).length,
+    restarts: ended.filter((a) => others(a).some((b) => follows(a, b))).length,
+    lostSeconds: Math.ceil(seconds((a) => (a.state === 'voted' || a.state === 'failed' ? 0 : usageOf(a)?.counted?.lostMs))),
+    suspendedSeconds: Math.round(seconds((a) => a.suspendedMs)),
+  };
+}
+
 export function historyMethods(connection: Connection, tables: Tables): HistoryMethods {
   return {
+    countInterruptions: (id) => connection.read('countInterruptions', () => countInterruptions(tables, id)),
     historyOf: (id, { index, limit, trouble }) =>
       connection.read('historyOf', () => {
         const job = tables.jobs.get(id);

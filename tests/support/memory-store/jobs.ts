@@ -8,7 +8,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import { takesAnyMachine } from '#store/rules/claim-rules.ts';
 import { NOT_NEEDED } from '#store/history.ts';
 import { outlineOf } from '#store/job-list.ts';
-import { emptyTally, type JobTally } from '#store/job-tally.ts';
+import { emptyTally, interruptionsField, type JobTally } from '#store/job-tally.ts';
 import { requireJobs, requiredJobsOf } from '#store/rules/needed-jobs.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import { idOfDeleted } from '#store/retention.ts';
@@ -17,6 +17,7 @@ import { storableFailure, storableText } from '#store/rules/storable-text.ts';
 import type { ActiveJob, JobRow, NewJob, ShardRange, ShardRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 import { byShardAndTime, byTime } from '#store/rules/vote-order.ts';
+import { countInterruptions } from './history.ts';
 import { RolledBack } from './row-locks.ts';
 import { attemptsOfShard, checkEpoch, hasRow, holdEpochs, type MemoryAttempt, type MemoryJob, type Tables } from './tables.ts';
 import { eraseAfterJob } from './erasures.ts';
@@ -78,7 +79,7 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
           .slice(0, limit)
           .map((job) => {
             const { partition: _, notify: _notify, spec, ...row } = job.row;
-            return { ...row, outline: outlineOf(spec), tally: tallyOf(job) };
+            return { ...row, outline: outlineOf(spec), tally: tallyOf(tables, job) };
           }),
       ),
     tallyJobs: (ids) =>
@@ -88,7 +89,7 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
           new Map(
             ids.flatMap((id) => {
               const job = tables.jobs.get(id);
-              return job ? [[id, tallyOf(job)] as const] : [];
+              return job ? [[id, tallyOf(tables, job)] as const] : [];
             }),
           ),
       ),
@@ -308,6 +309,7 @@ function activeJob(tables: Tables, job: MemoryJob): ActiveJob {
     attempts: attempts.sort((a, b) => a.fence.seq - b.fence.seq).map((attempt) => ({ ...attempt })),
     votes: job.votes.filter((vote) => vote.refusal === null && openIds.has(vote.shardId)).sort(byTime),
     voteCount: countVotes(job),
+    interruptions: countInterruptions(tables, job.row.id),
   };
 }
 
@@ -410,8 +412,8 @@ function mayBeRunning(tables: Tables, shard: ShardUnderChange): boolean {
   return attemptsOfShard(tables, shard).some(({ state }) => VOTING_ATTEMPT_STATES.includes(state));
 }
 
-function tallyOf(job: MemoryJob): JobTally {
-  const tally = emptyTally();
+function tallyOf(tables: Tables, job: MemoryJob): JobTally {
+  const tally = { ...emptyTally(), ...interruptionsField(countInterruptions(tables, job.row.id)) };
   for (const shard of job.shards) tally.counts[shard.state] += 1;
   tally.votes = countVotes(job);
   const byTrusted = job.shards.filter(({ decided }) => decided?.by === 'core').length;

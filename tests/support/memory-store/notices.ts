@@ -1,8 +1,10 @@
 import { SKIPPED } from '#contract/jobs/needs.ts';
 import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { interruptionsField } from '#store/job-tally.ts';
 import type { NoticeMethods, NoticeRow, StoredTarget } from '#store/notices.ts';
 import type { JobRow } from '#store/rows.ts';
 import { storableText } from '#store/rules/storable-text.ts';
+import { countInterruptions } from './history.ts';
 import type { Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
@@ -51,7 +53,8 @@ export function notifyOfJob(tx: Transaction, tables: Tables, row: JobRow): void 
   );
 }
 
-export function noticeMethods(connection: Connection, { notices, jobs }: Tables): NoticeMethods {
+export function noticeMethods(connection: Connection, tables: Tables): NoticeMethods {
+  const { notices, jobs } = tables;
   return {
     claimNotice: (at, until, skipped) =>
       connection.transaction('claimNotice', async (tx) => {
@@ -63,7 +66,7 @@ export function noticeMethods(connection: Connection, { notices, jobs }: Tables)
         if (found === undefined) return null;
         const claimed = { ...found, attempts: found.attempts + 1, nextAt: until };
         tx.put(notices, found.id, claimed);
-        return claimed;
+        return { ...claimed, ...interruptionsField(countInterruptions(tables, found.job ?? '')) };
       }),
     settleNotice: ({ id, attempts, nextAt, error }) =>
       connection.transaction('settleNotice', async (tx) => {

@@ -31,13 +31,13 @@ function countedAttempt<Attempt extends AttemptRow>(tables: Tables, attempt: Att
 }
 
 /** Counts an attempt that a batch of changes has ended. */
-export function countEnded(tx: Transaction, tables: Tables, { fence, result, stop, reversed }: AttemptUnderChange): void {
+export function countEnded(tx: Transaction, tables: Tables, { fence, result, stop, reversed, replacedAfter }: AttemptUnderChange): void {
   const attempt = tables.attempts.get(fenceText(fence));
   if (attempt === undefined) return;
   for (const entry of entriesOfAdoption(attempt.job, attempt, reversed)) addTime(tx, tables, entry);
   if (result !== undefined)
     for (const entry of entriesOfResult(attempt.job, countedAttempt(tables, attempt), result)) addTime(tx, tables, entry);
-  else if (stop !== undefined) countStop(tx, tables, attempt, stop);
+  else if (stop !== undefined) countStop(tx, tables, attempt, stop, replacedAfter);
 }
 
 /** Counts an attempt that ends with its job, and ends its suspension. */
@@ -46,14 +46,14 @@ export function countAtJobEnd(tx: Transaction, tables: Tables, row: AttemptRow, 
   if (row.suspendedAt !== undefined) tx.set(row, { suspendedAt: undefined, suspendedMs: suspendedUntil(row, at) || undefined });
 }
 
-function countStop(tx: Transaction, tables: Tables, row: AttemptRow, stop: Stop): void {
+function countStop(tx: Transaction, tables: Tables, row: AttemptRow, stop: Stop, replacedAfter?: number): void {
   const attempt = countedAttempt(tables, row);
   const spec = tables.jobs.get(attempt.job)?.row.spec;
   if (spec === undefined || !hasRunTime(attempt, stop)) return;
   const checkpoint = tables.checkpoints.get(`${attempt.job} ${attempt.index} ${attempt.device}`);
   const checkpointAt = checkpoint?.fence.seq === attempt.fence.seq ? checkpoint.at : null;
   const entry = entryOfStop({ ...spec, id: attempt.job }, attempt, stop, checkpointAt);
-  tx.put(tables.attemptUsage, fenceText(attempt.fence), { ...tables.attemptUsage.get(fenceText(attempt.fence)), counted: entry });
+  tx.put(tables.attemptUsage, fenceText(attempt.fence), { queued: attempt.queued, replacedAfter, counted: entry });
   addTime(tx, tables, entry);
 }
 

@@ -1,10 +1,11 @@
+import { attemptText } from '#contract/api/interruptions.ts';
 import type { AttemptDetail, ShardDetail, VoteDetail } from '#contract/api/live.ts';
 import { stateWord } from '#contract/api/state-words.ts';
 import { headlineOf } from '#contract/jobs/failure-words.ts';
 import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 
-/** The outcome of an attempt: voted, running, lost through no fault of its own, or failed. */
-export type AttemptKind = 'good' | 'working' | 'lost' | 'bad';
+/** The outcome of an attempt: voted, running, suspended, lost through no fault of its own, or failed. */
+export type AttemptKind = 'good' | 'working' | 'suspended' | 'lost' | 'bad';
 
 /** One attempt on the time axis of its shard. `from` and `to` are shares of the axis, 0 to 1. */
 export interface AttemptLine {
@@ -37,7 +38,8 @@ function outcomeOf(
   isAccepted: boolean,
 ): Pick<AttemptLine, 'kind' | 'label' | 'reason'> {
   const reason = attempt.state === 'failed' && attempt.reason !== null ? headlineOf(shardFailureOf(attempt)) : attempt.reason;
-  const label = stateWord(attempt.state);
+  const label = attemptText(stateWord(attempt.state), attempt);
+  if (attempt.suspended) return { kind: 'suspended', label, reason };
   if (attempt.state === 'voted')
     return isAccepted && vote && !vote.agrees ? { kind: 'bad', label: 'hash disagrees', reason: null } : { kind: 'good', label, reason };
   if (attempt.state === 'failed' || attempt.state === 'refused') return { kind: 'bad', label, reason };

@@ -1,3 +1,4 @@
+import { attemptText } from '#contract/api/interruptions.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
 import { stateWord } from '#contract/api/state-words.ts';
 
@@ -8,6 +9,8 @@ export interface TimelineBar {
   readonly shard: number;
   readonly kind: AttemptKind;
   readonly label: string;
+  /** The text on the bar of a copy, or of an attempt that is or was suspended. */
+  readonly note?: string;
   readonly from: number;
   readonly to: number;
   readonly track: number;
@@ -61,7 +64,8 @@ export function timelineOf(events: readonly HistoryEntry[], now: number): Timeli
 
   const lanes = new Map<string, { device: string; deviceName: string; trackEnds: number[]; bars: TimelineBar[] }>();
   for (const attempt of attempts.toSorted((a, b) => (a.startedAt ?? 0) - (b.startedAt ?? 0))) {
-    const { device, deviceName, shard, event, reason } = attempt.last;
+    const { device, deviceName, shard, event, reason, copy, suspended, suspendedSeconds } = attempt.last;
+    const word = attemptText(stateWord(event), attempt.last);
     const lane = lanes.get(device) ?? { device, deviceName, trackEnds: [], bars: [] };
     lanes.set(device, lane);
     const [start, end] = [attempt.startedAt ?? startedAt, endOf(attempt)];
@@ -71,8 +75,9 @@ export function timelineOf(events: readonly HistoryEntry[], now: number): Timeli
     lane.bars.push({
       shard,
       track,
-      kind: KINDS[event] ?? 'lost',
-      label: `${stateWord(event)}${reason === null ? '' : `: ${reason}`}`,
+      kind: suspended ? 'suspended' : (KINDS[event] ?? 'lost'),
+      ...((copy ?? suspended ?? suspendedSeconds) && { note: word }),
+      label: `${word}${reason === null ? '' : `: ${reason}`}`,
       from: share(start),
       to: share(end),
       milliseconds: attempt.startedAt === null ? null : end - start,

@@ -34,8 +34,8 @@ export interface ShardInspector {
   readonly view: Source<ShardView>;
   /** Chooses a shard, or none. The same shard again changes nothing. */
   choose(index: number | null): void;
-  /** The job changed: `state` is the chosen shard's byte, `votes` the job's total. */
-  touch(state: number | undefined, votes: number, hasFailed?: boolean): void;
+  /** The job changed: `state` is the chosen shard's byte, and `version` changes with the job's votes and interruptions. */
+  touch(state: number | undefined, version: number | string, hasFailed?: boolean): void;
   close(): void;
 }
 
@@ -55,7 +55,7 @@ export function inspectShard({ socket, http, timing, verify, job }: ShardInspect
   const view = createSource<ShardView>(NOTHING);
   const reloader = new Reloader(timing, refresh);
   let seenState: number | undefined;
-  let seenVotes = 0;
+  let seenVersion: number | string = 0;
   let isJobFailed = false;
   let refreshDue = false;
   let cancelRefresh = (): void => {};
@@ -115,16 +115,16 @@ export function inspectShard({ socket, http, timing, verify, job }: ShardInspect
       view.set(index === null ? NOTHING : { ...NOTHING, phase: 'loading', index });
       refresh();
     },
-    touch(state, votes, hasFailed = false) {
+    touch(state, version, hasFailed = false) {
       if (view.get().index === null || reloader.isClosed) return;
       const moved = seenState !== undefined && (state !== seenState || hasFailed !== isJobFailed);
       isJobFailed = hasFailed;
-      const voted = votes !== seenVotes && OPEN.has(state === undefined ? undefined : SHARD_STATES[state]);
+      const hasChanged = version !== seenVersion && OPEN.has(state === undefined ? undefined : SHARD_STATES[state]);
       seenState = state;
-      seenVotes = votes;
+      seenVersion = version;
       if (moved) {
         refresh();
-      } else if (voted && !refreshDue) {
+      } else if (hasChanged && !refreshDue) {
         refreshDue = true;
         cancelRefresh = timing.after(REFRESH_MS, () => {
           refreshDue = false;

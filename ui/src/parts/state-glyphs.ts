@@ -10,6 +10,7 @@ export function glyphOfJob(state: JobStatus): CellKind {
     case 'running':
       return 'running';
     case 'paused':
+    case 'suspended':
     case 'unplaceable':
       return 'retrying';
     case 'sealing':

@@ -65,6 +65,7 @@ class Console:
         self._since: float | None = None
         self._shown = ("", 0.0)
         self._line_width = 0
+        self._notes: Sequence[str] = ()
         self._estimate = Estimate("", 0.0)
         self._unfinished: dict[tuple[int, int, str], bytes] = {}
         """The first bytes of a character whose remainder is in the next entry of the log."""
@@ -106,6 +107,14 @@ class Console:
 
     def note(self, text: str) -> None:
         _write("stderr", f"corpgrid: {text}\n")
+
+    def interruptions(self, notes: Sequence[str]) -> None:
+        """Shows the lines on suspensions, copies and restarts that have changed."""
+        for line in notes:
+            if line not in self._notes and (self._progress or line.startswith("warning: ")):
+                self._erase()
+                self.note(printable(line))
+        self._notes = notes
 
     def running(self) -> None:
         self._erase()

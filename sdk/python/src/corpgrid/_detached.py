@@ -126,6 +126,7 @@ class Collection:
     def _receive(self, needed: int) -> None:
         answer = self._job.results(1)
         self._finished.update((result["shard"], result) for result in answer["results"])
+        self._console.interruptions(answer.get("notes", ()))
         if "waiting" in answer and not answer["results"]:
             self._console.waiting(answer["waiting"]["text"], f"{answer['unfinished']:,} of {answer['shards']:,} shards are left")
         else:

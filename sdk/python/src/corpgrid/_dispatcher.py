@@ -341,6 +341,7 @@ class Dispatcher:
     def _receive(self, job: OpenJob) -> None:
         stored, refuses = job.stored, job.state is JobState.REFUSING
         answer = job.results(_POLL_SECONDS if job.batches else 0)
+        self._console.interruptions(answer.get("notes", ()))
         if "waiting" in answer and job.batches and not answer["results"]:
             self._explain_wait(answer["waiting"])
         else:

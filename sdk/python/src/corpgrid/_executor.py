@@ -53,6 +53,7 @@ class Executor(concurrent.futures.Executor):
         durable: store each result, with a receipt, before it is delivered. False makes a single call about three times as fast.
         os: the systems that may run calls: "linux" (the default), "windows", "macos", several of them, or "any".
         power: "any" also uses machines that run on battery. By default "mains".
+        copies: False gives a suspended or overdue call no spare copy on another machine.
         pool: run only in this device pool, or in these.
         initializer, initargs: called once in each worker. The globals that it sets keep their values there.
         pickle_results: accept results of any class. Loading a pickle runs code, so the calls then run on trusted devices only.
@@ -92,6 +93,7 @@ class Executor(concurrent.futures.Executor):
         durable: bool = True,
         os: str | Iterable[str] | None = None,
         power: str | None = None,
+        copies: bool = True,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
@@ -103,6 +105,7 @@ class Executor(concurrent.futures.Executor):
             gpus=gpus,
             systems=systems_of((job or {}).get("constraints", {}).get("os") if os is None else os),
             power=power,
+            copies=copies,
             pools=(pool,) if isinstance(pool, str) else tuple(pool or ()),
             initializer=None if initializer is None else pickle_whole((initializer, tuple(initargs)), "the initializer or its arguments"),
             pickle_results=pickle_results,

@@ -194,7 +194,7 @@ class Workflow:
         if status["state"] not in ("done", "failed", "cancelled"):
             if time.monotonic() - running.since > _PATIENT_SECONDS:
                 running.since, why = time.monotonic(), running.job.get("/why")
-                if why["pending"] and why["text"] != running.said:
+                if (why["pending"] or "waiting" in status) and why["text"] != running.said:
                     running.said = why["text"]
                     self._say(printable(f"job {job_id} waits: {running.said}"))
             return None
@@ -206,7 +206,8 @@ class Workflow:
         except (GridError, OSError, ValueError, tarfile.TarError) as error:
             failure = failure or f"the files of job {job_id} cannot be received: {error}"
         entries = list(running.job.new_log_entries())
-        last = [each for each in entries if each["attempt"] == entries[-1]["attempt"]]
+        report = running.job.get("/shards")[0] if "interruptions" in status else {}
+        last = [each for each in entries if each["attempt"] == report.get("attempt", entries[-1]["attempt"])]
         streams = [b"".join(base64.b64decode(each["base64"]) for each in last if each["stream"] == name) for name in ("stdout", "stderr")]
         del self._running[job_id]
         ending = Ending(failure and printable(failure), *(printable(each.decode(errors="replace")) for each in streams))

@@ -20,7 +20,7 @@ it('releases the attempts whose commands could not be made', async () => {
       },
       job: { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 } } },
       epoch: 1,
-      owner: {},
+      owner: { disturbed() {} },
     } as unknown as ShardArgs; // what a shard without a command needs
     const shards = stage.system.spawn({ id: 'shards', actor: shardActor, restart: 'temporary', args });
     const { device } = session(stage);
@@ -39,7 +39,7 @@ it('discards the checkpoint state of an expired attempt once its shard is accept
       job: { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 }, checkpoint: { everySeconds: 30 } } },
       epoch: 1,
       commandsOf: async () => [],
-      owner: { reopened: () => undefined },
+      owner: { disturbed() {}, reopened: () => undefined },
     } as unknown as ShardArgs;
     const shards = stage.system.spawn({ id: 'shards', actor: shardActor, restart: 'temporary', args });
     const { device } = session(stage);
@@ -68,7 +68,13 @@ it('replaces an attempt with effects only when its session has ended, not when i
       return [];
     };
     const job = { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 }, secrets: ['TOKEN'] } };
-    const args = { services: { ledger: { submitOwed } }, job, epoch: 1, owner: {}, commandsOf: async () => [] } as unknown as ShardArgs;
+    const args = {
+      services: { ledger: { submitOwed } },
+      job,
+      epoch: 1,
+      owner: { disturbed() {} },
+      commandsOf: async () => [],
+    } as unknown as ShardArgs;
     const shards = stage.system.spawn({ id: 'shards', actor: shardActor, restart: 'temporary', args });
     const attempt = { index: 0, fence: { epoch: 1, seq: 1 } };
     shards.leased([{ lease: attempt, device: session(stage).device }]);

@@ -50,7 +50,7 @@
   {#if has.gpus}<td class="desktop-only" title={eachGpu}>
     {#if gpus === null}{DASH}{:else}{gpus.usedBytes === null ? '' : `${bytes(gpus.usedBytes)} of `}{bytes(gpus.memoryBytes)} <span>{gpus.names}</span>{/if}
   </td>{/if}
-  <td class="n">{#if !connected}{DASH}{:else}{count(device.running)} <span>of {count(device.slots)}</span>{/if}</td>
+  <td class="n">{#if !connected}{DASH}{:else}{count(device.running - (device.suspended ?? 0))} <span>of {count(device.slots)}{device.suspended ? `, ${count(device.suspended)} suspended` : ''}</span>{/if}</td>
   <td class="n desktop-only">{loadText(load === null ? null : load * 100)}</td>
   <td class="meter desktop-only">{#if load !== null}<i style:transform="scaleX({Math.min(1, load)})"></i>{/if}</td>
   {#if has.models}<td class="desktop-only" title={models}>{models === '' ? DASH : models}</td>{/if}

@@ -26,8 +26,8 @@
 
 <Section title="Running now">
   <ul>
-    {#each running.slice(0, MAX_LISTED) as { job, shard, leasedAt } (`${job} ${shard}`)}
-      <li><a href={jobHref(job, shard)}>{nameOf(job)}, shard {shard}</a> for {duration(Math.max(1_000, now.current - leasedAt))}</li>
+    {#each running.slice(0, MAX_LISTED) as { job, shard, leasedAt, suspended } (`${job} ${shard}`)}
+      <li><a href={jobHref(job, shard)}>{nameOf(job)}, shard {shard}</a> {suspended ? 'suspended' : `for ${duration(Math.max(1_000, now.current - leasedAt))}`}</li>
     {/each}
     {#if running.length > MAX_LISTED}<li>{counted(running.length - MAX_LISTED, 'more shard')}</li>{/if}
     {#if queued > 0}<li>{counted(queued, 'shard')} queued</li>{/if}

@@ -99,6 +99,9 @@
   .working {
     --tone: var(--cobalt);
   }
+  .suspended {
+    --tone: var(--amber);
+  }
   .lost {
     --tone: var(--amber);
     background: repeating-linear-gradient(135deg, color-mix(in oklab, var(--amber) 26%, var(--bg)) 0 3px, transparent 3px 7px);

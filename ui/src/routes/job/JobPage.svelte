@@ -81,7 +81,7 @@
   });
   $effect(() => {
     const { states, summary: now } = view.current;
-    if (selected !== null && now) inspector.touch(states[selected], now.votes, now.state === 'failed');
+    if (selected !== null && now) inspector.touch(states[selected], JSON.stringify([now.votes, now.interruptions]), now.state === 'failed');
   });
 
   const page = $derived(shardPageAt(view.current.states, selected ?? 0, query.current.failed));

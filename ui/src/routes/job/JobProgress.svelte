@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { estimateText, interruptionsText, repetitionsText, shardActivity } from '#contract/api/interruptions.ts';
   import { isGrowing } from '#contract/api/job-status.ts';
   import type { JobSummary } from '#contract/api/live.ts';
   import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
@@ -21,9 +22,12 @@
 
   const counts = $derived(summary.counts);
   const stopped = $derived(isStopped(summary.state));
-  const segments = $derived(segmentsOf(counts, stopped));
   const byTrusted = $derived(restsOnTrusted(summary));
   const labels = $derived(labelsOf(summary.state));
+  const activity = $derived(shardActivity(summary));
+  const voting = $derived(Math.min(counts.voting, activity.running));
+  const segments = $derived(segmentsOf({ ...counts, voting, leased: activity.running - voting, pending: activity.waiting + activity.suspended - counts.blocked }, stopped));
+  const interruptions = $derived((activity.suspended > 0 ? repetitionsText : interruptionsText)(summary.interruptions));
   const figures = $derived(
     [
       ...(stopped
@@ -32,10 +36,11 @@
             { shards: counts.pending + counts.blocked, label: labels.waiting },
           ]
         : [
-            { shards: counts.voting, label: 'awaiting quorum' },
+            { shards: voting, label: 'awaiting quorum' },
             // From its first result on, a job's shards can be leased ahead. The summary does not say which of them have started.
-            { shards: counts.leased, label: summary.votes > 0 ? 'running or queued' : 'running' },
-            { shards: counts.pending, label: 'waiting' },
+            { shards: activity.running - voting, label: summary.votes > 0 ? 'running or queued' : 'running' },
+            { shards: activity.suspended, label: 'suspended' },
+            { shards: activity.waiting - counts.blocked, label: 'waiting' },
             { shards: counts.blocked, label: 'blocked until the others are done' },
           ]),
       { shards: counts.failed, label: 'failed' },
@@ -55,8 +60,9 @@
       <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} done</span>
       {#each figures as figure (figure.label)}<span class:bad={figure.label === 'failed'}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
       <span>{summary.finishedAt === null ? `${took} so far` : `took ${took}`}</span>
+      {#if interruptions}<span>{interruptions}</span>{/if}
       {#if progress && progress.fraction > 0}
-        <span class="running">{percent(progress.fraction, 1)} of the work{progress.secondsLeft === null ? '' : `, about ${duration(Math.max(1, progress.secondsLeft) * 1_000)} left`}</span>
+        <span class="running">{percent(progress.fraction, 1)} of the work{estimateText(progress) === null ? '' : `, ${estimateText(progress)}`}</span>
       {/if}
     </p>
   {/if}
@@ -73,7 +79,7 @@
   {#if isGrowing(summary)}<p class="quiet">This job is open: its client can add more shards.</p>{/if}
   {#each summary.notes ?? [] as line (line)}<p class="quiet"><Sentence text={line} /></p>{/each}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}
-  {#if waiting > 0 || summary.waiting}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
+  {#if waiting > 0 || (summary.waiting && activity.suspended === 0)}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
   <!-- For a queued job, WhyWaiting shows the same reasons, and for a failed one JobFailure does. -->
   {#if summary.reasons.length > 0 && summary.state !== 'failed' && !(summary.state === 'queued' && waiting > 0)}
     <ul aria-label="Reasons">

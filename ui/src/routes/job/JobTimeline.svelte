@@ -48,7 +48,7 @@
               {@const text = `shard ${count(bar.shard)}, ${duration(bar.milliseconds)}, ${bar.label}`}
               <!-- The keyboard selects shards in the grid and the list: hundreds of tab stops here would not help. -->
               <button type="button" tabindex="-1" class={bar.kind} class:selected={bar.shard === selected} title={text} aria-label={text} style:left="{bar.from * 100}%" style:width="{(bar.to - bar.from) * 100}%" style:top="{bar.track * height}px" style:height="{height - 2}px" onclick={() => onchoose(bar.shard)}>
-                {#if height > 8}<span>shard {count(bar.shard)}{bar.kind === 'bad' ? ' ✕' : ''}</span>{/if}
+                {#if height > 8}<span>shard {count(bar.shard)}{bar.kind === 'bad' ? ' ✕' : ''}{bar.note ? `, ${bar.note}` : ''}</span>{/if}
               </button>
             {/each}
           </div>
@@ -118,6 +118,9 @@
   }
   .bad {
     --tone: var(--signal);
+  }
+  .suspended {
+    --tone: var(--amber);
   }
   .lost {
     --tone: var(--amber);

@@ -51,7 +51,7 @@
           <td class="n"><span>{count(shard)}</span></td>
           <td><button type="button" title={nameOf(shard, report)} onclick={() => onchoose(shard)}>{nameOf(shard, report)}</button></td>
           <td>
-            <Cell {kind} />{labels[kind]}
+            {#if report?.suspended}<Cell kind="retrying" />suspended{:else}<Cell {kind} />{labels[kind]}{/if}
             {#if kind === 'failed' && report && report.exitCode !== null}<span>exit {report.exitCode}</span>{/if}
             {#if kind === 'running' && report && report.progress !== null}<span>{percent(report.progress, 1)}</span>{/if}
           </td>

@@ -53,7 +53,7 @@
     {@const kind = kindOfState(detail.state, stopped)}
     {@const glyph = stopped && OPEN.has(detail.state) ? kind : glyphOfShard(detail, kind)}
     <p class="facts">
-      <span class="state"><Cell kind={glyph} />{labelsOf(summary.state)[glyph]}</span>
+      <span class="state">{#if report?.suspended}<Cell kind="retrying" />suspended{:else}<Cell kind={glyph} />{labelsOf(summary.state)[glyph]}{/if}</span>
       {#if report?.device}<span>on <a href={deviceHref(report.device)}>{report.deviceName}</a></span>{/if}
       {#if runTime !== null}<span>{duration(runTime)}</span>{/if}
       {#if report?.peakMemoryBytes}<span>{bytes(report.peakMemoryBytes)} at peak</span>{/if}

@@ -10,8 +10,8 @@ import { runsOf } from './shard-pages.ts';
 const PROGRESS_POLL_MS = 3_000;
 
 /** The run time of a shard in ms; of a running one, so far. */
-export function runTimeOf({ seconds, leasedAt }: ShardReport, now: number): number | null {
-  if (leasedAt !== undefined) return Math.max(0, now - leasedAt);
+export function runTimeOf({ seconds, leasedAt, suspended, suspendedSeconds = 0 }: ShardReport, now: number): number | null {
+  if (leasedAt !== undefined) return suspended ? null : Math.max(0, now - leasedAt - suspendedSeconds * 1_000);
   return seconds === null ? null : seconds * 1_000;
 }
 
@@ -29,7 +29,7 @@ export function shardReports(
     if (summary === null || shards.length === 0) return null;
     const isRunning = summary.finishedAt === null && shards.some((shard) => stateOfByte(states[shard]) === 'leased');
     const tick = isRunning ? Math.floor(now.current / PROGRESS_POLL_MS) : 0;
-    return [summary.state, tick, ...shards.map((shard) => `${shard}:${states[shard]}`)].join(' ');
+    return [summary.state, tick, summary.interruptions?.suspended, ...shards.map((shard) => `${shard}:${states[shard]}`)].join(' ');
   }
   return loaded(keyOf, async () => {
     const reports = await Promise.all(runsOf(shardsOf()).map(({ from, limit }) => http.shardReports(job, from, limit)));

@@ -5,9 +5,9 @@ export const JOB_FILTERS = ['all', 'open', 'running', 'waiting', 'done', 'failed
 export type JobFilter = (typeof JOB_FILTERS)[number];
 
 const STATUSES: Record<Exclude<JobFilter, 'all' | 'builds'>, readonly JobStatus[]> = {
-  open: ['queued', 'waiting', 'unplaceable', 'running', 'paused', 'sealing'],
+  open: ['queued', 'waiting', 'unplaceable', 'suspended', 'running', 'paused', 'sealing'],
   running: ['running', 'sealing'],
-  waiting: ['queued', 'waiting', 'unplaceable'],
+  waiting: ['queued', 'waiting', 'unplaceable', 'suspended'],
   done: ['done'],
   failed: ['failed', 'cancelled'],
 };

@@ -72,8 +72,8 @@ export class LogBuffer {
     const stream = this.#streams.get(key) ?? { shard, stream: name, decoder: new TextDecoder(), nextOffset: 0, open: null };
     this.#streams.set(key, stream);
     const latest = this.#attempts.get(shard) ?? attempt;
-    this.#attempts.set(shard, Math.max(latest, attempt));
-    if (attempt > latest) this.#push(`another attempt, on ${device}`, { shard, stream: 'note' });
+    this.#attempts.set(shard, attempt);
+    if (attempt !== latest) this.#push(`${attempt > latest ? 'another' : 'an earlier'} attempt, on ${device}`, { shard, stream: 'note' });
     if (offset > stream.nextOffset) {
       this.#push(`${sizeText(offset - stream.nextOffset)} omitted`, { shard, stream: 'note' });
       [stream.decoder, stream.open] = [new TextDecoder(), null];

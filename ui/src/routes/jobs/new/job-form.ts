@@ -29,6 +29,7 @@ export interface JobForm {
   quorum: string;
   maxParallel: string;
   power: string;
+  copies: string;
   /** Names, separated by commas. */
   os: string;
   pool: string;
@@ -63,6 +64,7 @@ export function emptyForm(): JobForm {
     env: '',
     ...environment,
     ...resources,
+    copies: '',
     allowHost: '',
     secret: '',
     mount: '',
@@ -77,7 +79,7 @@ export interface CommandRequest {
 }
 
 const LISTS = ['conda', 'pip', 'npm', 'os', 'pool', 'allowHost', 'secret', 'mount'] as const;
-const SINGLE_VALUES = ['image', 'cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'power', 'out'] as const;
+const SINGLE_VALUES = ['image', 'cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'copies', 'power', 'out'] as const;
 
 function linesOf(text: string): string[] {
   return text.split('\n').flatMap((line) => line.trim() || []);

@@ -1,0 +1,17 @@
+import { roughDuration } from '#contract/api/interruptions.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+
+import type { Pace } from '../job.protocol.ts';
+
+export const LOSING = 'keeps losing its progress';
+
+export function losingWarning(spec: JobSpec, { index, times, lostMs }: NonNullable<Pace['losing']>): string {
+  return `shard ${index} ${LOSING} (${roughDuration(lostMs / 1_000)} in its first ${times} interruptions): ${remedyOf(spec)}`;
+}
+
+function remedyOf({ build, worker, run, checkpoint }: JobSpec): string {
+  if (build !== undefined) return 'ask an admin to make a server a builder';
+  if (worker !== undefined || run === undefined) return `make the ${worker ? 'calls' : 'shards'} shorter, or use a pool of servers`;
+  const save = checkpoint === undefined ? 'save it with `--checkpoint`' : 'write to $CORPGRID_CHECKPOINT_DIR and save it more often';
+  return `${save}, make the shards shorter, or choose a pool of servers with \`--pool\``;
+}

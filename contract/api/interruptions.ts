@@ -1,0 +1,52 @@
+import type { AttemptMarks, JobInterruptions, JobSummary } from './live.ts';
+
+/** The words for suspensions, copies, restarts and the time left, which all clients and notices share. */
+
+const some = (n: number, one: string, several = `${one}s`): string | false => n > 0 && `${n} ${n === 1 ? one : several}`;
+const joined = (parts: readonly (string | false | undefined)[]): string | null => parts.filter(Boolean).join(', ') || null;
+
+export function roughDuration(seconds: number): string {
+  if (seconds < 90) return `${Math.ceil(seconds)} s`;
+  return seconds < 90 * 60 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
+}
+
+/** The open shards by what they do now. Their stored states do not tell that. */
+export function shardActivity({ counts, interruptions }: Pick<JobSummary, 'counts' | 'interruptions'>) {
+  const started = counts.leased + counts.voting;
+  const suspended = Math.min(started, interruptions?.suspended ?? 0);
+  const requeued = Math.min(started - suspended, interruptions?.requeued ?? 0);
+  return { running: started - suspended - requeued, suspended, waiting: counts.pending + counts.blocked + requeued };
+}
+
+/** The job has suspended shards, and none that runs. */
+export function isSuspended(job: Pick<JobSummary, 'state' | 'counts' | 'interruptions'>): boolean {
+  const { running, suspended } = shardActivity(job);
+  return job.state === 'running' && suspended > 0 && running === 0;
+}
+
+export function suspensionText(shards: number): string {
+  const subject = shards === 1 ? '1 shard is suspended while its machine is' : `${shards} shards are suspended while their machines are`;
+  return `${subject} in use or unavailable`;
+}
+
+/** Null unless a shard has run more than once, or will. */
+export function repetitionsText({ copies = 0, restarts = 0, lostSeconds = 0 }: Partial<JobInterruptions> = {}): string | null {
+  const lost = lostSeconds > 0 && `${roughDuration(lostSeconds)} of work lost`;
+  return joined([some(copies, 'copy', 'copies'), some(restarts, 'restart'), lost]);
+}
+
+export function interruptionsText({ suspended = 0, suspendedSeconds = 0, ...others }: Partial<JobInterruptions> = {}): string | null {
+  const past = suspendedSeconds > 0 && `suspended for ${roughDuration(suspendedSeconds)} in total`;
+  return joined([some(suspended, 'shard suspended', 'shards suspended') || past, repetitionsText(others) ?? false]);
+}
+
+export function attemptText(stateWord: string, { copy, suspended, suspendedSeconds = 0 }: AttemptMarks): string {
+  const notes = joined([copy && 'copy', !suspended && (interruptionsText({ suspendedSeconds }) ?? false)]);
+  return `${suspended ? 'suspended' : stateWord}${notes === null ? '' : ` (${notes})`}`;
+}
+
+/** The time left, or why it is unknown. Null until a rate is known. */
+export function estimateText({ secondsLeft, noEstimate }: NonNullable<JobSummary['progress']>): string | null {
+  if (noEstimate !== undefined) return `no estimate while a shard is ${noEstimate}`;
+  return secondsLeft === null ? null : `about ${roughDuration(Math.max(1, secondsLeft))} left`;
+}

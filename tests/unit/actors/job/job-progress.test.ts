@@ -1,0 +1,47 @@
+import { expect, it, vi } from 'vitest';
+
+import type { Pace } from '#actors/job/job.protocol.ts';
+import { JobProgress } from '#actors/job/views/job-progress.ts';
+import { officeGrid } from '#tests/support/office-grid.ts';
+
+const PACE: Pace = { waiting: 0, suspended: 0, atLeastMs: 0, attempts: new Set([2]) };
+
+it.each([
+  [{}, false, { secondsLeft: 10 }],
+  [{ atLeastMs: 61_000 }, false, { secondsLeft: 60 }],
+  [{ atLeastMs: null, waiting: 1 }, false, { secondsLeft: null, noEstimate: 'overdue' }],
+  [{ atLeastMs: null, waiting: 2 }, false, { secondsLeft: 10 }],
+  [{ atLeastMs: null, waiting: 2, suspended: 1 }, true, { secondsLeft: null, noEstimate: 'suspended' }],
+  [{ suspended: 1 }, false, { secondsLeft: null, noEstimate: 'suspended' }],
+  [{ atLeastMs: 61_000, suspended: 1 }, true, { secondsLeft: 70 }],
+])('estimates the end with %j, all suspended: %s', (pace, isSuspended, estimate) => {
+  const progress = new JobProgress();
+  progress.working(0, 0);
+  progress.paced({ ...PACE, ...pace }, 9_000);
+  expect(progress.view(10_000, 5, 10, isSuspended)).toEqual({ fraction: 0.5, ...estimate });
+});
+
+it('counts the best attempt of a shard while that is leased', () => {
+  const progress = new JobProgress();
+  for (const [n, fraction] of [0.8, 0.1, 0.2].entries()) progress.report(0, n + 1, fraction);
+  progress.forget(0, 3);
+  expect(progress.view(0, 0, 1, false).fraction).toBe(0.8);
+  progress.paced(PACE, 0);
+  expect(progress.view(0, 0, 1, false).fraction).toBe(0.1);
+});
+
+it('counts interruptions only for a disturbed job, and warns of a shard that keeps losing its progress', async () => {
+  const office = await officeGrid(1);
+  const [desk, count] = [await office.add(), vi.spyOn(office.store, 'countInterruptions')];
+  await office.finish(await office.submit(3, 1_000), 1_000);
+  expect(count).not.toHaveBeenCalled();
+  const job = await office.submit(1, 60_000);
+  for (const warnings of [0, 1, 1]) {
+    desk.senses({ owner: 'away' });
+    await office.pass(10_000);
+    desk.senses({ owner: 'present', paused: { until: null } });
+    await office.pass(2_000);
+    expect((await office.store.findJob(job))?.warning?.match(/keeps losing its progress .*shards shorter/g) ?? []).toHaveLength(warnings);
+  }
+  expect(count).toHaveBeenCalled();
+});
