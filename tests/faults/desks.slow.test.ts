@@ -20,6 +20,8 @@ import { endWithoutLeak, untilPresent } from './grid-under-test.ts';
 
 /** The least duration of the long visit. */
 const VISIT_MS = Number(process.env['VISIT_SECONDS'] ?? 0) * 1_000;
+/** The Python call waits for the build of its environment. */
+const READY_MS = 400_000;
 const OTHER_DAY = ['Sun', 'Mon', 'Tue', 'Wed', 'Thu', 'Fri', 'Sat'][(new Date().getDay() + 3) % 7] ?? '';
 /** Each program names itself when it is ready, and runs until the test sends it SIGUSR2. */
 const NAME = 'desk-work';
@@ -73,10 +75,14 @@ const below = (pid: number): number[] => childrenOf(pid).flatMap((child) => [chi
 /** Waits for a program that is ready, other than `known`. */
 async function program(known?: number, on = desk): Promise<number> {
   let found = 0;
-  await waitUntil('a program is ready', () => {
-    for (const pid of below(on.pid)) if (pid !== known && read(pid, 'comm') === `${NAME}\n`) found = pid;
-    return found > 0;
-  });
+  await waitUntil(
+    'a program is ready',
+    () => {
+      for (const pid of below(on.pid)) if (pid !== known && read(pid, 'comm') === `${NAME}\n`) found = pid;
+      return found > 0;
+    },
+    READY_MS,
+  );
   return found;
 }
 
@@ -125,7 +131,6 @@ describe.runIf(process.platform === 'linux')('a desktop whose user comes and goe
       await put('project/call.py', CALL);
       const call = promisify(execFile)(pythonWith('dev'), ['call.py'], { cwd: at('project'), env });
       onTestFinished(() => void call.child.kill());
-      call.child.stderr?.pipe(process.stderr);
       const worker = await Promise.race([program(), call.then(() => expect.unreachable())]);
       const { id } = await submit(WAIT, '--time', '150s');
       const pids = [worker, await program(worker)];
@@ -151,7 +156,7 @@ describe.runIf(process.platform === 'linux')('a desktop whose user comes and goe
       await result(id);
       expect([await attempts(id), (await call).stdout]).toMatchObject([[{ state: 'voted' }], '42\n']);
     },
-    VISIT_MS + 180_000,
+    READY_MS + VISIT_MS + 180_000,
   );
 
   it('saves a checkpoint when its agent is stopped', async () => {
