@@ -92,6 +92,8 @@ type Operation =
       readonly failShardAt?: number;
       /** Its run time at its last checkpoint, if the job's owner has seen that. */
       readonly checkpointMs?: number | undefined;
+      /** The shard's own memory limit from now on. */
+      readonly nextLimitMiB?: number | undefined;
       /** The run time, if the agent has reported it. */
       readonly seconds?: number | undefined;
     };

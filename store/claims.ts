@@ -24,6 +24,8 @@ export interface Candidate {
   readonly classBy?: ClassBy;
   /** Its lease would be a copy of this attempt. `wanted` is then 0 if the job has reached its `maxParallel`. */
   readonly copyOf?: number;
+  /** The shard's own memory limit. */
+  readonly memoryMiB?: number;
 }
 
 /** Asks for one more member of a group of attempts (attempt-rules.ts). */

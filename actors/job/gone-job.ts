@@ -33,6 +33,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     abort: ignore,
     warn: ignore,
     shardWarned: ignore,
+    grew: ignore,
     progress: ignore,
     shardFailed: ignore,
     reopened: ignore,

@@ -106,8 +106,9 @@ export class JobRecord {
   /** What the client of an open job shows of its interruptions. */
   notes(): { notes?: string[] } {
     const text = this.interruptions.sums && interruptionsText(this.interruptions.sums);
-    if (text === null) return {};
-    return { notes: [text, ...(this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []))] };
+    const losing = (this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []));
+    const notes = [text === null ? [] : [text, ...losing], this.#warnings.get('memory') ?? []].flat();
+    return notes.length === 0 ? {} : { notes };
   }
 
   hasWarning(topic: string): boolean {

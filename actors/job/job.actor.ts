@@ -105,6 +105,7 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
     },
     abort: (failure) => lifecycle.abort(failure),
     warn: (warning) => job.warn('grid', warning),
+    grew: (note) => job.warn('memory', note),
     shardWarned({ index, warnings }) {
       for (const { code, text } of warnings) if (!job.hasWarning(code)) job.warn(code, `shard ${index}: ${text}`);
     },

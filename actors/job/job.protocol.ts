@@ -117,6 +117,8 @@ export const JobProtocol = protocol('job', {
   abort: tell<FailedShard>(),
   warn: tell<string>(),
   shardWarned: tell<{ index: number; warnings: readonly ShardWarning[] }>(),
+  /** The note on the shards that are repeated with a higher memory limit. */
+  grew: tell<string>(),
   /** The share of a running shard's work that its program reports as done. */
   progress: tell<{ index: number; attempt: number; fraction: number }>(),
   /** From the ShardActor: the shard needs another attempt. `lost`: the last one was lost or released, and did not fail. */

@@ -31,6 +31,8 @@ import type { LogRequest } from './views/read-logs.ts';
 
 /** A committed lease, and the session that runs it. */
 export interface PlacedLease {
+  /** No machine of the leasing coordinator may give this memory limit of the shard. The attempt must not start. */
+  readonly unmetMiB?: number | undefined;
   readonly lease: Lease;
   readonly device: DeviceRef;
   /** The device runs programs in the sandbox grade `own`. */
@@ -111,6 +113,9 @@ export interface AttemptEvent {
   readonly damagedObject?: string | undefined;
   /** How long the attempt ran, if its agent has reported that. */
   readonly seconds?: number | undefined;
+  /** If its job adapts its memory: the attempt's limit, and the shard's own limit from now on. */
+  readonly limitMiB?: number | undefined;
+  readonly nextLimitMiB?: number | undefined;
   /** For a silence: the session that it concerns. */
   readonly sessionEpoch?: number;
 }

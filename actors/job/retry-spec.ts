@@ -50,11 +50,12 @@ export function withChanges(spec: JobSpec, changes: RetryChanges): JobSpec {
       fix: 'leave out `table`, or submit a new job for other files',
     });
   }
-  const { bundles: _bundles, fileTimes: _fileTimes, ...rest } = spec;
+  const { bundles: _bundles, fileTimes: _fileTimes, autoMemory, ...rest } = spec;
   const given = Object.fromEntries(Object.entries(limits).filter(([, value]) => value !== undefined));
   const changed: JobSpec = {
     ...rest,
     limits: { ...spec.limits, ...given },
+    ...(autoMemory && limits.memoryMiB === undefined && { autoMemory }),
     ...(resources?.cores !== undefined && { resources: { ...spec.resources, cores: resources.cores } }),
     ...(bundles !== undefined && bundles.length > 0 && { bundles }),
     ...(fileTimes && { fileTimes }),

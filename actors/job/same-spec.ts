@@ -26,6 +26,7 @@ function asKept(spec: JobSpec): unknown {
     reusedShards: undefined,
     regularInputs: undefined,
     byAdmin: undefined,
+    autoMemory: undefined,
     env: ownVariables(spec),
   };
   return JSON.parse(JSON.stringify({ ...spec, ...added }));

@@ -265,7 +265,9 @@ export class ClaimLoop {
       const ref = live ?? departed.get(device);
       const node = this.#placement.nodes.get(device);
       const machine = { hasOwnSandbox: node?.ownSandbox !== undefined, hasUser: node !== undefined && hasUser(node.vitals) };
-      if (ref !== undefined) for (const lease of ofDevice) placed.push({ lease, device: ref, ...machine });
+      if (ref !== undefined)
+        for (const lease of ofDevice)
+          placed.push({ lease, device: ref, ...machine, unmetMiB: this.#placement.held.working(lease.fence)?.unmetMiB });
     }
     if (placed.length > 0) this.#args.jobs().leased(placed);
   }

@@ -23,6 +23,7 @@ import { MIB } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { programOf } from '#store/program.ts';
 import { isVerified } from '#actors/services/scheduling/job-rules.ts';
+import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 
 /** The resources and properties that one attempt of a job needs from its machine. */
 export interface Demand {
@@ -34,6 +35,10 @@ export interface Demand {
   readonly work: string;
   readonly cores: number;
   readonly memoryMiB: number;
+  /** Present if the job adapts its memory: the recent peaks on this coordinator's machines, and the reservation that follows from them. */
+  measured?: { readonly peaksMiB: readonly number[]; readonly reservedMiB: number } | undefined;
+  /** `memoryMiB` is the own limit of one shard. */
+  readonly hasOwnLimit?: true;
   readonly diskMiB: number;
   /** The least that the job's bundles and environment take in an agent's caches. */
   readonly cachedMiB?: number;
@@ -106,6 +111,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     app: programOf(spec).sha256,
     work: workOf(spec),
     ...reservationOf(spec),
+    ...(adaptsMemory(spec) && { measured: { peaksMiB: [], reservedMiB: spec.limits.memoryMiB } }),
     diskMiB: resources.diskMiB ?? 0,
     cachedMiB: shared / MIB,
     inputMiB: Math.floor(own / MIB),

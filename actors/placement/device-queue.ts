@@ -1,4 +1,5 @@
 import type { Fence } from '#contract/primitives.ts';
+import type { AttemptMemory } from '#contract/agent/auto-memory.ts';
 
 import type { Claim, FleetNode } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
@@ -19,6 +20,8 @@ export interface QueueEntry {
   readonly fence: Fence;
   /** Null while the attempt waits for the slot of another. */
   claim: Claim | null;
+  /** Present if the attempts of its job differ in their memory. */
+  readonly memory?: AttemptMemory | undefined;
   /** The machines that were barred from its shard when it was queued. */
   readonly bars?: ShardBars | undefined;
 }

@@ -16,10 +16,10 @@ export function noUsage(): Usage {
   return { slots: 0, cores: 0, memoryMiB: 0, gpus: 0 };
 }
 
-export function addUsage(usage: Usage, demand: Demand, times: 1 | -1): void {
+export function addUsage(usage: Usage, demand: Demand, times: 1 | -1, memoryMiB = demand.measured?.reservedMiB ?? demand.memoryMiB): void {
   usage.slots += times;
   usage.cores += times * demand.cores;
-  usage.memoryMiB += times * demand.memoryMiB;
+  usage.memoryMiB += times * memoryMiB;
   usage.gpus += times * demand.gpus;
 }
 

@@ -15,7 +15,7 @@ import { WORKERS } from '#contract/jobs/worker.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
 import { type Membership, UNPOOLED } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
-import { featuresOfLevel, REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
+import { featuresOfLevel, REGULAR_INPUTS, SHARED_MEMORY_LIMIT } from '#contract/agent/protocol-level.ts';
 
 import { rankOf, type Demand } from './demand.ts';
 
@@ -80,6 +80,7 @@ export interface FleetNode {
   readonly setsFileTimes: boolean;
   readonly passesCmdQuotes?: boolean;
   readonly runsWorkers: boolean;
+  readonly sharesMemory?: boolean;
   readonly hasQueues: boolean;
   readonly takesChunks: boolean;
   readonly hasRegularInputs?: boolean;
@@ -161,6 +162,7 @@ export function fleetNode({
     hasQueues: c.features?.includes(QUEUES) === true,
     takesChunks: c.features?.includes(CHUNKS) === true,
     hasRegularInputs: featuresOfLevel(c.level).includes(REGULAR_INPUTS),
+    sharesMemory: featuresOfLevel(c.level).includes(SHARED_MEMORY_LIMIT),
     layouts: layoutsOf(c.features),
     takesPipOverrides: c.features?.includes(PIP_OVERRIDES) === true,
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,
@@ -250,6 +252,11 @@ export function freeCores(node: FleetNode): number {
   return Math.min(node.cores, node.ceilings.cores) - node.claimedCores;
 }
 
+/** The memory that an attempt reserves on this machine. */
+export function reservedOn({ sharesMemory }: FleetNode, { measured, memoryMiB }: Demand): number {
+  return sharesMemory === true && measured !== undefined ? measured.reservedMiB : memoryMiB;
+}
+
 export function freeMemoryMiB(node: FleetNode): number {
   return Math.min(node.memoryMiB - node.claimedMemoryMiB - Math.max(node.foreignMemoryMiB, node.takenMemoryMiB), allowedMemoryMiB(node));
 }
@@ -325,7 +332,7 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
     gpu.claimedMiB += memoryMiB;
     taken.push({ index: best, memoryMiB });
   }
-  const { cores, memoryMiB, diskMiB, inputMiB = 0 } = demand;
+  const [{ cores, diskMiB, inputMiB = 0 }, memoryMiB] = [demand, reservedOn(node, demand)];
   node.claimedCores += cores;
   node.claimedMemoryMiB += memoryMiB;
   node.claimedDiskMiB += diskMiB;

@@ -60,6 +60,7 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
     completeLedgers: async () => (await ask((placement) => placement.ledgers(undefined, FORWARDED_ASK), 'all')).flat(),
     attemptCounts: async () => sumByKey(await ask((placement) => placement.attemptCounts(undefined, FORWARDED_ASK))),
     ableDevices: async (job) => (await ask((placement) => placement.ableDevices(job, FORWARDED_ASK))).reduce((sum, count) => sum + count),
+    memoryOffers: async (job) => (await ask((placement) => placement.memoryOffers(job, FORWARDED_ASK), 'all')).flat(),
     blocks: async (of) => together(await ask((placement) => placement.blocks(of, FORWARDED_ASK))),
   };
 }

@@ -10,7 +10,7 @@ import { mayHave } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
-import { allowedMemoryMiB, fitsGpu, freeCores, freeMemoryMiB, hasDriverFor, suitsGpu, type FleetNode } from './fleet-node.ts';
+import { allowedMemoryMiB, fitsGpu, freeCores, freeMemoryMiB, hasDriverFor, reservedOn, suitsGpu, type FleetNode } from './fleet-node.ts';
 import { crowdsOutModel } from './model-room.ts';
 
 /** The standing of a device with one app. */
@@ -92,7 +92,8 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
 export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null {
   if (node.freeSlots < 1) return 'slots';
   if (freeCores(node) < demand.cores) return node.ceilings.cores < node.cores ? 'limitReached' : 'cores';
-  if (freeMemoryMiB(node) < demand.memoryMiB) return allowedMemoryMiB(node) < demand.memoryMiB ? 'limitReached' : 'memory';
+  const memoryMiB = reservedOn(node, demand);
+  if (freeMemoryMiB(node) < memoryMiB) return allowedMemoryMiB(node) < memoryMiB ? 'limitReached' : 'memory';
   if (demand.diskMiB > 0 && node.ceilings.diskMiB - node.claimedDiskMiB < demand.diskMiB) return 'limitReached';
   const { diskFreeBytes } = node.vitals;
   // An unreadable disk does not exclude a job that requests no disk space.
@@ -106,8 +107,9 @@ export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null 
   return demand.callsModels === true && crowdsOutModel(node, demand) ? 'models' : null;
 }
 
-/** Why the machine cannot take a shard that needs more disk space than its job's demand says; null if it can, or for any other shard. */
+/** Why the machine cannot take a shard that needs more memory or disk than its job's demand says; null if it can, or for any other shard. */
 export function largeShardBlock(node: FleetNode, demand: Demand | undefined): DeviceReason | null {
+  if (demand?.hasOwnLimit === true && freeMemoryMiB(node) < demand.memoryMiB) return 'memory';
   return demand === undefined ? null : inputsBlock(node.vitals, demand, node.claimedDiskMiB + node.claimedInputMiB + demand.diskMiB);
 }
 
@@ -133,7 +135,7 @@ export interface ShardBars {
   readonly owners?: OwnerBar | undefined;
   /** If the shard's attempts must stay in one machine class: the criterion, and the allowed classes. */
   readonly alike?: { readonly by: ClassBy; readonly classes: ReadonlySet<string> } | undefined;
-  /** The job's demand with the shard's own inputs, once these did not fit a machine. */
+  /** The job's demand with the shard's own memory limit, or with its own inputs once these did not fit a machine. */
   readonly large?: Demand | undefined;
 }
 
@@ -143,4 +145,14 @@ export function shardBlock(node: FleetNode, bars: ShardBars): DeviceReason | nul
   if (bars.sites.size > 0 && node.site !== null && bars.sites.has(node.site)) return 'spread';
   if (bars.owners?.blocks(node.device) === true) return 'sameOwner';
   return largeShardBlock(node, bars.large);
+}
+
+/** The MiB that each machine could give to a single attempt of the job, also if it is busy or in use now. */
+export function memoryOffers(nodes: Iterable<FleetNode>, demand: Demand, headroom = 0): number[] {
+  return [...nodes].flatMap((node) => {
+    const vitals = { ...node.vitals, paused: undefined, power: 'mains', owner: 'away', celsius: null } as const;
+    const idle = { ...node, vitals, suspended: false, tooHot: false, claimedMemoryMiB: 0 };
+    if (reputationBlock(idle, demand, undefined, 0) !== null) return [];
+    return freeMemoryMiB({ ...idle, memoryMiB: Math.floor((1 - headroom) * node.memoryMiB) });
+  });
 }

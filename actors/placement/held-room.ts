@@ -1,23 +1,26 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
+import type { Demand } from './demand.ts';
 import { DeviceQueue, type QueueEntry } from './device-queue.ts';
-import { charge, refund, type Claim, type FleetNode } from './fleet-node.ts';
+import { charge, refund, reservedOn, type Claim, type FleetNode } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
 import type { OpenJob } from './job-order.ts';
 import type { TenantShares } from './tenant-shares.ts';
 
 /** An attempt of a shard, identified by the fence of its lease. */
-export interface Attempt {
+export interface Attempt extends Pick<QueueEntry, 'memory'> {
   readonly fence: Fence;
   readonly job: string;
   readonly index: number;
   /** The GPUs that it runs on, if a session brought it along. */
   readonly gpus?: readonly number[] | undefined;
+  /** See `PlacedLease`. */
+  readonly unmetMiB?: number | undefined;
 }
 
 /** The resources that one lease holds on its machine. */
-export interface Held extends QueueEntry {
+export interface Held extends QueueEntry, Pick<Attempt, 'unmetMiB'> {
   readonly job: string;
   readonly index: number;
   readonly gpus: Attempt['gpus'];
@@ -32,7 +35,7 @@ export interface Held extends QueueEntry {
 }
 
 /** The resources of an assignment that is not a lease yet. */
-export interface Provisional {
+export interface Provisional extends Pick<Attempt, 'memory' | 'unmetMiB'> {
   readonly shardId: number;
   readonly node: FleetNode;
   readonly job: OpenJob;
@@ -40,6 +43,11 @@ export interface Provisional {
   readonly claim: Claim | null;
   /** For a queued attempt: the slots that its job had on the machine, and the bars of its shard. */
   readonly behind?: { readonly slots: number; readonly bars: ShardBars };
+}
+
+/** Undefined unless the job adapts its memory. */
+export function memoryOn(node: FleetNode, demand: Demand): Attempt['memory'] {
+  return (demand.measured ?? demand.hasOwnLimit) && { limitMiB: demand.memoryMiB, reservedMiB: reservedOn(node, demand) };
 }
 
 /** The leases of the machines that are connected here, and what each is charged to its machine and its tenant: (queued) -> held -> vacated -> ended. */
@@ -106,22 +114,25 @@ export class HeldRoom {
   }
 
   /** Adds an attempt that was assigned to a queue. It takes a slot that its job has freed on the machine since then. */
-  enqueue(attempt: Attempt, { node, job, behind }: Provisional): void {
+  enqueue(lease: Attempt, { node, job, behind }: Provisional): void {
+    const attempt = { ...lease, memory: memoryOn(node, job.demand) };
     const slots = this.queues.get(job.job)?.get(node.device)?.slots ?? 0;
     if (slots >= (behind?.slots ?? 1) || (slots > 0 && node.freeSlots < 1))
       return this.#join(this.#hold(attempt, { node, open: job, claim: null, bars: behind?.bars }), job);
     node.freeSlots -= 1;
-    this.#tenants.add(job, 1);
-    this.add(attempt, node, job, charge(node, job.demand));
+    const claim = charge(node, job.demand);
+    this.#tenants.add(job, 1, claim);
+    this.add(attempt, node, job, claim);
   }
 
   /** What a new lease's command must say. An attempt that may have to wait for its slot can be reclaimed from now on. */
-  grant({ fence, job }: Pick<Attempt, 'fence' | 'job'>): Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> {
+  grant({ fence, job }: Pick<Attempt, 'fence' | 'job'>): Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> & Pick<Attempt, 'memory'> {
     const held = this.#leases.get(fenceText(fence));
     const gpus = held?.claim?.gpus ?? [];
-    if (held?.queue === undefined || held.queue.waiting.size === 0) return { fence, job, ...(gpus.length > 0 && { gpus: [...gpus] }) };
+    const common = { fence, job, ...(held?.memory && { memory: held.memory }) };
+    if (held?.queue === undefined || held.queue.waiting.size === 0) return { ...common, ...(gpus.length > 0 && { gpus: [...gpus] }) };
     held.queue.reclaimable.add(held);
-    return { fence, job, slots: held.queue.slots };
+    return { ...common, slots: held.queue.slots };
   }
 
   dropWorkerLease(held: Held): void {
@@ -179,12 +190,12 @@ export class HeldRoom {
   #setSuspended(held: Held, isSuspended: boolean): void {
     if (held.open === null || held.claim === null || held.vacated || (held.isSuspended ?? false) === isSuspended) return;
     held.isSuspended = isSuspended;
-    this.#tenants.add(held.open, isSuspended ? -1 : 1);
+    this.#tenants.add(held.open, isSuspended ? -1 : 1, held.claim);
   }
 
-  #hold({ fence, job, index, gpus }: Attempt, place: Pick<Held, 'node' | 'open' | 'claim' | 'bars'>): Held {
+  #hold({ fence, job, index, gpus, memory, unmetMiB }: Attempt, place: Pick<Held, 'node' | 'open' | 'claim' | 'bars'>): Held {
     const key = fenceText(fence);
-    const held: Held = { fence, job, index, gpus, ...place, vacated: false };
+    const held: Held = { fence, job, index, gpus, memory, unmetMiB, ...place, vacated: false };
     this.#leases.set(key, held);
     this.#fencesOf.set(held.node.device, (this.#fencesOf.get(held.node.device) ?? new Set<string>()).add(key));
     return held;
@@ -203,8 +214,18 @@ export class HeldRoom {
   #charge(held: Held, job: OpenJob): void {
     held.open = job;
     held.claim = charge(held.node, job.demand, held.gpus);
-    this.#tenants.add(job, 1);
+    this.#tenants.add(job, 1, held.claim);
+    if (job.demand.measured !== undefined) this.#resize(held, held);
     this.#setSuspended(held, held.node.vitals.suspended?.includes(held.fence.seq) === true);
+  }
+
+  /** An adopted or inherited claim takes the size that the attempt's agent counts. */
+  #resize(held: QueueEntry, { node, open }: Pick<Held, 'node' | 'open'>): void {
+    const { claim, memory } = held;
+    if (claim === null || memory === undefined || open === null) return;
+    held.claim = { ...claim, memoryMiB: Math.min(memory.reservedMiB, node.memoryMiB) };
+    node.claimedMemoryMiB += held.claim.memoryMiB - claim.memoryMiB;
+    this.#tenants.usageOf(open.tenant).memoryMiB += held.claim.memoryMiB - claim.memoryMiB;
   }
 
   #forget(key: string): void {
@@ -220,10 +241,11 @@ export class HeldRoom {
     this.#setSuspended(held, false);
     this.#uncharged.get(held.job)?.delete(key);
     this.dropWorkerLease(held);
-    if (held.queue?.remove(held, hasResult) === false) return;
+    const [next] = held.queue?.waiting ?? [];
+    if (held.queue?.remove(held, hasResult) === false) return next && this.#resize(next, held);
     held.node.freeSlots += 1;
     if (held.claim === null) return;
     refund(held.node, held.claim);
-    if (held.open !== null) this.#tenants.add(held.open, -1);
+    if (held.open !== null) this.#tenants.add(held.open, -1, held.claim);
   }
 }

@@ -3,7 +3,7 @@ import type { Fence } from '#contract/primitives.ts';
 import type { Demand } from './demand.ts';
 import type { DeviceQueue } from './device-queue.ts';
 import { addUsage } from './fair-share.ts';
-import { type FleetNode, refund } from './fleet-node.ts';
+import { type FleetNode, refund, reservedOn } from './fleet-node.ts';
 import { type Fleet, MAX_VACATED } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
 import type { Provisional } from './held-room.ts';
@@ -86,6 +86,8 @@ export class LeaseAhead {
       level(fillings, ofJob);
       const last = new Map<string | null, Filling>();
       for (const request of fillings.length === 0 ? [] : ofJob) {
+        // It would inherit a slot with too little memory.
+        if (request.candidate.memoryMiB !== undefined) continue;
         const takes = ({ queue, room }: Filling): boolean => room > 0 && shardBlock(queue.node, request.bars) === null;
         while (request.placed < request.candidate.wanted && placed.length < limit && !this.#fleet.tenants.isOverQuota(job)) {
           // Neighbouring shards stay together. The machine of a further vote is drawn for that shard alone.
@@ -197,7 +199,7 @@ export class LeaseAhead {
 /** Whether an attempt fits once one of its kind has ended. Other programs may have taken the memory or the disk since it was leased. */
 function fitsAgain(node: FleetNode, demand: Demand): boolean {
   const after = { ...node, freeSlots: node.freeSlots + 1 };
-  refund(after, { ...demand, gpus: [] });
+  refund(after, { ...demand, memoryMiB: reservedOn(node, demand), gpus: [] });
   return roomBlock(after, demand) === null;
 }
 

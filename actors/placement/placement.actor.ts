@@ -1,12 +1,13 @@
 import { defineActor } from '#runtime/actor/actor.ts';
 import { isWantedBack } from '#contract/agent/vitals.ts';
+import { HEADROOM, RECENT_PEAKS, reservationFor } from '#actors/services/scheduling/memory.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
 import { demandOf } from './demand.ts';
 import { DeviceSessions } from './device-sessions.ts';
 import { explainBlocks } from './explain-blocks.ts';
 import { fleetNode, readLoad, readTaken, readVitals } from './fleet-node.ts';
-import { reputationBlock } from './hard-filters.ts';
+import { memoryOffers, reputationBlock } from './hard-filters.ts';
 import { nodeLedger } from './node-ledger.ts';
 import { PlacementProtocol } from './placement.protocol.ts';
 import { PlacementState } from './placement.state.ts';
@@ -64,6 +65,13 @@ export const placementActor = defineActor({
         const open = placement.jobs.get(job);
         if (open !== undefined) placement.failed.addLarge(job, index, { ...open.demand, ...space });
       },
+      measured({ job, peaksMiB: added }) {
+        const demand = placement.jobs.get(job)?.demand;
+        if (demand?.measured === undefined) return;
+        const peaksMiB = [...demand.measured.peaksMiB, ...added].slice(-Math.max(RECENT_PEAKS, added.length));
+        demand.measured = { peaksMiB, reservedMiB: reservationFor(peaksMiB) };
+      },
+      memoryOffers: ({ spec, tenant }) => memoryOffers(placement.nodes.values(), demandOf(spec, tenant), HEADROOM),
       condition({ vitals, ...beat }) {
         const node = sessions.nodeOf(beat);
         if (node === undefined) return;

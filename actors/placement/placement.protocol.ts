@@ -80,6 +80,10 @@ export const PlacementProtocol = protocol('placement', {
   freed: tell<SessionOf & { fences: readonly Fence[]; outcome: AttemptOutcome }>(),
   /** The inputs of this shard do not fit the device's disk. Sent before its attempt is freed. */
   tooLarge: tell<{ job: string; index: number; space: InputSpace }>(),
+  /** The peak memory of attempts of a job that adapts its memory. Sent before their slots are refilled. */
+  measured: tell<{ job: string; peaksMiB: readonly number[] }>(),
+  /** The MiB that each connected machine may give to one attempt of such a job. */
+  memoryOffers: ask<Pick<JobRow, 'spec' | 'tenant'>, number[]>(),
   /** A heartbeat. */
   condition: tell<SessionOf & { vitals: Vitals | null; load: number; memoryFreeBytes: number }>(),
   /** From the device's ledger: the memory used by other programs, and by models from the moment their load is granted. */
@@ -143,5 +147,6 @@ export type GridPlacement = Pick<
   | 'completeLedgers'
   | 'attemptCounts'
   | 'ableDevices'
+  | 'memoryOffers'
   | 'blocks'
 >;

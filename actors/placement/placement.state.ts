@@ -9,8 +9,8 @@ import { drawsOf } from './draws.ts';
 import { addCapacity, least } from './fair-share.ts';
 import { charge, refund, type FleetNode } from './fleet-node.ts';
 import { Fleet } from './fleet.ts';
-import { hasRoomAlone, roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
-import type { Attempt, Provisional } from './held-room.ts';
+import { hasRoomAlone, memoryOffers, roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
+import { type Attempt, memoryOn, type Provisional } from './held-room.ts';
 import { byUrgency, type OpenJob } from './job-order.ts';
 import { LeaseAhead } from './lease-ahead.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
@@ -231,6 +231,7 @@ export class PlacementState extends Fleet {
         continue;
       }
       const { candidate, job } = entry;
+      if (candidate.memoryMiB !== undefined && this.#reserveFor(candidate, job, { at, random })) mayRun.clear();
       let nodes = mayRun.get(job.job);
       if (nodes === undefined) {
         nodes = this.withRoom(job, at);
@@ -248,7 +249,7 @@ export class PlacementState extends Fleet {
         mayRun.clear();
         continue;
       }
-      const request = requestOf();
+      const request = this.#orUnmet(requestOf(), at);
       if (this.#wouldCut(request, limit - assigned.length)) break;
       this.#placeShard(request, nodes, { at, random });
       if (request.placed < candidate.wanted) left.push(request);
@@ -288,11 +289,11 @@ export class PlacementState extends Fleet {
   settle(leases: readonly Lease[], drawn: readonly Draw[] = [], candidates: readonly Candidate[] = []): void {
     const made = new Map(leases.map((lease) => [`${lease.shardId} ${lease.device}`, lease]));
     for (const assigned of this.#provisional.splice(0)) {
-      const { shardId, node, job, claim } = assigned;
+      const { shardId, node, job, claim, memory, unmetMiB } = assigned;
       const lease = made.get(`${shardId} ${node.device}`);
       if (lease === undefined || this.nodes.get(node.device) !== node) this.#unassign(assigned);
       else if (claim === null) this.held.enqueue(lease, assigned);
-      else this.held.add(lease, node, job, claim);
+      else this.held.add({ ...lease, memory, unmetMiB }, node, job, claim);
     }
     this.aside.settle(leases, drawn, candidates, this.#unplaced);
     // A job that found no slot may outrank the worker that has just got one.
@@ -322,11 +323,34 @@ export class PlacementState extends Fleet {
 
   #requestOf(candidate: Candidate, job: OpenJob, at: number, beginning: ShardBars['alike']): ShardRequest {
     const owners = this.record.ownerBar(job.demand, candidate.barred);
-    const large = this.failed.large(job.job, candidate.index);
+    let large = this.failed.large(job.job, candidate.index);
+    if (candidate.memoryMiB !== undefined && job.demand.measured !== undefined) {
+      large = { ...(large ?? job.demand), memoryMiB: candidate.memoryMiB, measured: undefined, hasOwnLimit: true };
+      this.failed.addLarge(job.job, candidate.index, large);
+    }
     const bars = { owners, large, ...barsOf(candidate, job, (device) => this.siteOf(device), beginning) };
     const failed = this.failed.bar(job.job, candidate.index, at, (than) => this.#othersMayRun(job, bars, than, at));
     for (const device of failed) bars.devices.add(device);
     return { candidate, job, placed: 0, bars };
+  }
+
+  /** Reserves a machine for a shard with its own limit that is next in line and fits nowhere, or smaller shards would starve it. */
+  #reserveFor(candidate: Candidate, job: OpenJob, { at, random }: PlaceOptions): boolean {
+    if (this.reservation.isHeld || this.#provisional.length > 0 || this.tenants.isOverQuota(job)) return false;
+    const { large: demand = job.demand, ...bars } = this.#requestOf(candidate, job, at, undefined).bars;
+    const able = this.able(job, at).filter((node) => shardBlock(node, bars) === null);
+    if (able.every((node) => roomBlock(node, demand) !== null))
+      this.reservation.begin({ ...job, demand }, able, at, random, candidate.index);
+    return this.reservation.isHeld;
+  }
+
+  /** A shard whose limit no machine here may give is leased to any machine now and then, so that its job can decide (memory-growth.ts). */
+  #orUnmet(request: ShardRequest, at: number): ShardRequest {
+    const [{ job, bars }, { index, barred, memoryMiB = 0 }] = [request, request.candidate];
+    if (memoryMiB <= job.demand.memoryMiB || !this.failed.isCheckDue(job.job, index, at)) return request;
+    const nodes = [...this.nodes.values()].filter(({ device }) => !barred.includes(device));
+    if (memoryOffers(nodes, job.demand).some((offer) => offer >= memoryMiB)) return request;
+    return { ...request, unmetMiB: memoryMiB, bars: { ...bars, large: undefined } };
   }
 
   #othersMayRun(job: OpenJob, bars: ShardBars, than: ReadonlySet<string>, at: number): boolean {
@@ -369,17 +393,17 @@ export class PlacementState extends Fleet {
   }
 
   #assign(request: ShardRequest, node: FleetNode): void {
-    const { candidate, job, bars } = request;
+    const { candidate, job, bars, unmetMiB } = request;
     const { demand } = job;
     addAttempt(request, node);
     if (demand.hasWorker === true && demand.followsWorker !== true)
       this.#workers.set(job, (this.#workers.get(job) ?? new WeakSet()).add(node));
     const claim = charge(node, bars.large ?? demand);
     node.freeSlots -= 1;
-    this.tenants.add(job, 1);
+    this.tenants.add(job, 1, claim);
     this.tenants.take(job);
     if (demand.gpus > 0) this.#coresPerGpu += (demand.cores / demand.gpus - this.#coresPerGpu) * 0.01;
-    this.#provisional.push({ shardId: candidate.shardId, node, job, claim });
+    this.#provisional.push({ shardId: candidate.shardId, node, job, claim, memory: memoryOn(node, bars.large ?? demand), unmetMiB });
   }
 
   /**
@@ -413,7 +437,7 @@ export class PlacementState extends Fleet {
     if (claim === null) return;
     refund(node, claim);
     node.freeSlots += 1;
-    this.tenants.add(job, -1);
+    this.tenants.add(job, -1, claim);
   }
 }
 

@@ -19,11 +19,15 @@ import type { OpenJob } from './job-order.ts';
 export class Reservation {
   readonly #waits = new Map<string, Wait>();
   #asked: OpenJob | null = null;
-  #held: { readonly job: OpenJob; readonly node: FleetNode; readonly until: number } | null = null;
+  #held: { readonly job: OpenJob; readonly node: FleetNode; readonly until: number; readonly index: number | undefined } | null = null;
 
   /** The job that the claim in flight is checking. */
   get asked(): OpenJob | null {
     return this.#asked;
+  }
+
+  get isHeld(): boolean {
+    return this.#held !== null;
   }
 
   foundRoom({ job }: OpenJob): void {
@@ -43,8 +47,8 @@ export class Reservation {
     this.#asked = job;
   }
 
-  /** Reserves a machine for the job. Of `machines`, which may run it, the closest to fitting is chosen; ties are random. */
-  begin(job: OpenJob, machines: readonly FleetNode[], at: number, random: () => number): void {
+  /** Reserves a machine for the job. Of `machines`, which may run it, the closest to fitting is chosen; ties are random. `index`: only for this shard. */
+  begin(job: OpenJob, machines: readonly FleetNode[], at: number, random: () => number, index?: number): void {
     const { holdMs, tried } = this.#waits.get(job.job) ?? waitUntil(at);
     const able = machines.filter((node) => couldServe(node, job.demand));
     if (able.every(({ device }) => tried.has(device))) tried.clear();
@@ -57,7 +61,7 @@ export class Reservation {
       nearest = node;
       max = part;
     }
-    if (nearest !== undefined) this.#held = { job, node: nearest, until: at + holdMs };
+    if (nearest !== undefined) this.#held = { job, node: nearest, until: at + holdMs, index };
   }
 
   /** Ends the reservation if it has expired or can no longer help. */
@@ -74,9 +78,9 @@ export class Reservation {
   }
 
   /** Called after a claim. A job that got its lease may reserve again without another wait. */
-  settle(leased: Iterable<{ readonly job: string }>, wantsNothing: (job: string) => boolean): void {
-    for (const { job } of leased) {
-      if (job !== this.#held?.job.job) continue;
+  settle(leased: Iterable<{ readonly job: string; readonly index: number }>, wantsNothing: (job: string) => boolean): void {
+    for (const { job, index } of leased) {
+      if (job !== this.#held?.job.job || index !== (this.#held.index ?? index)) continue;
       this.#held = null;
       this.#waits.set(job, waitUntil(Number.NEGATIVE_INFINITY));
     }
@@ -89,9 +93,9 @@ export class Reservation {
     if (this.#held?.job.job === job) this.#held = null;
   }
 
-  /** Whether the machine is reserved for another job. */
+  /** Whether the machine is reserved for another job, or is being emptied for one shard of this job. */
   keeps(node: FleetNode, { job }: OpenJob): boolean {
-    return this.#held !== null && this.#held.node === node && this.#held.job.job !== job;
+    return this.#held?.node === node && (this.#held.job.job !== job || (this.#held.index !== undefined && this.isEmptying(node)));
   }
 
   /** Whether the machine is reserved, and the reserving job does not fit on it yet. */

@@ -2,6 +2,7 @@ import { allowsAttempt, minusAttempt, type RemainingQuota } from '#store/rules/q
 
 import { addUsage, dominantShare, noUsage, type Usage } from './fair-share.ts';
 import type { OpenJob } from './job-order.ts';
+import type { Claim } from './fleet-node.ts';
 
 /**
  * Each tenant's usage and weight on this coordinator. Quotas apply across coordinators, so the store counts them (store/rules/quota.ts); this
@@ -26,9 +27,9 @@ export class TenantShares {
     return usage;
   }
 
-  /** Counts an attempt of this job as started (1) or ended (-1). */
-  add({ tenant, demand }: OpenJob, times: 1 | -1): void {
-    addUsage(this.usageOf(tenant), demand, times);
+  /** Counts an attempt of this job as started (1) or ended (-1). The job's reservation may change in between, so the claim's counts. */
+  add({ tenant, demand }: OpenJob, times: 1 | -1, claim: Claim): void {
+    addUsage(this.usageOf(tenant), demand, times, claim.memoryMiB);
     if (times === 1) this.#servedAt.set(tenant, (this.#served += 1));
   }
 

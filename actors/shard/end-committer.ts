@@ -30,7 +30,7 @@ export function createEndCommitter(
   const pause = retry === undefined ? {} : { pause: { firstMs: retry.pauseSeconds * 1_000, maxMs: retry.maxPauseSeconds * 1_000 } };
   const limit = continuesOnFailure(job.spec) ? { failShardAt: job.spec.maxFailures } : {};
 
-  return ({ index, fence, state, reason, damagedObject, seconds, failure, checkpointMs }) => {
+  return ({ index, fence, state, reason, damagedObject, seconds, failure, nextLimitMiB, checkpointMs }) => {
     const at = context.clock.wall();
     const change = {
       type: 'end',
@@ -43,6 +43,7 @@ export function createEndCommitter(
       seconds,
       checkpointMs,
       failure,
+      nextLimitMiB,
       ...pause,
       ...limit,
     } as const;

@@ -15,16 +15,17 @@ import type { CheckpointServices } from './checkpoint-registry.ts';
 import { createEndCommitter } from './end-committer.ts';
 import { JobPacer, type PacerArgs } from './job-pacer.ts';
 import { LiveAttempts } from './live-attempts.ts';
+import { createMemoryGrowth, type GrowthArgs, type Reported } from './memory-growth.ts';
 import { ShardCheckpoints } from './shard-checkpoints.ts';
 import type { ShardProtocol } from './shard.protocol.ts';
 import { clockAfter, type EndState, type LiveAttempt, moves, ranMs, suspendedMs } from './shard.state.ts';
 
 export interface AttemptsArgs extends PacerArgs {
   readonly services: CheckpointServices;
+  readonly placement: PacerArgs['placement'] & GrowthArgs['placement'];
 }
 
 type Named = Pick<LiveAttempt, 'index' | 'fence'>;
-type Reported = Pick<AttemptEvent, 'damagedObject' | 'seconds' | 'failure'>;
 
 /** Applies the transitions of shard.state.ts to a job's attempts, and commits them. */
 export class ShardAttempts {
@@ -35,12 +36,14 @@ export class ShardAttempts {
   readonly #args: AttemptsArgs;
   /** The fence numbers of the attempts whose release waits for a checkpoint. The session of a stopping agent may end meanwhile. */
   readonly #releasing = new Set<number>();
+  readonly #growth: ReturnType<typeof createMemoryGrowth>;
   readonly #commitEnd: ReturnType<typeof createEndCommitter>;
 
   constructor(context: Context<typeof ShardProtocol>, args: AttemptsArgs) {
     this.#context = context;
     this.#args = args;
     this.#commitEnd = createEndCommitter(context, args, (index) => this.closeShard(index));
+    this.#growth = createMemoryGrowth(context, args, (...end) => this.end(...end));
     this.live = new LiveAttempts(
       (device, ended) => context.watch(device, ended),
       // A session's leases end with it, whatever the cause.
@@ -53,11 +56,14 @@ export class ShardAttempts {
     });
   }
 
-  leased({ lease, device, hasUser = false }: PlacedLease): void {
+  leased({ lease, device, hasUser = false, unmetMiB }: PlacedLease): void {
     const { index, fence, shardId } = lease;
     const stored = { shardId, device: lease.device, group: groupOf(lease) };
     const clock = { since: this.#context.clock.now(), ranMs: 0, suspendedMs: 0 };
-    this.#add({ index, fence, device, hasUser, state: 'leased', stored, savedMs: this.pacer.savedMs(index), clock });
+    const attempt: LiveAttempt = { index, fence, device, hasUser, state: 'leased', stored, savedMs: this.pacer.savedMs(index), clock };
+    if (unmetMiB === undefined) return this.#add(attempt);
+    this.stop(attempt);
+    this.#growth.unmet(attempt, unmetMiB);
   }
 
   /** Devices hold these attempts. Each may be unknown here or silent, or may have been suspended or resumed. */
@@ -99,16 +105,16 @@ export class ShardAttempts {
     });
   }
 
-  end({ index, fence }: Named, state: EndState, reason: string, { damagedObject, seconds, failure }: Reported = {}): void {
+  end({ index, fence }: Named, state: EndState, reason: string, { damagedObject, seconds, failure, nextLimitMiB }: Reported = {}): void {
     const attempt = this.live.get(fence);
     if (state === 'expired' && this.#releasing.has(fence.seq)) return;
     if (attempt !== undefined && !moves(attempt, state)) return;
-    if (attempt?.state === 'leased' && state !== 'failed') this.pacer.interrupted(attempt);
+    if (attempt?.state === 'leased' && state !== 'failed' && nextLimitMiB === undefined) this.pacer.interrupted(attempt);
     if (state === 'expired') this.live.forget(fence);
     else if (state !== 'suspect') this.#forget(fence);
     else if (attempt !== undefined) Object.assign(attempt, { state, clock: clockAfter(attempt.clock, {}, this.#context.clock.now()) });
     this.pacer.changed();
-    this.#commitEnd({ index, fence, state, reason, damagedObject, seconds, failure, checkpointMs: attempt?.checkpointMs });
+    this.#commitEnd({ index, fence, state, reason, damagedObject, seconds, failure, nextLimitMiB, checkpointMs: attempt?.checkpointMs });
   }
 
   /** The slots become free only when the shard can be leased again, or less urgent work would take them. */
@@ -223,6 +229,7 @@ export class ShardAttempts {
       this.pacer.pastOf(index).hasFailedCopy = true;
       return this.end(attempt, 'released', `it was a spare copy, and failed: ${reason}`, reported);
     }
+    if (this.#growth.failed(attempt, reported)) return;
     const suspended = suspendedMs(clock, now);
     if (!followsSuspension(suspended, now - clock.since)) return this.end(attempt, 'failed', reason, reported);
     const past = this.pacer.pastOf(index);

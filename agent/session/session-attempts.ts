@@ -7,6 +7,7 @@ import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
 import { fenceText, type Fence, MIB } from '#contract/primitives.ts';
+import { CROWDED } from '#contract/agent/auto-memory.ts';
 
 import { AttemptQueue } from './attempt-queue.ts';
 import type { Drain } from './drain.ts';
@@ -15,7 +16,7 @@ import { Preemption, RELEASED_FOR } from './preemption.ts';
 import type { SessionArgs } from './session-args.ts';
 import type { RunningShard, SessionContext } from './session.protocol.ts';
 import type { AttemptName, Uplink } from './uplink.ts';
-import { excessOf, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
+import { crowdedOut, excessOf, isOverReservation, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
 import { WorkerSeats } from './worker-seats.ts';
 import { NEEDED_MEMORY, toRelease } from './kept-memory.ts';
 
@@ -164,11 +165,13 @@ export class SessionAttempts {
   }
 
   /** What a new session is told. The queue is not part of it. */
-  inventory(): Pick<AgentHello, 'held' | 'heldGpus' | 'ranMs'> {
+  inventory(): Pick<AgentHello, 'held' | 'heldGpus' | 'heldMemory' | 'ranMs'> {
     const commands = this.started().map(({ command }) => command);
     const granted = commands.flatMap(({ fence, gpus }) => (gpus ? [[fenceText(fence), gpus.map(({ index }) => index)] as const] : []));
     const ranMs = Object.fromEntries(this.started().map((held) => [held.command.fence.seq, held.ranMs ?? 0]));
-    return { held: commands.map(({ fence }) => fence), ranMs, ...(granted.length > 0 && { heldGpus: Object.fromEntries(granted) }) };
+    const memoryOf = (command: AttemptSpec) => ({ limitMiB: command.limits.memoryMiB, reservedMiB: reservedBy([command]).memoryMiB });
+    const facts = { ranMs, heldMemory: Object.fromEntries(commands.map((command) => [fenceText(command.fence), memoryOf(command)])) };
+    return { held: commands.map(({ fence }) => fence), ...facts, ...(granted.length > 0 && { heldGpus: Object.fromEntries(granted) }) };
   }
 
   /** Why the command must be handed back; null if it is accepted. */
@@ -300,6 +303,15 @@ export class SessionAttempts {
     return this.isStopping ? 'its agent was stopped' : pauseReason(this.#parts.heartbeat.vitals);
   }
 
+  /** An attempt that is still ending is chosen again, so that no other is released for the same memory. */
+  #measured(held: Held, bytes: number): void {
+    held.memoryBytes = bytes;
+    if (!isOverReservation(held)) return;
+    const memoryMiB = Math.min(ceilingsOf(this.#parts.heartbeat.vitals.limits).memoryMiB, this.#args.capabilities.memoryBytes / MIB);
+    for (const { command } of crowdedOut(this.#queue.running(), memoryMiB, this.#args.readLoad().memoryFreeBytes || Infinity))
+      if (this.has(command.fence)) this.release(command, CROWDED);
+  }
+
   #leaseFor({ fence, process }: AttemptSpec): WorkerLease | undefined {
     const [context, terms, send] = [this.#context, process?.worker?.lease, this.#parts.uplink.report];
     return terms && new WorkerLease({ fence, terms, send, now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) });
@@ -364,7 +376,7 @@ export class SessionAttempts {
     const { command } = held;
     const { fence, job, shard } = command;
     const onStarted = (process: RunningProcess): void => void (held.process = process);
-    const onMemory = (bytes: number): void => void (held.memoryBytes = bytes);
+    const onMemory = (bytes: number): void => this.#measured(held, bytes);
     const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
     const own = { command, isQueued, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease };
     const ref = this.#context.spawn({

@@ -1,5 +1,6 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { Ceilings } from '#contract/agent/machine-limits.ts';
+import { MIB } from '#contract/primitives.ts';
 
 /** Cores and main memory. */
 export type Reserved = Pick<Ceilings, 'cores' | 'memoryMiB'>;
@@ -29,4 +30,26 @@ export function excessOf(commands: readonly AttemptSpec[], ceilings: Reserved): 
   const [kept, excess]: [AttemptSpec[], AttemptSpec[]] = [[], []];
   for (const command of commands) (isWithin([...kept, command], ceilings) ? kept : excess).push(command);
   return excess;
+}
+
+/** With less free memory than this, a machine is about to swap or to kill a process. */
+const MIN_FREE_BYTES = 512 * MIB;
+type Measured = Readonly<{ command: AttemptSpec; memoryBytes?: number; startedAt?: number }>;
+
+/** Whether the attempt uses more than a reservation that is below its limit. */
+export function isOverReservation({ command, memoryBytes = 0 }: Measured): boolean {
+  const { memoryMiB } = reservedBy([command]);
+  return memoryMiB < command.limits.memoryMiB && memoryBytes > memoryMiB * MIB;
+}
+
+/** The attempts to release, newest first, so that the others fit the machine's limit and its real memory. */
+export function crowdedOut<T extends Measured>(running: readonly T[], limitMiB: number, freeBytes: number): T[] {
+  const usedBytes = running.reduce((sum, { memoryBytes = 0 }) => sum + memoryBytes, 0);
+  let excess = Math.max(usedBytes - limitMiB * MIB, MIN_FREE_BYTES - freeBytes);
+  const leaving: T[] = [];
+  for (const attempt of running.filter(isOverReservation).sort((a, b) => (b.startedAt ?? 0) - (a.startedAt ?? 0))) {
+    if (excess > 0) leaving.push(attempt);
+    excess -= attempt.memoryBytes ?? 0;
+  }
+  return leaving;
 }

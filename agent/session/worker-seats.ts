@@ -72,7 +72,9 @@ export class WorkerSeats {
   /** Call it for every attempt, just before it runs. */
   take(command: AttemptSpec): Seat {
     const fits = ({ command: last }: Occupant): boolean =>
-      workerOwnerOf(last) === workerOwnerOf(command) && gpusOf(last).join() === gpusOf(command).join();
+      workerOwnerOf(last) === workerOwnerOf(command) &&
+      last.limits.memoryMiB === command.limits.memoryMiB &&
+      gpusOf(last).join() === gpusOf(command).join();
     // The worker that was used last has the warmest caches, and surplus ones reach their idle time.
     const warm = [...this.#idle.keys()].findLast(fits);
     if (warm !== undefined) this.#forget(warm);

@@ -13,6 +13,7 @@ const UNHEARD = {
   disturbed: ignore,
   warn: ignore,
   shardWarned: ignore,
+  grew: ignore,
   progress: ignore,
   leaseEvent: ignore,
   appendForCalls: ignore,

@@ -10,8 +10,11 @@ export const REGULAR_INPUTS = 'regular-inputs';
 /** The agent keeps suspended attempts when a command permits that, lists them in its vitals, and knows the limit of their memory. */
 export const LONG_SUSPENSIONS = 'long-suspensions';
 
+/** The agent takes a reservation below an attempt's memory limit, and releases attempts that together use too much. */
+export const SHARED_MEMORY_LIMIT = 'shared-memory-limit';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
-const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS, LONG_SUSPENSIONS]];
+const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT]];
 
 export const PROTOCOL_LEVEL = LEVELS.length;
 

@@ -153,6 +153,8 @@ const Work = {
     )
     .optional(),
   limits: Limits.prefault({}),
+  /** Set for a command without a given memory limit (auto-memory.ts). */
+  autoMemory: z.literal(true).optional(),
   quorum: z.number().int().min(1).max(9).optional(),
   trust: Trust.optional(),
   maxFailures: z.number().int().min(1).max(100).optional(),

@@ -250,6 +250,8 @@ const Fields = z.strictObject({
   open: OpenSettings.optional(),
   merge: Merge.optional(),
   limits: Limits.default({ memoryMiB: 256, timeoutSeconds: 300, outputMiB: 64 }),
+  /** Set for a command without a given memory limit (auto-memory.ts). */
+  autoMemory: z.literal(true).optional(),
   /** How many equal votes from different devices accept a shard. With 1, no second device verifies a result. */
   quorum: z.number().int().min(1).max(9).default(2),
   /** Replaces `quorum`. */
@@ -429,10 +431,7 @@ export function isPlainCount(spec: JobSpec): boolean {
   return maxErrorOf(spec) === null && comparatorOf(spec) === null && classByOf(spec) === null;
 }
 
-/**
- * The minimum number of votes that accept a shard, and thus its initial number of attempts. It is 1 under `maxError`, where reputation
- * decides how many more are needed.
- */
+/** The fewest votes that accept a shard, and thus its initial attempts. Under `maxError` it is 1, and reputation may ask for more. */
 export function quorumOf({ quorum, trust }: Pick<JobSpec, 'quorum' | 'trust'>): number {
   if (trust === undefined) return quorum;
   return 'maxError' in trust ? 1 : trust.quorum;

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { isRecord } from '../json-value.ts';
 import { ObjectRef } from '../primitives.ts';
+import { DEFAULT_RUN_MIB } from '../agent/auto-memory.ts';
 
 /** The fields that only `kind: process` has. Job files and job specs share them. */
 
@@ -81,7 +82,7 @@ export type CheckpointSignal = z.infer<typeof CheckpointSignal>;
 export const OnFailure = z.enum(['stop', 'continue']);
 
 const RUN_DEFAULTS = { kind: 'process', quorum: 1, maxFailures: 1 };
-const RUN_LIMITS = { memoryMiB: 2048, timeoutSeconds: 24 * 3600, outputMiB: 4096 };
+const RUN_LIMITS = { memoryMiB: DEFAULT_RUN_MIB, timeoutSeconds: 24 * 3600, outputMiB: 4096 };
 
 function withDefaults(given: Record<string, unknown>, defaults: Record<string, unknown>): Record<string, unknown> {
   return { ...defaults, ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) };
@@ -90,8 +91,9 @@ function withDefaults(given: Record<string, unknown>, defaults: Record<string, u
 /** Gives an unparsed job with `run` the defaults that suit real programs. Returns any other value unchanged. */
 export function withRunDefaults(job: unknown): unknown {
   if (!isRecord(job) || job['run'] === undefined) return job;
-  const { limits = {}, trust } = job;
+  const { limits = {}, trust, resources } = job;
   const { quorum: _quorum, ...withoutQuorum } = RUN_DEFAULTS;
   const filled = withDefaults(job, trust === undefined ? RUN_DEFAULTS : withoutQuorum);
+  if (![limits, resources].some((given) => isRecord(given) && given['memoryMiB'] !== undefined)) filled['autoMemory'] = true;
   return { ...filled, limits: isRecord(limits) ? withDefaults(limits, RUN_LIMITS) : limits };
 }

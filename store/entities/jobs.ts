@@ -151,6 +151,8 @@ export const JobShard = defineEntity({
     decidedBy: p.enum(['quorum', 'belief', 'core']).nullable(),
     /** The end of the backoff after a failed attempt. */
     retryAt: p.bigint('number').nullable(),
+    /** The shard's own memory limit, which is reserved in full. */
+    memoryMib: p.integer().nullable(),
   },
   indexes: [
     /** The index for claims. It starts with the job, so that paused jobs and other coordinators' jobs cost a claim nothing. */

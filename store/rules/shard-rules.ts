@@ -42,6 +42,8 @@ export interface ShardUnderChange {
   coreOnly: boolean;
   decided?: Decided | undefined;
   retryAt?: number | undefined;
+  /** Only claims read it, so undefined keeps the stored value. */
+  memoryMiB?: number | undefined;
 }
 
 /** An attempt while changes are applied to it. */
@@ -222,6 +224,7 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
 
   if (isOpen(shard)) {
     requestReplacement(workingSet, found);
+    if (change.nextLimitMiB !== undefined) shard.memoryMiB = change.nextLimitMiB;
     if (change.state === 'failed') {
       shard.failures += 1;
       if (change.pause !== undefined) shard.retryAt = change.at + pauseAfter(shard.failures, change.pause);

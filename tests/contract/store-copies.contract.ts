@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import type { Lease } from '#store/claims.ts';
+import type { Candidate, Lease } from '#store/claims.ts';
 
 import { type OpenStore, Scene } from './store-scene.ts';
 
@@ -39,6 +39,20 @@ export function storeCopiesContract(open: OpenStore): void {
       const interruptions = { suspended: 0, requeued: 0, copies: 1, restarts: 1, lostSeconds: 3, suspendedSeconds: 7 };
       expect((await store.tallyJobs([first.job])).get(first.job)).toMatchObject({ interruptions });
       expect(await store.activateJob(first.job, scene.epoch(first.job))).toMatchObject({ interruptions });
+    });
+
+    it('have the own memory limit of their shard, which later ends keep', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ trust: { quorum: 1 } });
+      await scene.one(Object.assign(scene.end(await scene.lease('a'), 'released'), { nextLimitMiB: 4096 }));
+      await scene.one(scene.end(await scene.lease('a'), 'released'));
+      const limits: unknown[] = [];
+      const request = { epochs: scene.epochs, devices: ['b'], limit: 1, at: 9_000 };
+      const place = ([candidate]: readonly Candidate[]) => (limits.push(candidate?.memoryMiB), []);
+      await scene.store.claim({ ...request, place });
+      const { job, shardId, fence } = await scene.lease('a');
+      await scene.store.claim({ ...request, place, copies: [{ job, shardId, group: fence.seq, leased: 1 }] });
+      expect(limits).toEqual([4096, 4096]);
     });
 
     it('include the replacement of an adopted attempt, and cast one vote together', async () => {

@@ -25,6 +25,8 @@ const FILES = {
     export const slow = (n) => new Promise((resolve) => setTimeout(resolve, 5, n));
     export const print = (text) => { console.log(text); console.error('warning'); };
     export const text = (size) => 'x'.repeat(size);
+    export const buffers = (mib) => Array.from({ length: mib }, () => Buffer.alloc(2 ** 20, 1)).length;
+    export const heap = (mib) => Array.from({ length: mib }, () => new Array(2 ** 17).fill(0.5)).length;
     export const unclonable = () => () => 1;
     export function fail() { throw Object.assign(new RangeError('too far', { cause: new Error('root') }), { code: 'E_FAR' }); }
     export function risky(n) {
@@ -59,6 +61,15 @@ async function start(more?: Partial<WorkersOptions>): Promise<Workers> {
   onTestFinished(() => workers.close({ force: true }));
   return workers;
 }
+
+it.each([
+  ['buffers', 3000],
+  ['heap', 1700],
+])('repeats a call whose %s exceed the default memory', async (name, mib) => {
+  const workers = await start();
+  expect([await workers.run(1, { name }), await workers.run(mib, { name })]).toEqual([1, mib]);
+  expect((await grid.client.job(workers.jobId)).notes).toEqual([expect.stringContaining('started again with up to 4 GiB')]);
+});
 
 it('maps in order and in batches, reuses its process, and seals its job at the end', async () => {
   const workers = await start();

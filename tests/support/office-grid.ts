@@ -23,6 +23,7 @@ export interface OfficeMachine {
   readonly isServer?: boolean;
   readonly trusted?: boolean;
   readonly capabilities?: Partial<Capabilities>;
+  readonly memoryMiB?: (command: AttemptSpec) => number;
   /** Default: the right output. */
   readonly answer?: (command: AttemptSpec) => Uint8Array | { fails: string } | undefined;
 }
@@ -60,7 +61,7 @@ export async function officeGrid(seed: number, periodMs?: number) {
   let machines = 0;
 
   /** Starts an agent with one slot, whose user is away. */
-  async function add({ slowness = 1, isServer = false, trusted = false, capabilities, answer }: OfficeMachine = {}) {
+  async function add({ slowness = 1, isServer = false, trusted = false, capabilities, answer, memoryMiB }: OfficeMachine = {}) {
     const [id, key] = [`dev-${String(machines++).padStart(10, '0')}`, generateKeyPair(random)];
     await store.createEnrolmentToken({ hash: id, name: id, uses: 1, expiresAt: Infinity, createdAt: 0, ...(trusted && { trusted }) });
     await store.enrol(id, { id, name: id, publicKey: key.publicKey }, 1);
@@ -75,6 +76,7 @@ export async function officeGrid(seed: number, periodMs?: number) {
       attempt: {
         compute: (command) => answer?.(command) ?? rightOutput(command.shard),
         durationMs: ({ job, shard }) => slowness * (shardTimes.get(job)?.(shard) ?? 0),
+        memoryMiB,
         upload: () => Promise.reject(new Error('an office has no large objects')),
       },
       onObeyed() {},

@@ -7,12 +7,15 @@ import { fenceText, INLINE_LIMIT, type Fence, type ObjectRef, type SignedRequest
 import { voteBytes } from '#contract/receipts/receipt.ts';
 import { type Context, type Timer, defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { exceeded, memoryReason } from '#agent/drivers/limit-reasons.ts';
 
 export interface AttemptWorld {
   /** Returns the command's output on this machine, or the reason for its failure. */
   readonly compute: (command: AttemptSpec) => Uint8Array | Promise<Uint8Array> | { readonly fails: string };
   /** The attempt's duration in milliseconds. */
   readonly durationMs: (command: AttemptSpec) => number;
+  /** The memory that the program uses from half of its time on. It fails then if that exceeds its limit. */
+  readonly memoryMiB?: ((command: AttemptSpec) => number) | undefined;
   /** Performs an upload that the grid has signed. Rejects if the object store is full, and the work is then lost. */
   readonly upload: (bytes: Uint8Array, put: SignedRequest) => Promise<void>;
   /** Holds each output until its vote is on the disk. */
@@ -64,7 +67,7 @@ export function checkpointOf(fence: Fence): Uint8Array {
 export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof AttemptProtocol, AttemptArgs> {
   return defineActor({
     protocol: AttemptProtocol,
-    start(context, { command, owner, signer, isQueued, onSaved, calls }: AttemptArgs) {
+    start(context, { command, owner, signer, isQueued, onSaved, calls, onMemory }: AttemptArgs) {
       const { fence, job, shard } = command;
       let program: SimulatedProgram | undefined;
       context.onStop(() => program?.become('stopped'));
@@ -105,7 +108,18 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
         if (calls !== undefined) return void context.after(world.durationMs(command), () => serve(calls));
         const durationMs = world.durationMs(command);
         if (command.checkpoint !== undefined) context.after(durationMs / 2, () => tellCheckpoint('offered'));
+        const mib = world.memoryMiB?.(command);
+        if (mib !== undefined) context.after(durationMs / 2, () => allocate(mib));
         compute(command, durationMs, end);
+      }
+
+      function allocate(mib: number): void {
+        const usage = { exitCode: null, seconds: null, peakMemoryBytes: mib * 2 ** 20 };
+        owner.report({ type: 'attemptReport', fence, logs: [], usage });
+        if (mib <= command.limits.memoryMiB) return onMemory?.(usage.peakMemoryBytes);
+        const facts = exceeded('memoryMiB', command.limits.memoryMiB);
+        owner.failed({ fence, job, shard, reason: memoryReason(command.limits), fault: 'program', facts });
+        context.stop();
       }
 
       function compute(order: AttemptSpec, durationMs: number, then: typeof end): void {

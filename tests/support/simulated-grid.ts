@@ -133,7 +133,7 @@ export async function simulatedGrid(
         version: 1,
         name: 'simulated',
         kind: 'wasm',
-        module,
+        ...(changes.run === undefined && { module }),
         args: ['{shard}'],
         shards: { count: shards },
         ...(merge ? { merge: { module, args: ['merge'] } } : {}),

@@ -3,8 +3,15 @@ import type { AttemptOutcome } from '#actors/placement/placement.protocol.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { causeInText } from '#contract/agent/legacy/failure-texts.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
+import { type AttemptMemory, CROWDED } from '#contract/agent/auto-memory.ts';
 
 type Ended = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
+
+/** Whether the end may be due to a reservation below the limit. The shard then reserves its whole limit, so this excuses one release. */
+export function isCrowdedOut(message: Ended, memory: AttemptMemory | undefined, mayRelease: boolean): boolean {
+  if (memory === undefined || memory.reservedMiB >= memory.limitMiB) return false;
+  return message.type === 'attemptReleased' ? message.reason === CROWDED || !mayRelease : message.fault === 'machine';
+}
 
 /**
  * What an attempt that ended without a result means for its shard (`event`) and for its device (`outcome`). `mayRelease`: the device has a

@@ -1,10 +1,12 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
+import type { AttemptMemory } from '#contract/agent/auto-memory.ts';
 
 /** A lease, and the fields of its command that placement decides. */
 export interface Grant extends Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> {
   readonly scope: JobScope;
+  readonly memory?: AttemptMemory | undefined;
 }
 
 /** What the session has learnt about an attempt before its command. */

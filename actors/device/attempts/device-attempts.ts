@@ -15,9 +15,10 @@ import { partitionOf } from '#store/rules/partition.ts';
 import type { AttemptRow } from '#store/rows.ts';
 import { REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
 import { hasUser, suspensionOf } from '#actors/services/scheduling/estimates.ts';
+import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 
 import { commandFor, lacksChunks, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
-import { attemptEndOf } from './attempt-ends.ts';
+import { attemptEndOf, isCrowdedOut } from './attempt-ends.ts';
 import { AwaitedCommands, type Grant } from './awaited-commands.ts';
 import { type CommandBatcher, createCommandBatcher } from './command-batcher.ts';
 import { type DeviceGate, NOT_ALLOWED } from '../device-gate.ts';
@@ -92,7 +93,12 @@ export class DeviceAttempts {
       sender: () => ({ ...voter, trusted: options.gate().trusted, from: self }),
       slots: hello.capabilities.slots,
       takesChunks: features.has(CHUNKS),
-      vacated: (fences) => void placement().vacated({ device, sessionEpoch, fences }),
+      vacated: (fences) => {
+        const measured = fences.flatMap((fence) => this.#held.get(fence) ?? []).filter(({ peakMiB }) => peakMiB !== undefined);
+        for (const [job, ofJob] of Map.groupBy(measured, (attempt) => attempt.job))
+          placement().measured({ job, peaksMiB: ofJob.map(({ peakMiB = 0 }) => peakMiB) });
+        placement().vacated({ device, sessionEpoch, fences });
+      },
     });
   }
 
@@ -111,7 +117,7 @@ export class DeviceAttempts {
     }));
     for (const { attempt, held } of found) {
       const { job, index, fence } = attempt;
-      if (held) this.#hold({ job, index, fence, gpus: hello.heldGpus?.[fenceText(fence)] });
+      if (held) this.#hold({ job, index, fence, gpus: hello.heldGpus?.[fenceText(fence)], memory: hello.heldMemory?.[fenceText(fence)] });
     }
     this.#awaitAdoption();
     if (found.length > 0) jobs().report(found);
@@ -206,7 +212,7 @@ export class DeviceAttempts {
         jobs().attempt({ job, index, fence, event: 'released', reason: RECLAIMED });
         continue;
       }
-      const { scope, isLease, isRecalled, ...granted } = grant;
+      const { scope, isLease, isRecalled, memory, ...granted } = grant;
       if (!gate().allows(scope)) {
         this.#free([fence], 'none');
         jobs().attempt({ job, index, fence, event: 'released', reason: NOT_ALLOWED });
@@ -243,10 +249,11 @@ export class DeviceAttempts {
         jobs().attempt({ job, index, fence, event: 'failed', reason: refusal });
         continue;
       }
-      this.#hold({ job, index, fence, scope, ...(isLease && { isLease }) });
+      this.#hold({ job, index, fence, scope, memory, ...(isLease && { isLease }) });
       if (command.process?.worker !== undefined) this.#workerJobs.set(job, scope);
       this.#epochs.admit(command.partition, fence.epoch);
-      this.#batcher.run(commandFor({ ...(isLease ? asLease(command, isRecalled === true) : command), ...granted }, features));
+      const order = isLease ? asLease(command, isRecalled === true) : command;
+      this.#batcher.run(commandFor({ ...order, ...granted, ...memoryFields(command, memory) }, features));
     }
     if (this.#held.size !== heldBefore) onChange(heldBefore);
   }
@@ -330,6 +337,8 @@ export class DeviceAttempts {
   /** Passes a message of the agent to its job. */
   relay(message: AttemptMessage): void {
     if (message.type === 'attemptReport') return this.#reported(message);
+    if (message.type === 'vote') this.#notePeak(message.fence, message.report?.usage);
+    if (message.type === 'votes') for (const { fence, report } of message.votes) this.#notePeak(fence, report?.usage);
     if (message.type !== 'checkpoint' && message.type !== 'offerFailedFiles') return this.#votes.received(message);
     const attempt = this.#held.get(message.fence);
     const { voter, self, jobs, features } = this.#options;
@@ -341,9 +350,13 @@ export class DeviceAttempts {
 
   /** The agent ended an attempt without a result. `mayRelease` is described at `attemptEndOf`. */
   ended(message: EndMessage, mayRelease: boolean): void {
-    const { outcome, ...end } = attemptEndOf(message, mayRelease);
+    const held = this.#held.get(message.fence);
+    const isCrowded = isCrowdedOut(message, held?.memory, mayRelease);
+    if (held !== undefined && isCrowded) this.#options.placement().measured({ job: held.job, peaksMiB: [DEFAULT_RUN_MIB] });
+    const memory = held?.memory && { limitMiB: held.memory.limitMiB, ...(isCrowded && { nextLimitMiB: DEFAULT_RUN_MIB }) };
+    const { outcome, ...end } = attemptEndOf(message, mayRelease || isCrowded);
     const failure = message.type === 'attemptFailed' ? message.cause?.failure : undefined;
-    const event = { ...end, reason: message.reason, ...(failure && { failure }) };
+    const event = { ...end, ...memory, reason: message.reason, ...(failure && { failure }) };
     for (const { job, index, fence, seconds } of this.#release([message.fence], outcome))
       this.#options.jobs().attempt({ job, index, fence, ...event, ...(seconds !== undefined && { seconds }) });
   }
@@ -380,7 +393,13 @@ export class DeviceAttempts {
   #reported(message: AttemptReportMessage): void {
     const [attempt, seconds = null] = [this.#held.get(message.fence), message.usage?.seconds];
     if (attempt !== undefined && seconds !== null) attempt.seconds = seconds;
+    this.#notePeak(message.fence, message.usage);
     this.#reports?.received(message);
+  }
+
+  #notePeak(fence: Fence, usage: AttemptReportMessage['usage']): void {
+    const attempt = this.#held.get(fence);
+    if (attempt?.memory !== undefined && usage?.peakMemoryBytes != null) attempt.peakMiB = usage.peakMemoryBytes / MIB;
   }
 
   #endWorkers(job: string): void {
@@ -425,6 +444,10 @@ export class DeviceAttempts {
     const { placement, voter, sessionEpoch } = this.#options;
     if (fences.length > 0) placement().freed({ device: voter.device, sessionEpoch, fences, outcome });
   }
+}
+
+function memoryFields({ limits, about }: AttemptSpec, memory: Grant['memory']): Pick<AttemptSpec, 'limits' | 'about'> | undefined {
+  return memory && { limits: { ...limits, memoryMiB: memory.limitMiB }, about: about && { ...about, memoryMiB: memory.reservedMiB } };
 }
 
 function inputSpaceOf(command: AttemptSpec): InputSpace {

@@ -1,6 +1,7 @@
 import type { FromAgent, VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
+import type { AttemptMemory } from '#contract/agent/auto-memory.ts';
 
 import type { ResourceSeries } from '../resource-series.ts';
 
@@ -27,6 +28,9 @@ export interface HeldAttempt {
   uploadBytes?: number;
   /** The run time in its last report. */
   seconds?: number;
+  /** Present if its job adapts its memory. */
+  readonly memory?: AttemptMemory | undefined;
+  peakMiB?: number;
   resources?: ResourceSeries;
 }
 

@@ -56,6 +56,8 @@ const MAX_STDERR_LENGTH = 1000;
 const MAX_STDERR_LINES = 3;
 /** Java prints this at every start, because the sandbox sets the variable. */
 const JAVA_NOTICE = 'Picked up JAVA_TOOL_OPTIONS: ';
+/** Node and Java size their heaps by the memory limit (runtime-settings.ts), so they end before they reach it. */
+const FULL_HEAP = /JavaScript heap out of memory|OutOfMemoryError: Java heap space/;
 const INSTALL =
   process.platform === 'win32'
     ? 'it must be an .exe file of Windows, of a folder below Program Files that is on the PATH, or of the working directory (.\\NAME). Name a batch file with its .bat or .cmd, and put cmd /c before a command such as dir'
@@ -95,7 +97,7 @@ function lastLines(text: string): string {
 export function exitFailure(
   { code, signal }: CommandExit,
   { stderr, stdout = '' }: { readonly stderr: string; readonly stdout?: string },
-  { processes }: ProgramLimits,
+  { processes, memoryMiB }: ProgramLimits,
   surroundings: Surroundings = {},
 ): ShardFailure {
   const layout = surroundings.environment?.layout;
@@ -107,6 +109,7 @@ export function exitFailure(
     ...(text !== '' && { quote: { stream: last === '' ? 'stdout' : 'stderr', text } }),
   });
   // The program's stderr can explain a failure, but never decides whether the machine is at fault.
+  if (FULL_HEAP.test(stderr)) return { ...failure(null), limit: { name: 'memoryMiB', value: memoryMiB } };
   const known = causeOf(code, stderr, surroundings);
   if (known !== null) return failure(known);
   if (code === NOT_FOUND && /not found|no such file/i.test(last))

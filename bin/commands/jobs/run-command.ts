@@ -62,7 +62,7 @@ export function runCommand(program: Command): void {
     .option('--ok-exit <codes>', 'exit codes that count as success, such as 0,1 (default: 0)', once)
     .option('--cpus <n>', 'cores to reserve (default: 1)')
     .option('--gpus <n>', 'GPUs to reserve')
-    .option('--memory <size>', 'memory limit, such as 512M (default: 2G)')
+    .option('--memory <size>', 'memory limit, such as 512M (default: 2G, and more for a shard that runs out)')
     .option('--time <duration>', 'time limit, such as 90s, 10m or 2h (default: 1d)')
     .option('--processes <n>', 'limit of processes and threads')
     .option('--scratch <size>', 'limit of what it writes to its working directory and /tmp')

@@ -113,6 +113,8 @@ export const AgentHello = z.object({
   held: z.array(Fence).max(100_000),
   /** The GPUs that running attempts were granted, by the text of their fence, so that a new session charges the same ones. */
   heldGpus: z.record(z.string().max(60), GpuIndices).optional(),
+  /** Likewise, their memory limits and reservations. */
+  heldMemory: z.record(z.string().max(60), z.object({ limitMiB: z.int().positive(), reservedMiB: z.number().positive() })).optional(),
   /** How long its attempts have run, by fence number. That tells a machine that has slept from one that only lost its connection. */
   ranMs: z.record(z.string().max(20), z.number().int().nonnegative()).optional(),
   /** The highest epoch seen for each partition, by index. The coordinator's epochs must not be lower. */

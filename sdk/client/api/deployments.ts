@@ -47,7 +47,9 @@ export function deploymentRoutes({ get, json, open, post, put, remove }: Verbs) 
   return {
     deployments: (tenant?: string) => get<DeploymentSummary[]>('/api/deployments', { tenant }),
     deployment: (at: DeploymentAddress) => get<DeploymentDetail>(pathOf(at)),
-    deploy: (at: DeploymentAddress, version: NewVersion) => put<DeploymentSummary>(pathOf(at), version),
+    // The workers of a deployment keep the default memory limit, and released coordinators refuse `autoMemory`.
+    deploy: (at: DeploymentAddress, version: NewVersion) =>
+      put<DeploymentSummary>(pathOf(at), { ...version, spec: { ...version.spec, autoMemory: undefined } }),
     rollback: (at: DeploymentAddress, to: Rollback) => post<DeploymentSummary>(pathOf(at, ['rollback']), to),
     deleteDeployment: (at: DeploymentAddress) => remove<{ name: string; tenant: string }>(pathOf(at)),
     deploymentLogs: (at: DeploymentAddress, after?: number, entity?: EntityName) =>

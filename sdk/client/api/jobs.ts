@@ -14,6 +14,7 @@ import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
+import { specToSend } from '#contract/agent/auto-memory.ts';
 
 import type { Query, Verbs } from './transport.ts';
 
@@ -25,7 +26,7 @@ export function jobRoutes({ get, post, put, remove, open, json }: Verbs) {
   const call = <T>(path: string, body: unknown, signal?: AbortSignal) =>
     json({ method: 'POST', path, body, signal, isCall: true }) as Promise<T>;
   return {
-    submit: (submission: Submission) => post<JobSummary>('/api/jobs', submission),
+    submit: (submission: Submission) => post<JobSummary>('/api/jobs', { ...submission, spec: specToSend(submission.spec) }),
     /** Runs a job that failed or was cancelled again, with the id `again` or a new one. With `failedOnly` it keeps the accepted shards. */
     retry: (id: string, again?: string, failedOnly = false, changes: RetryChanges = {}) =>
       post<JobSummary>(`${job(id)}/retry`, { id: again, ...(failedOnly && { failed: true }), ...changes }),

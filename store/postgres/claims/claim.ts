@@ -114,7 +114,7 @@ async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jo
     else if (state !== 'pending') ofAny.push(id);
   }
   const barred = new Map([...(await barredOfAnyMachine(tx, ofAny)), ...(await barredOfChosen(tx, ofChosen, asking))]);
-  return claimable.flatMap(({ id: shardId, job, index, wanted, state, copyOf }) => {
+  return claimable.flatMap(({ id: shardId, job, index, wanted, state, copyOf, memoryMiB }) => {
     const held = jobs.get(job);
     if (held === undefined) return [];
     const { partition, priority, app, class_by: classBy } = held;
@@ -127,6 +127,7 @@ async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jo
       priority,
       barred: barred.get(shardId) ?? NOBODY,
       ...(copyOf !== undefined && { copyOf }),
+      ...(memoryMiB != null && { memoryMiB }),
     };
     if (takesAny(held)) return candidate;
     const again = app !== null && state === 'voting' ? { again: true } : {};

@@ -20,6 +20,7 @@ export interface ClaimableShard {
   /** The shard has no row yet. */
   readonly isUnbegun: boolean;
   readonly copyOf?: number;
+  readonly memoryMiB?: number | null;
 }
 
 export interface LockScope {
@@ -83,6 +84,7 @@ interface Row {
   shard_index: number;
   wanted: number;
   state: ShardState;
+  memory_mib: number | null;
   /** 0 for a shard with a row. Otherwise the number of shards without rows that start at this one. */
   unbegun: number;
 }
@@ -95,7 +97,7 @@ async function lockOfAnyMachine(tx: Tx, jobs: string, limit: number, { devices, 
   const { rows } = await sql<Row>`
     select claimable.* from unnest(${jobs}::uuid[]) job (id) cross join lateral (
       select * from (
-        select s.id, s.job_id, s.shard_index, s.wanted, s.state, 0 as unbegun from job_shards s
+        select s.id, s.job_id, s.shard_index, s.wanted, s.state, s.memory_mib, 0 as unbegun from job_shards s
         where s.job_id = job.id and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
           and (s.retry_at is null or s.retry_at <= ${at}::bigint)
           and (s.state = 'pending' or (
@@ -106,15 +108,15 @@ async function lockOfAnyMachine(tx: Tx, jobs: string, limit: number, { devices, 
       ) begun
       union all
       select * from (
-        select first_id + begun, job_id, begun, wanted, 'pending', total - begun from unbegun_shards
+        select first_id + begun, job_id, begun, wanted, 'pending', null::int, total - begun from unbegun_shards
         where job_id = job.id and begun < total for no key update skip locked
       ) unbegun
     ) claimable limit ${limit}::int
   `.execute(tx);
   const shards: ClaimableShard[] = [];
-  for (const { id, job_id: job, shard_index: index, wanted, state, unbegun } of rows) {
+  for (const { id, job_id: job, shard_index: index, wanted, state, memory_mib: memoryMiB, unbegun } of rows) {
     const several = Math.min(Math.max(unbegun, 1), limit - shards.length);
-    for (let n = 0; n < several; n++) shards.push({ id: id + n, job, index: index + n, wanted, state, isUnbegun: unbegun > 0 });
+    for (let n = 0; n < several; n++) shards.push({ id: id + n, job, index: index + n, wanted, state, memoryMiB, isUnbegun: unbegun > 0 });
   }
   return shards;
 }
@@ -126,12 +128,18 @@ async function lockOfChosen(tx: Tx, jobs: string, limit: number, { asking, at }:
     select claimable.* from (
       select j.id, j.app, j.class_by from unnest(${jobs}::uuid[]) with ordinality d (id, n) join jobs j on j.id = d.id order by d.n
     ) job cross join lateral (
-      select s.id, s.job_id, s.shard_index, s.wanted, s.state from job_shards s
+      select s.id, s.job_id, s.shard_index, s.wanted, s.state, s.memory_mib from job_shards s
       where s.job_id = job.id and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
         and (s.retry_at is null or s.retry_at <= ${at}::bigint)
         and exists (select 1 from asking d where not ${isBarred('job')})
       order by s.id limit ${limit}::int for no key update of s skip locked
     ) claimable limit ${limit}::int
   `.execute(tx);
-  return rows.map(({ id, job_id: job, shard_index: index, wanted, state }) => ({ id, job, index, wanted, state, isUnbegun: false }));
+  return rows.map(({ job_id: job, shard_index: index, memory_mib: memoryMiB, ...s }) => ({
+    ...s,
+    job,
+    index,
+    memoryMiB,
+    isUnbegun: false,
+  }));
 }

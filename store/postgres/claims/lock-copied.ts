@@ -19,8 +19,8 @@ export async function lockCopied(tx: Tx, copies: readonly CopyRequest[]): Promis
         where first_id > shard.id - ${MAX_CHUNK_SHARDS}::int and first_id <= shard.id and first_id + shards > shard.id offset 0
       ) chunk))`,
   );
-  const locked = await sql<Pick<ClaimableShard, 'id' | 'job' | 'index' | 'state'>>`
-    select id, job_id as job, shard_index as index, state from job_shards
+  const locked = await sql<Pick<ClaimableShard, 'id' | 'job' | 'index' | 'state' | 'memoryMiB'>>`
+    select id, job_id as job, shard_index as index, state, memory_mib as "memoryMiB" from job_shards
     where id = any(${ids}::bigint[]) and state in (${stateList(STARTED_SHARD_STATES)}) order by id for no key update skip locked
   `.execute(tx);
   // A new statement, because the previous one's snapshot is older than its locks.

@@ -48,7 +48,7 @@ function writeShards(tx: Tx, shards: readonly ShardUnderChange[]): void {
   tx.send(sql`
     update job_shards s
     set state = c.state, wanted = c.wanted, failures = c.failures, output_sha256 = c.sha256, output_size = c.size,
-      core_only = c.core_only, retry_at = c.retry_at
+      core_only = c.core_only, retry_at = c.retry_at, memory_mib = coalesce(c.memory_mib, s.memory_mib)
     from unnest(
       ${numbers(shards.map((s) => s.id))}::bigint[],
       ${words(shards.map((s) => s.state))}::text[],
@@ -57,8 +57,9 @@ function writeShards(tx: Tx, shards: readonly ShardUnderChange[]): void {
       ${words(shards.map((s) => s.output?.sha256 ?? null))}::text[],
       ${numbers(shards.map((s) => s.output?.size ?? null))}::bigint[],
       ${words(shards.map((s) => String(s.coreOnly)))}::boolean[],
-      ${numbers(shards.map((s) => s.retryAt ?? null))}::bigint[]
-    ) c (id, state, wanted, failures, sha256, size, core_only, retry_at)
+      ${numbers(shards.map((s) => s.retryAt ?? null))}::bigint[],
+      ${numbers(shards.map((s) => s.memoryMiB ?? null))}::int[]
+    ) c (id, state, wanted, failures, sha256, size, core_only, retry_at, memory_mib)
     where s.id = c.id
   `);
 }

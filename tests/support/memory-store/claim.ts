@@ -219,7 +219,7 @@ async function readCandidates(
   );
   const barred = new Map(locked.map((shard) => [shard.id, barredOf(tables, shard, barsOfJob.get(shard.job) ?? NO_BARS)]));
   for (const id of new Set(locked.map(({ job }) => job))) await tx.lock('job', [id], 'share');
-  return locked.flatMap(({ id: shardId, job: id, index, wanted, state }) => {
+  return locked.flatMap(({ id: shardId, job: id, index, wanted, state, memoryMiB }) => {
     const row = tables.jobs.get(id)?.row;
     if (row?.state !== 'running') return [];
     const candidate = {
@@ -230,6 +230,7 @@ async function readCandidates(
       wanted,
       priority: row.priority ?? 0,
       barred: barred.get(shardId) ?? [],
+      ...(memoryMiB !== undefined && { memoryMiB }),
     };
     const { trust, alike } = barsOfJob.get(id) ?? NO_BARS;
     const again = state === 'voting' && trust !== null;

@@ -106,10 +106,10 @@ async function writeWorkingSet(tx: Transaction, tables: Tables, workingSet: Memo
   workingSet.writeReputations();
   if (touchedShards.size > 0) {
     await tx.statement();
-    for (const { id, state, wanted, failures, output, coreOnly, retryAt } of touchedShards) {
+    for (const { id, state, wanted, failures, output, coreOnly, retryAt, memoryMiB } of touchedShards) {
       await tx.lock('shard', [id], 'no key update');
       const row = tables.shards.get(id);
-      if (row !== undefined) tx.set(row, { state, wanted, failures, output, coreOnly, retryAt });
+      if (row !== undefined) tx.set(row, { state, wanted, failures, output, coreOnly, retryAt, memoryMiB: memoryMiB ?? row.memoryMiB });
     }
   }
   if (touchedAttempts.size > 0) {

@@ -46,6 +46,7 @@ class Executor(concurrent.futures.Executor):
         max_workers: the most calls that run at the same time. By default, as many as the grid allows.
         pip, conda: further packages for the workers, or other versions.
         cpus, memory, gpus: what each worker reserves; by default 1, "2G" and 0. `memory` is also its limit: text such as "8G", or MiB.
+            Without it, the reservation follows the measured use, and calls that run out are repeated with more.
         files: files, folders and patterns to send. Calls open them by the same relative paths, or beside `__file__`.
         outputs: files, folders and patterns below the working directory. What a call writes there arrives before its result.
         env: environment variables of the workers. Those of this process are not sent.

@@ -69,7 +69,7 @@ class Options:
     pip: str | Iterable[str] | None = None
     conda: str | Iterable[str] | None = None
     cpus: float = 1
-    memory_mib: int = 2048
+    memory_mib: int | None = None
     gpus: int = 0
     systems: tuple[str, ...] = ()
     power: str | None = None
@@ -154,7 +154,7 @@ class Options:
             if self.pools and not set(self.pools) & set(device.get("pools", ())):
                 return 0
             gpus = len(device["gpus"]) // self.gpus if self.gpus else math.inf
-            memory = (device["memoryBytes"] or 0) // (self.memory_mib * 2**20)
+            memory = (device["memoryBytes"] or 0) // ((self.memory_mib or 2048) * 2**20)
             return int(min(device["slots"] or 0, (device["cores"] or 0) // self.cpus, memory, gpus))
 
         return max(1, sum(map(workers, devices)))

@@ -39,6 +39,7 @@ describe('a job file', () => {
       shards: { count: 1 },
       limits: { memoryMiB: 2048, timeoutSeconds: 86_400, outputMiB: 4096 },
       quorum: 1,
+      autoMemory: true,
       maxFailures: 1,
     });
     expect(JobsFile.parse({ version: 1, jobs: { a: { run: ['true'], trust: { maxError: 0.01 } } } }).jobs['a']?.kind).toBe('process');

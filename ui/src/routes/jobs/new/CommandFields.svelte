@@ -74,7 +74,7 @@
 <Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={hasAny('cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'copies', 'os', 'pool', 'power')}>
   <div class="row narrow">
     <TextField label="Cores per shard" name="--cpus" placeholder="default: 1" bind:value={form.cpus} />
-    <TextField label="Memory per shard" name="--memory" placeholder="default: 2G" bind:value={form.memory} />
+    <TextField label="Memory per shard" name="--memory" placeholder="default: as needed" bind:value={form.memory} />
     <TextField label="GPUs per shard" name="--gpus" placeholder="default: 0" bind:value={form.gpus} />
     <TextField label="Time limit" name="--time" placeholder="default: 1d" bind:value={form.time} />
     <TextField label="Retries" name="--retries" placeholder="default: 0" bind:value={form.retries} />

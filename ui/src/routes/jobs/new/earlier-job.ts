@@ -2,6 +2,7 @@ import type { JobBuckets } from '#contract/data/buckets.ts';
 import { commandText } from '#contract/jobs/command-text.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { durationText } from '#sdk/client/run-flags/units.ts';
+import { hasAutoMemory } from '#contract/agent/auto-memory.ts';
 
 import { type CommandRequest, emptyForm, type JobForm, requestOf } from './job-form.ts';
 
@@ -44,7 +45,7 @@ export function formOf(spec: JobSpec): JobForm {
     npm: list(npm),
     image: environment?.image ?? '',
     cpus: String(resources?.cores ?? ''),
-    memory: limits.memoryMiB % 1024 === 0 ? `${limits.memoryMiB / 1024}G` : `${limits.memoryMiB}M`,
+    memory: hasAutoMemory(spec) ? '' : limits.memoryMiB % 1024 === 0 ? `${limits.memoryMiB / 1024}G` : `${limits.memoryMiB}M`,
     gpus: String(resources?.gpu?.count ?? ''),
     time: durationText(limits.timeoutSeconds),
     retries: spec.maxFailures > 1 ? String(spec.maxFailures - 1) : '',
@@ -103,7 +104,7 @@ export function withEarlier({ spec, changed, keepsFiles }: Earlier, packed: Part
     }),
     cpus: (now) => ({ resources: { ...now.resources, cores: packed.resources?.cores } }),
     gpus: (now) => ({ resources: { ...now.resources, gpu } }),
-    memory: (now) => ({ limits: { ...now.limits, memoryMiB: packed.limits?.memoryMiB } }),
+    memory: (now) => ({ limits: { ...now.limits, memoryMiB: packed.limits?.memoryMiB }, autoMemory: packed.autoMemory }),
     time: (now) => ({ limits: { ...now.limits, timeoutSeconds: packed.limits?.timeoutSeconds } }),
     retries: () => ({ maxFailures: packed.maxFailures }),
     quorum: () => ({ quorum: packed.quorum, trust: undefined }),

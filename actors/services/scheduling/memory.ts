@@ -1,0 +1,44 @@
+import { DEFAULT_RUN_MIB, hasAutoMemory } from '#contract/agent/auto-memory.ts';
+import { type JobSpec, quorumOf } from '#contract/jobs/job-spec.ts';
+
+import { allowsRepetition, isVerified } from './job-rules.ts';
+
+/**
+ * The memory of shards without a given limit. All sizes are in MiB.
+ *
+ *   default limit, reservation by the job's peaks ──its machine is short of memory──▶ own limit (the default)
+ *   any state ──it exceeds its limit──▶ own limit (doubled), or a failure if no machine may give more
+ *
+ * An own limit is stored with the shard and is reserved in full, so a machine's shortage releases a shard only once.
+ */
+
+/** A new limit leaves this share of a machine's memory free, because the use by other programs varies. */
+export const HEADROOM = 0.05;
+export const RECENT_PEAKS = 32;
+const STEP_MIB = 64;
+/** A reservation is this many times the peak, and a repetition is worth its time from this many times the exceeded limit. */
+const MARGIN = 1.25;
+const MAX_LIMIT_MIB = 1_048_576;
+
+/** A smaller reservation and a larger limit can both repeat a shard. */
+export function adaptsMemory(spec: JobSpec): boolean {
+  return hasAutoMemory(spec) && allowsRepetition(spec);
+}
+
+/** It shrinks gradually, because the smallest shards tend to finish first. No reported peak raises it above the default. */
+export function reservationFor(peaks: readonly number[]): number {
+  const wanted = Math.max(MARGIN * Math.max(...peaks), DEFAULT_RUN_MIB / (peaks.length + 1));
+  return Math.min(DEFAULT_RUN_MIB, Math.ceil(wanted / STEP_MIB) * STEP_MIB);
+}
+
+/** The limit after `exceeded`; null if too few machines offer more. In a verified job, one machine cannot attract a shard by its size. */
+export function grownLimit(spec: JobSpec, exceeded: number, offers: readonly number[]): number | null {
+  const machines = Math.min(offers.length, Math.max(quorumOf(spec), isVerified(spec) ? 2 : 1));
+  const limit = Math.min(2 * exceeded, offers.toSorted((a, b) => b - a)[machines - 1] ?? 0, MAX_LIMIT_MIB);
+  return limit >= MARGIN * exceeded ? limit : null;
+}
+
+/** The last doubling of the default below a grown limit. */
+export function limitBefore(grown: number): number {
+  return DEFAULT_RUN_MIB * 2 ** (Math.ceil(Math.log2(grown / DEFAULT_RUN_MIB)) - 1);
+}

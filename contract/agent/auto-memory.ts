@@ -1,0 +1,20 @@
+/** The first limit of a command whose submitter gave none. Its spec has `autoMemory` (actors/services/scheduling/memory.ts). */
+export const DEFAULT_RUN_MIB = 2048;
+
+/** Why an agent releases an attempt that uses more than its reservation. */
+export const CROWDED = 'the shards on its machine together needed more memory than the machine may give';
+
+/** What an attempt may use, and what its machine keeps free for it. */
+export type AttemptMemory = Readonly<{ limitMiB: number; reservedMiB: number }>;
+
+type MemoryFields = Readonly<{ run?: unknown; autoMemory?: true | undefined; limits?: { readonly memoryMiB: number } }>;
+
+/** A limit that was changed in a copy of such a spec counts as given. */
+export function hasAutoMemory({ run, autoMemory, limits }: MemoryFields): boolean {
+  return autoMemory === true && run !== undefined && limits?.memoryMiB === DEFAULT_RUN_MIB;
+}
+
+/** Released coordinators refuse `autoMemory`, so a client leaves it out together with the limit. The coordinator restores both. */
+export function specToSend(spec: MemoryFields): object {
+  return { ...spec, autoMemory: undefined, ...(hasAutoMemory(spec) && { limits: { ...spec.limits, memoryMiB: undefined } }) };
+}
