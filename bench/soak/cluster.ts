@@ -8,6 +8,9 @@ import { connectSql } from '#runtime/database/sql-client.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type Grid, type GridProcess, startGrid } from '#tests/support/grid.ts';
 import { startRedis } from '#tests/support/redis-server.ts';
+import { readKernelFile } from '#runtime/os/processes.ts';
+import { simulatedDesk } from '#tests/support/laptop.ts';
+import { childrenOf } from '#tests/support/process-list.ts';
 
 import { untilLoaded } from '../failover-stream/failover-stream-fleet.ts';
 import { withRetries } from './with-retries.ts';
@@ -46,9 +49,11 @@ export async function startSoakCluster(stack: AsyncDisposableStack): Promise<Soa
   const urls = [grid.url, second.url] as const;
   const file = path.join(folder, `${MODEL}.gguf`);
   writeTinyLlama(file, { contextLength: CONTEXT });
+  const desk = await simulatedDesk(path.join(folder, 'desk'));
   const startAgent = (name: string): Promise<AgentProcess> =>
     grid.startAgent(name, {
       url: (name === 'a' ? urls : urls.toReversed()).join(),
+      ...(name === 'c' && desk.options),
       ...(name !== 'c' && { models: [file], contextSize: CONTEXT, sequences: 2, threads: 1 }),
     });
   const [a, b, c] = await Promise.all([startAgent('a'), startAgent('b'), startAgent('c')]);
@@ -117,6 +122,23 @@ export async function startSoakCluster(stack: AsyncDisposableStack): Promise<Soa
         async () => (killable[name] = await startAgent(name)),
       ),
     ),
+    {
+      name: 'the user of c present',
+      run: (ms) =>
+        desk
+          .user('present')
+          .then(() => sleep(ms))
+          .then(() => desk.user('away')),
+    },
+    {
+      name: 'machine c asleep',
+      async run(ms) {
+        const pids = runningTree(killable.c.pid);
+        signalAll(pids, 'SIGSTOP');
+        await sleep(ms);
+        signalAll(pids, 'SIGCONT');
+      },
+    },
     freezing('Redis', () => redis),
     killing(
       'Redis',
@@ -131,6 +153,11 @@ export async function startSoakCluster(stack: AsyncDisposableStack): Promise<Soa
     },
   ];
   return { grid, urls, survivors: { coordinator: grid.coordinator, agent: a }, faults, coordinatorKills, query };
+}
+
+/** A process and its descendants, without those that are suspended. */
+function runningTree(pid: number): number[] {
+  return [...(readKernelFile(`/proc/${pid}/stat`).includes(') T ') ? [] : [pid]), ...childrenOf(pid).flatMap(runningTree)];
 }
 
 function signalAll(pids: readonly number[], signal: NodeJS.Signals): void {

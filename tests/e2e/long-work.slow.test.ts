@@ -1,14 +1,15 @@
-import { mkdir, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { beforeAll, expect, it } from 'vitest';
 
 import type { JobSummary, ShardDetail } from '#contract/api/live.ts';
 import type { AgentProcess } from '#tests/support/grid.ts';
-import { laptop } from '#tests/support/laptop.ts';
+import { simulatedDesk } from '#tests/support/laptop.ts';
 import { startWebhook } from '#tests/support/notice-receivers.ts';
 import { childrenOf, commandLineOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
+import { connect } from '#sdk/index.ts';
 
 import { describeRealGridUi } from './real-grid-ui.ts';
 
@@ -24,19 +25,16 @@ const finish = (agent: AgentProcess): void => programs(agent).forEach((pid) => p
 describeRealGridUi('long work on a desk', (ui) => {
   let desk: AgentProcess;
   const file = (name: string): string => path.join(ui.grid.folder, name);
-  const user = (is: 'present' | 'away') => writeFile(file('session'), is === 'away' ? '' : 'Class=user\nActive=yes\nIdleHint=no\n');
+  let user: (is: 'present' | 'away') => Promise<void>;
   const cli = async (...args: string[]): Promise<string> => (await ui.grid.corpgrid(...args)).stdout;
   const run = (flags: string, script = WORK) => ui.grid.corpgrid('run', '--no-workdir', ...flags.split(' '), '--', 'sh', '-c', script);
   const newest = async (): Promise<JobSummary> => ui.grid.client.job((await ui.grid.client.jobs())[0]?.id ?? '');
   const shows = (summary: object) => expect.poll(newest, PATIENT).toMatchObject(summary);
 
   beforeAll(async () => {
-    await laptop(ui.grid.folder);
-    await mkdir(file('run/systemd/sessions/1'), { recursive: true });
-    await writeFile(file('loginctl'), `#!/bin/sh\ncat '${file('session')}'\n`, { mode: 0o755 });
-    await user('away');
-    const environment = { PATH: `${ui.grid.folder}:${process.env['PATH']}` };
-    desk = await ui.grid.startAgent('desk', { slots: 2, hasUser: true, systemRoot: ui.grid.folder, environment });
+    const machine = await simulatedDesk(ui.grid.folder);
+    user = machine.user;
+    desk = await ui.grid.startAgent('desk', { slots: 2, ...machine.options });
   });
 
   it('adopts the attempt of a machine that was silent twice, and loses nothing', async () => {
@@ -50,6 +48,25 @@ describeRealGridUi('long work on a desk', (ui) => {
     expect(programs(desk)).toHaveLength(1);
     finish(desk);
     expect(await ended).toMatchObject({ code: 0, stdout: 'finished\n', stderr: expect.stringContaining('each ran once') });
+  });
+
+  it('tells the caller of a function of a restart', async () => {
+    await writeFile(file('work.mjs'), `import { execSync } from 'node:child_process';\nexport default () => void execSync('${WORK}');`);
+    let printed = '';
+    const grid = await connect({ url: ui.grid.url, key: ui.grid.adminKey });
+    const output = (_stream: string, text: string): void => void (printed += text);
+    const workers = await grid.workers({ module: 'work.mjs', cwd: ui.grid.folder, environment: false, copies: false, output });
+    const called = workers.run(0);
+    await Promise.race([runs(desk, 1), called]);
+    const [[first], { id }] = [programs(desk), await newest()];
+    await cli('retry', id, '--shard', '0');
+    await shows({ interruptions: { restarts: 1 } });
+    await waitUntil('it runs again', () => programs(desk).some((pid) => pid !== first));
+    finish(desk);
+    await called;
+    await workers.close();
+    expect(printed).toMatch(/corpgrid: 1 restart, \d+ s of work lost/);
+    expect(await cli('jobs', id)).toContain('no spare copies');
   });
 
   it('shows a restart, a suspension, a copy and the lost time, also after a restart of the coordinator', async () => {

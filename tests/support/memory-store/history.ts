@@ -17,9 +17,9 @@ const newestFirst = (a: HistoryRow, b: HistoryRow): number => b.at - a.at || b.f
 
 export function countInterruptions(tables: Tables, id: string): JobInterruptions | null {
   const hasEnded = ({ state }: MemoryAttempt): boolean => state !== 'leased' && state !== 'voted';
-  const disturbed = [...tables.attempts.values()].filter(
-    (a) => a.job === id && (hasEnded(a) || (a.copyOf ?? a.suspendedAt ?? a.suspendedMs) !== undefined),
-  );
+  const disturbed = (tables.jobs.get(id)?.shards ?? [])
+    .flatMap((shard) => attemptsOfShard(tables, shard))
+    .filter((a) => hasEnded(a) || (a.copyOf ?? a.suspendedAt ?? a.suspendedMs) !== undefined);
   if (disturbed.length === 0) return null;
   const usageOf = (a: MemoryAttempt) => tables.attemptUsage.get(fenceText(a.fence));
   const others = (a: MemoryAttempt) => attemptsOfShard(tables, { id: a.shardId });
