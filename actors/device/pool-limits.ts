@@ -10,6 +10,7 @@ import { EXEC } from '#contract/exec/exec.ts';
 
 const LATER_LIMITS = [
   ['exec', EXEC],
+  ['paging', LONG_SUSPENSIONS],
   ['suspendedMemoryMiB', LONG_SUSPENSIONS],
 ] as const;
 

@@ -206,12 +206,13 @@ export interface Layer {
 export interface RunningProcess {
   pause(): void;
   resume(): void;
+  isPaused?(): boolean;
   /** For a command with checkpoints: takes one at the lowest priority. Resolves to what went wrong, if anything did. */
   readonly save?: (() => Promise<string | undefined>) | undefined;
   /** Measures a command. Undefined once it has ended. */
   readonly sample?: () => Promise<TreeUsage | undefined>;
   /** The sandbox of a command; null after its end. */
-  sandbox?(): Pick<ProcessTree, 'enter'> | null;
+  sandbox?(): Pick<ProcessTree, 'enter' | 'pageOut'> | null;
 }
 
 /** How long a program may take to react to the checkpoint signal and finish writing. */

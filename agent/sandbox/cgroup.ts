@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { writeFile } from 'node:fs/promises';
 
 import { isAlive, readKernelFile } from '#runtime/os/processes.ts';
 
@@ -12,6 +13,9 @@ const AGENT_LEAF = 'corpgrid-agent';
 const JOB_NAME = /^job-(\d+)-\d+$/;
 /** A tenth of the default weight, as nice 10 gives. */
 const CPU_WEIGHT = 10;
+/** A job may use only this much more swap at a time. With no limit, a user's allocation would wait while the kernel swaps the whole job. */
+const RECLAIM_BYTES = 32 * 1024 ** 2;
+const RECLAIM_STALLS = 5;
 const REMOVE_TRIES = 200;
 const REMOVE_EVERY_MS = 25;
 
@@ -31,6 +35,8 @@ export interface Cgroup {
   exceededTasks(): boolean;
   setFrozen(isFrozen: boolean): void;
   isFrozen(): boolean;
+  /** See `ProcessTree.pageOut`. */
+  pageOut(): Promise<number>;
   setLowestPriority(isLowest: boolean): void;
   /** Removes the cgroup once its processes have ended. Never rejects. */
   remove(): Promise<void>;
@@ -131,12 +137,27 @@ function createCgroup(parent: string, { memoryBytes, tasks, hasNormalPriority }:
     tryRemove(folder);
     throw error;
   }
+  const numberIn = (name: string): number => Number(readKernelFile(fileOf(name)));
   return {
     procsFile: fileOf('cgroup.procs'),
     exceededMemory: () => count('memory.events', 'oom') > 0 && count('memory.events', 'oom_kill') > 0,
     exceededTasks: () => count('pids.events', 'max') > 0,
     setFrozen(isFrozen) {
       if (existsSync(folder)) writeFileSync(fileOf('cgroup.freeze'), isFrozen ? '1' : '0');
+    },
+    async pageOut() {
+      // A reclaim also fails while its pages are still being written, so only the progress counts.
+      const write = (name: string, bytes: number): Promise<void> =>
+        writeFile(fileOf(name), String(bytes), { flag: 'r+' }).catch(() => undefined);
+      for (let stalls = 0; stalls < RECLAIM_STALLS && numberIn('cgroup.freeze') === 1;) {
+        const [resident, swapped] = [numberIn('memory.current'), numberIn('memory.swap.current')];
+        await write('memory.swap.max', swapped + RECLAIM_BYTES);
+        await write('memory.reclaim', RECLAIM_BYTES / 2);
+        stalls = numberIn('memory.current') < resident || numberIn('memory.swap.current') > swapped ? 0 : stalls + 1;
+        await sleep(stalls * 100);
+      }
+      await write('memory.swap.max', 0);
+      return numberIn('memory.current');
     },
     setLowestPriority(isLowest) {
       if (existsSync(fileOf('cpu.weight'))) writeFileSync(fileOf('cpu.weight'), String(isLowest ? 1 : CPU_WEIGHT));

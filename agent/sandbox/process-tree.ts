@@ -248,6 +248,8 @@ export interface ProcessTree {
   freeze(): void;
   /** After `freeze`: whether no process can run any more. */
   isFrozen(): Promise<boolean>;
+  /** Moves a frozen command's memory to swap, until `thaw`. Resolves to the bytes that stay resident. Needs a cgroup. Never rejects. */
+  readonly pageOut?: (() => Promise<number>) | undefined;
   thaw(): void;
   /** Ends the running command, also if it is frozen. */
   kill(): void;

@@ -9,6 +9,8 @@ const GPU = { atOnce: 0.9, afterGrace: 0.5, graceMs: 120_000 };
 
 export interface KeptAttempt {
   readonly bytes: number;
+  /** The part of them that is not paged out. Default: all. */
+  readonly residentBytes?: number | undefined;
   readonly ranMs: number;
   readonly suspendedMs: number;
   /** Indices into the machine's GPUs. */
@@ -19,11 +21,14 @@ interface KeepingMachine extends Pick<Capabilities, 'memoryBytes' | 'gpus'> {
   readonly vitals: Vitals;
   /** Null if it is unknown. */
   readonly freeBytes: number | null;
+  /** The reading before. If memory is being allocated quickly, the next review would be too late. */
+  readonly earlierFreeBytes?: number | null;
 }
 
 /** The suspended attempts whose memory the machine's user needs or has forbidden, with the reasons. The least progress per byte goes first. */
 export function toRelease<T extends KeptAttempt>(suspended: readonly T[], machine: KeepingMachine): { attempt: T; reason: string }[] {
   const { vitals, memoryBytes, gpus, freeBytes } = machine;
+  const fallingBytes = Math.max(0, (machine.earlierFreeBytes ?? 0) - (freeBytes ?? 0));
   const isInUse = vitals.owner === 'present';
   const allowedBytes = MIB * Math.min(...(vitals.limits ?? []).map(({ suspendedMemoryMiB = Infinity }) => suspendedMemoryMiB));
   const reserveBytes = Math.min(RESERVE.maxBytes, Math.max(RESERVE.minBytes, RESERVE.share * memoryBytes));
@@ -37,7 +42,8 @@ export function toRelease<T extends KeptAttempt>(suspended: readonly T[], machin
       return used === null ? share === GPU.afterGrace : used >= share * total;
     };
     if (isInUse && attempt.gpus.some(isFull)) return 'its machine’s user needed the GPU';
-    if (isInUse && freeBytes !== null && freeBytes + freedBytes < reserveBytes) return NEEDED_MEMORY;
+    const isPagedOut = (attempt.residentBytes ?? Infinity) < attempt.bytes / 10;
+    if (isInUse && !isPagedOut && freeBytes !== null && freeBytes - fallingBytes + freedBytes < reserveBytes) return NEEDED_MEMORY;
     return allowedBytes === 0 || totalBytes - freedBytes > allowedBytes ? 'its machine limits the memory of suspended work' : null;
   }
 

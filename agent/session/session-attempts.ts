@@ -19,6 +19,7 @@ import type { AttemptName, Uplink } from './uplink.ts';
 import { crowdedOut, excessOf, isOverReservation, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
 import { WorkerSeats } from './worker-seats.ts';
 import { NEEDED_MEMORY, toRelease } from './kept-memory.ts';
+import { mayPageOut, Paging } from './paging.ts';
 
 /** Why a paused machine hands work back. */
 export function pauseReason({ outsideHours }: Vitals): string {
@@ -39,6 +40,8 @@ interface Held {
   suspendedAt?: number;
   hasCheckpoint?: true;
   process?: RunningProcess;
+  /** Of its last suspension. */
+  paging?: Paging;
   /** From the last sample of its process. */
   memoryBytes?: number;
   /** It was entered, and its job verifies results: no vote, failure or checkpoint of it may reach the grid. */
@@ -71,6 +74,8 @@ export class SessionAttempts {
   readonly #queue = new AttemptQueue<Held>();
   readonly #signer: VoteSigner;
   readonly #owner: AttemptOwner;
+  /** At the last review of suspended attempts. */
+  #freeBytes: number | null = null;
 
   constructor(context: SessionContext, args: SessionArgs, parts: Parts) {
     const { self } = context;
@@ -283,14 +288,20 @@ export class SessionAttempts {
 
   /** Releases the suspended attempts whose memory may not be kept. Memory that the user needs does not wait for a checkpoint. */
   reviewSuspended(): void {
-    const kept = this.#queue.running().flatMap(({ command, preemption, memoryBytes }) => {
+    const suspended = this.#queue.running().filter(({ preemption }) => preemption?.kept != null);
+    if (suspended.length === 0) return void (this.#freeBytes = null);
+    const [{ capabilities, readLoad }, { vitals }] = [this.#args, this.#parts.heartbeat];
+    const machine = { ...capabilities, vitals, freeBytes: readLoad().memoryFreeBytes || null, earlierFreeBytes: this.#freeBytes };
+    this.#freeBytes = machine.freeBytes;
+    const freeShare = vitals.owner === 'present' ? (machine.freeBytes ?? Infinity) / machine.memoryBytes : 1;
+    const kept = suspended.flatMap(({ command, preemption, memoryBytes, process, paging }) => {
       if (preemption?.kept == null) return [];
       const bytes = memoryBytes ?? reservedBy([command]).memoryMiB * MIB;
-      return { ...preemption.kept, command, preemption, bytes, gpus: command.gpus?.map(({ index }) => index) ?? [] };
+      // A checkpoint's handler may still be running.
+      if (process?.isPaused?.() === true && mayPageOut(command, vitals)) paging?.review(process.sandbox?.(), freeShare);
+      const residentBytes = paging?.residentBytes;
+      return { ...preemption.kept, command, preemption, bytes, residentBytes, gpus: command.gpus?.map(({ index }) => index) ?? [] };
     });
-    if (kept.length === 0) return;
-    const { capabilities, readLoad } = this.#args;
-    const machine = { ...capabilities, vitals: this.#parts.heartbeat.vitals, freeBytes: readLoad().memoryFreeBytes || null };
     for (const { attempt, reason } of toRelease(kept, machine)) {
       // One that is still ending is chosen again, so that no other is released for the same memory.
       if (!this.has(attempt.command.fence)) continue;
@@ -305,7 +316,8 @@ export class SessionAttempts {
 
   /** An attempt that is still ending is chosen again, so that no other is released for the same memory. */
   #measured(held: Held, bytes: number): void {
-    held.memoryBytes = bytes;
+    // Paging does not make a suspended attempt smaller.
+    held.memoryBytes = Math.max(bytes, held.preemption?.isSuspended === true ? (held.memoryBytes ?? 0) : 0);
     if (!isOverReservation(held)) return;
     const memoryMiB = Math.min(ceilingsOf(this.#parts.heartbeat.vitals.limits).memoryMiB, this.#args.capabilities.memoryBytes / MIB);
     for (const { command } of crowdedOut(this.#queue.running(), memoryMiB, this.#args.readLoad().memoryFreeBytes || Infinity))
@@ -359,6 +371,7 @@ export class SessionAttempts {
       after: (ms, then) => this.#context.after(ms, then),
       suspend: () => {
         held.suspendedAt = this.#context.clock.wall();
+        held.paging = new Paging();
         ref.suspend();
       },
       resume: () => void ref.resume(),

@@ -6,7 +6,7 @@ import { badFlag, parseMiB } from '#sdk/client/run-flags/units.ts';
 
 /** The flags with which a machine's user and an admin set the same limits. */
 export type LimitOptions = Readonly<
-  Partial<Record<'cores' | 'memory' | 'suspendedMemory' | 'disk' | 'hours' | 'ownerAny' | 'exec', string>>
+  Partial<Record<'cores' | 'memory' | 'suspendedMemory' | 'paging' | 'disk' | 'hours' | 'ownerAny' | 'exec', string>>
 >;
 
 const NONE = 'none';
@@ -17,6 +17,7 @@ export function withLimitOptions(command: Command): Command {
     .option('--cores <n>', `cores for shards and models${OR_NONE}`)
     .option('--memory <size>', `main memory for shards and models, such as 8G${OR_NONE}`)
     .option('--suspended-memory <size>', `main memory that suspended shards may keep, such as 4G; 0 to keep no shard${OR_NONE}`)
+    .option('--paging <choice>', 'allow or forbid moving the memory of suspended shards to swap')
     .option('--disk <size>', `disk space for the caches and the files of running shards, such as 20G${OR_NONE}`)
     .option('--hours <hours>', `when to work, in the machine’s local time, such as '${HOURS_EXAMPLE}'${OR_NONE}`)
     .option('--owner-any <choice>', 'allow or forbid jobs with `constraints.owner: any` to run while the machine is in use')
@@ -57,12 +58,13 @@ export function parseChoice(text: string, flag: string): 'allow' | 'forbid' {
  *
  * @throws GridError BAD_CONFIGURATION
  */
-export function limitChangeOf({ cores, memory, suspendedMemory, disk, hours, ownerAny, exec }: LimitOptions): LimitsChange {
+export function limitChangeOf({ cores, memory, suspendedMemory, paging, disk, hours, ownerAny, exec }: LimitOptions): LimitsChange {
   const unlessNone = <T>(text: string, parse: (text: string) => T): T | null => (text.toLowerCase() === NONE ? null : parse(text));
   return {
     ...(cores !== undefined && { cores: unlessNone(cores, parseCores) }),
     ...(memory !== undefined && { memoryMiB: unlessNone(memory, (text) => parseSize(text, '--memory')) }),
     ...(suspendedMemory !== undefined && { suspendedMemoryMiB: unlessNone(suspendedMemory, parseSuspendedMemory) }),
+    ...(paging !== undefined && { paging: parseChoice(paging, '--paging') }),
     ...(disk !== undefined && { diskMiB: unlessNone(disk, (text) => parseSize(text, '--disk')) }),
     ...(hours !== undefined && { hours: unlessNone(hours, parseHours) }),
     ...(ownerAny !== undefined && { ownerAny: parseChoice(ownerAny, '--owner-any') }),

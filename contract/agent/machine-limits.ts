@@ -21,6 +21,8 @@ export const MachineLimits = z.object({
   memoryMiB: MiB.optional(),
   /** The main memory that suspended attempts may keep. With 0 an attempt is released when it is suspended. */
   suspendedMemoryMiB: z.number(SIZE).int(SIZE).min(0, SIZE).max(MAX_LIMIT_MIB, SIZE).optional(),
+  /** `forbid`: the agent moves no suspended attempt to swap. */
+  paging: z.enum(['allow', 'forbid']).optional(),
   /** The size of the agent's caches and of its attempts' files, and the disk space that attempts may reserve. */
   diskMiB: MiB.optional(),
   /** When the machine works, in its local time, such as `Mon-Fri 19:00-07:00,Sat-Sun`. */
@@ -45,6 +47,7 @@ export const LimitsChange = z.strictObject({
   cores: shape.cores.nullish(),
   memoryMiB: shape.memoryMiB.nullish(),
   suspendedMemoryMiB: shape.suspendedMemoryMiB.nullish(),
+  paging: shape.paging.nullish(),
   diskMiB: shape.diskMiB.nullish(),
   hours: shape.hours.nullish(),
   ownerAny: shape.ownerAny.nullish(),
@@ -101,11 +104,21 @@ export function whoseLimits({ pool, admin }: LimitSet): string {
 }
 
 /** One phrase for each limit. */
-export function limitWords({ cores, memoryMiB, suspendedMemoryMiB: kept, diskMiB, hours, ownerAny, exec }: MachineLimits): string[] {
+export function limitWords({
+  cores,
+  memoryMiB,
+  suspendedMemoryMiB: kept,
+  paging,
+  diskMiB,
+  hours,
+  ownerAny,
+  exec,
+}: MachineLimits): string[] {
   return [
     ...(cores === undefined ? [] : [cores === 1 ? '1 core' : `${cores} cores`]),
     ...(memoryMiB === undefined ? [] : [`${mibWords(memoryMiB)} of memory`]),
     ...(kept === undefined ? [] : [`${kept === 0 ? 'no' : `${mibWords(kept)} of`} memory for suspended work`]),
+    ...(paging === 'forbid' ? ['no paging of suspended work'] : []),
     ...(diskMiB === undefined ? [] : [`${mibWords(diskMiB)} of disk`]),
     ...(hours === undefined ? [] : [`hours ${describeHours(hours)}`]),
     ...(ownerAny === 'forbid' ? ['no jobs while in use (owner: any is forbidden)'] : []),

@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 
 import { expectedEnd, LIMIT_CASES } from '#tests/support/limit-cases.ts';
 import { runInGuest } from '#tests/support/linux-guest.ts';
+import { allocateBesideJob } from '#tests/support/memory-guest.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 /** Delegates as systemd does: to a user by ownership, and to root by an extended attribute. */
@@ -31,5 +32,14 @@ it('a delegated cgroup of a real kernel gives the grade "strong", and limits, fr
     'user.ipc': { output: '1\n' },
     'user.disk': { result: { reason: 'the disk of this machine is full', machineFailed: true } },
     'user.spawned': true,
+  });
+});
+
+it('a user gets the memory of a suspended job, which is paged out unless it has secrets', async () => {
+  expect(await allocateBesideJob(process.env['CORPGRID_TEST_GUEST'] ?? '', await temporaryFolder('guest'))).toMatchObject({
+    noSwap: { survived: true, job: 'released' },
+    swap: { survived: true, job: 'continued' },
+    whilePaging: { survived: true },
+    secrets: { survived: true, job: 'released', swappedBytes: 0 },
   });
 });

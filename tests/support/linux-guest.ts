@@ -1,12 +1,13 @@
 import { execFile, execFileSync } from 'node:child_process';
-import { copyFileSync, globSync, mkdirSync, readdirSync, realpathSync, writeFileSync } from 'node:fs';
+import { copyFileSync, globSync, mkdirSync, readdirSync, realpathSync, truncateSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
 /** A Linux virtual machine under qemu. It needs neither root nor KVM, has no network, and sees this machine's folders read-only. */
 
 /** What Debian's kernel needs to mount a shared folder, in the order of their dependencies. */
-const MODULES = 'virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci netfs fscache 9pnet 9pnet_virtio 9p'.split(' ');
+const MODULES =
+  'virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk netfs fscache 9pnet 9pnet_virtio 9p'.split(' ');
 const TIMEOUT_MS = 560_000;
 
 const SHARED = {
@@ -33,7 +34,8 @@ PATH=/node/bin:/usr/bin:/usr/sbin /bin/sh /script
 `;
 
 /**
- * Boots, runs the shell script as root with this repository at /src and Node on the PATH, and returns the console's text.
+ * Boots, runs the shell script as root with this repository at /src and Node on the PATH, and returns the console's text. /dev/vda is
+ * an empty disk of 1 GiB.
  *
  * @param packages a folder into which Debian's linux-image and busybox-static are unpacked
  * @param folder an empty folder
@@ -55,7 +57,12 @@ export async function runInGuest(packages: string, folder: string, script: strin
     stdio: 'pipe',
   });
 
+  const disk = path.join(folder, 'disk');
+  writeFileSync(disk, '');
+  truncateSync(disk, 1024 ** 3);
+
   const args = [
+    ['-drive', `file=${disk},format=raw,if=virtio,cache=unsafe`],
     '-accel tcg -m 1536 -nodefaults -display none -serial stdio -no-reboot -nic none'.split(' '),
     ['-kernel', globSync(`${packages}/boot/vmlinuz-*`)[0] ?? '', '-initrd', initrd],
     ['-append', 'console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off cryptomgr.notests'],

@@ -272,6 +272,7 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
       if (!isRunning()) return supervisor.state === 'idle';
       return cgroup === undefined ? areStopped(() => listProcesses(root)) : cgroup.isFrozen();
     },
+    pageOut: cgroup && (() => cgroup.pageOut()),
     thaw: () => supervisor.hold(false),
     kill() {
       isClean = false;

@@ -39,6 +39,7 @@ export type ControlReply = z.infer<typeof ControlReply>;
 const LIMIT_VARIABLES: Readonly<Record<keyof LimitOptions, string>> = {
   cores: 'CORPGRID_LIMIT_CORES',
   memory: 'CORPGRID_LIMIT_MEMORY',
+  paging: 'CORPGRID_PAGING',
   suspendedMemory: 'CORPGRID_LIMIT_SUSPENDED_MEMORY',
   disk: 'CORPGRID_LIMIT_DISK',
   hours: 'CORPGRID_LIMIT_HOURS',

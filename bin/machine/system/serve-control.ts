@@ -41,6 +41,7 @@ const Request = z.discriminatedUnion('command', [
     cores: Text,
     memory: Text,
     suspendedMemory: Text,
+    paging: Text,
     disk: Text,
     hours: Text,
     ownerAny: Text,
