@@ -29,7 +29,7 @@ import { sessionActor } from '#agent/session/session.actor.ts';
 import { openStateFolder, type StateFolder } from '#agent/session/state-folder.ts';
 import { readCapabilities } from '#agent/telemetry/capabilities.ts';
 import { findGpus, type GpuWatch, watchGpus } from '#agent/telemetry/gpus/find-gpus.ts';
-import { openSensors } from '#agent/telemetry/sensors.ts';
+import { openSensors, type Sensors } from '#agent/telemetry/sensors.ts';
 import { pausedBy, watchPause } from '#agent/telemetry/watch-pause.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import type { Pause, Vitals } from '#contract/agent/vitals.ts';
@@ -63,6 +63,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   const searching = findGpus({ platform: process.platform, root: options.systemRoot });
   const confining = searchSandbox(options);
   let gpus: GpuWatch | undefined;
+  let opened: Sensors | undefined;
   let tracing: OtelTracing | undefined;
   let joined = false;
   try {
@@ -107,6 +108,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     });
     printGpus(capabilities.gpus, found.problems, log);
     const sensors = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log });
+    opened = sensors;
     const { caches } = control;
     const shared = { now: () => host.clock.wall(), admit: caches.admit };
     const { bundles, environments, jobData } = await openCaches(options, { folder, journal, compute, cool: () => runner.cool() }, shared);
@@ -183,6 +185,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         await jobData.close();
         tracing?.close();
         gpus?.stop();
+        sensors.stop();
         if (options.checkOnly === true && grid.hasConnected())
           await Promise.all([saveAddress(folder.root, membership), saveOwnerAny(options, folder.root)]);
         await folder.release();
@@ -190,6 +193,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     };
   } catch (error) {
     gpus?.stop();
+    opened?.stop();
     tracing?.close();
     await (joined ? folder.release() : folder.abandon());
     throw error;

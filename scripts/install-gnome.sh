@@ -4,7 +4,7 @@
 set -euo pipefail
 [ ! -e "$1/complete" ] || exit 0
 mkdir -p "$1" && cd "$1"
-apt-get install --simulate --no-install-recommends gnome-session-bin gnome-settings-daemon gnome-shell dbus systemd polkitd network-manager xvfb xdotool |
+apt-get install --simulate --no-install-recommends gnome-session-bin gnome-settings-daemon gnome-shell gjs dbus systemd polkitd network-manager xvfb xdotool |
   awk '/^Inst/ { print $2 }' | xargs --no-run-if-empty apt-get download -q
 mkdir -p usr/bin usr/sbin usr/lib etc
 ln -sfn -t . usr/bin usr/sbin usr/lib

@@ -350,8 +350,15 @@ const TOOLS: readonly Tool[] = [
     name: 'powershell',
     command: process.env['CORPGRID_POWERSHELL'] ?? 'pwsh',
     args: ['-Version'],
-    without: 'the join line for PowerShell',
-    files: [machines('powershell')],
+    without: 'the join line for PowerShell, and the sensors of WSL',
+    files: [machines('powershell'), 'tests/integration/platforms/wsl.slow.test.ts'],
+  },
+  {
+    name: 'gnome',
+    command: '/bin/sh',
+    args: ['-c', 'test -e "$CORPGRID_GNOME/complete" && unshare --mount --net true'],
+    without: 'presence and sleep under GNOME, which need root and the folder of scripts/install-gnome.sh in CORPGRID_GNOME',
+    files: ['tests/integration/platforms/gnome.slow.test.ts'],
   },
   {
     name: 'mingw-w64',

@@ -74,7 +74,7 @@ export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
     JSON.stringify([
       v.power,
       v.owner,
-      v.celsius,
+      v.measuredCelsius ?? v.celsius,
       v.gpuUsedBytes,
       v.gpuCelsius,
       v.gpuWatts,
@@ -121,7 +121,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(session.tooHot && { tooHot: true }),
     ...(power !== 'unknown' && { power }),
     ...(worksOnBattery && { worksOnBattery }),
-    ...(celsius !== null && { celsius }),
+    ...(celsius !== null && { celsius: session.vitals.measuredCelsius ?? celsius }),
     ...(session.completions > 0 && { completions: session.completions }),
     ...(c?.site === undefined ? {} : { site: c.site }),
     ...(row.pools === undefined ? {} : { pools: [...row.pools] }),

@@ -1,55 +1,71 @@
 import type { Vitals } from '#contract/agent/vitals.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import type { Inhibit } from './inhibitors.ts';
+import type { Inhibit, Inhibitors } from './inhibitors.ts';
 
 /** An idle system may sleep as soon as the inhibitor ends, so it is kept across the gap between two shards. */
 const LINGER_MS = 5_000;
 const RETRY_MS = 60_000;
+/** The inhibitors are chosen again this often, and whenever the user comes or goes. */
+const CHOOSE_MS = 5_000;
+const CHOOSE_WHILE_PRESENT_MS = 30_000;
 
 export interface KeepAwakeOptions {
-  readonly inhibit: Inhibit | undefined;
-  readonly platform: NodeJS.Platform;
-  /** Monotonic, ms. */
-  readonly now: () => number;
+  readonly inhibitors: Inhibitors;
+  readonly clock: Clock;
   readonly log: Pick<Log, 'warn'>;
 }
 
-/** Holds the system's inhibitor while the machine works on mains power. */
+/** Holds the system's inhibitors while the machine works on mains power. */
 export class KeepAwake {
   readonly #options: KeepAwakeOptions;
-  #release: (() => void) | undefined;
+  readonly #releases = new Map<string, () => void>();
+  readonly #lost = new Map<string, { readonly at: number; readonly reason: string }>();
+  #wanted: Awaited<ReturnType<Inhibitors>> = {};
+  #chosen: { readonly until: number; readonly owner: Vitals['owner'] } | undefined;
   #workedAt = Number.NEGATIVE_INFINITY;
-  #lost: { readonly at: number; readonly reason: string } | undefined;
 
   constructor(options: KeepAwakeOptions) {
     this.#options = options;
   }
 
   get isHeld(): boolean {
-    return this.#release !== undefined;
+    return this.#releases.size > 0 && this.#releases.size === Object.keys(this.#wanted).length;
   }
 
-  update(isWorking: boolean, { power, paused, owner }: Vitals): void {
-    const { inhibit, platform, log } = this.#options;
-    const now = this.#options.now();
+  /** Never rejects. Calls may overlap. */
+  async update(isWorking: boolean, { power, paused, owner }: Vitals): Promise<void> {
+    const { inhibitors, clock } = this.#options;
+    const now = clock.now();
     if (isWorking) this.#workedAt = now;
-    // Some Linux desktops do not lock the screen while logind's idle lock is held, so it is taken only after the user has left.
-    const wouldDelayLock = platform === 'linux' && owner === 'present';
-    if (power !== 'mains' || paused !== undefined || wouldDelayLock || now - this.#workedAt >= LINGER_MS) return this.stop();
-    if (inhibit === undefined || this.isHeld || (this.#lost !== undefined && now - this.#lost.at < RETRY_MS)) return;
-    let isLost = false;
-    const release = inhibit((reason) => {
-      if (reason !== this.#lost?.reason) log.warn({ reason }, 'this machine may sleep while it works');
-      this.#lost = { at: this.#options.now(), reason };
-      this.#release = undefined;
-      isLost = true;
-    });
-    if (!isLost) this.#release = release;
+    if (power !== 'mains' || paused !== undefined || now - this.#workedAt >= LINGER_MS) return this.stop();
+    if (this.#chosen?.owner === owner && now < this.#chosen.until) return;
+    const chosen = (this.#chosen = { until: now + (owner === 'present' ? CHOOSE_WHILE_PRESENT_MS : CHOOSE_MS), owner });
+    // No lock is safe while the sessions are unknown.
+    const wanted = await inhibitors(clock.wall()).catch(({ message }: Error) => this.#lose('all', message));
+    if (chosen === this.#chosen) this.#hold(wanted ?? {});
   }
 
   stop(): void {
-    this.#release?.();
-    this.#release = undefined;
+    this.#chosen = undefined;
+    this.#hold({});
+  }
+
+  #hold(wanted: Readonly<Record<string, Inhibit>>): void {
+    this.#wanted = wanted;
+    for (const [name, release] of this.#releases) if (!(name in wanted) && this.#releases.delete(name)) release();
+    for (const [name, inhibit] of Object.entries(wanted)) {
+      const lost = this.#lost.get(name);
+      if (this.#releases.has(name) || (lost !== undefined && this.#options.clock.now() - lost.at < RETRY_MS)) continue;
+      const release = inhibit((reason) => this.#lose(name, reason));
+      if (this.#lost.get(name) === lost) this.#releases.set(name, release);
+    }
+  }
+
+  #lose(name: string, reason: string): undefined {
+    if (reason !== this.#lost.get(name)?.reason) this.#options.log.warn({ reason }, 'this machine may sleep while it works');
+    this.#lost.set(name, { at: this.#options.clock.now(), reason });
+    this.#releases.delete(name);
   }
 }

@@ -19,7 +19,7 @@ import { type Contribute, openContribution } from './contribution.ts';
 import { CoreLimit } from './core-limit.ts';
 import { DiskExcess } from './disk-excess.ts';
 import { folderBytes } from './folder-bytes.ts';
-import { inhibitorOf } from './inhibitors.ts';
+import { inhibitorsOf } from './inhibitors.ts';
 import { KeepAwake } from './keep-awake.ts';
 import { readLimits, UNREADABLE_LIMITS } from './limits-file.ts';
 import { LimitsWatch } from './limits-watch.ts';
@@ -82,7 +82,7 @@ export class LocalControl {
     this.contribute = contribution.add;
     this.caches = new Caches({ readDisk: () => diskOf(folder), now: () => host.clock.wall(), isBusy: () => this.#isBusy });
     this.#cores = new CoreLimit(process.pid, log);
-    this.#awake = new KeepAwake({ inhibit: inhibitorOf(platform, systemRoot), platform, now: () => host.clock.now(), log });
+    this.#awake = new KeepAwake({ inhibitors: inhibitorsOf(platform, systemRoot), clock: host.clock, log });
   }
 
   /** Whether this command must end, because running work exceeds the limit although nothing else is cached. */
@@ -162,7 +162,7 @@ export class LocalControl {
       });
     }
     const activity = await this.#look(session);
-    this.#awake.update(isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes), activity.vitals);
+    void this.#awake.update(isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes), activity.vitals);
   }
 
   /** Evicts cache entries in favour of running shards. Returns false if that is not enough for the disk limit. */

@@ -45,7 +45,7 @@ export class RunningProgram {
     this.#startedAt = now;
     let child: ChildProcess;
     try {
-      child = spawn(program, [...args], { stdio: ['ignore', 'pipe', 'ignore'], windowsHide: true });
+      child = spawn(program, [...args], { stdio: ['pipe', 'pipe', 'ignore'], windowsHide: true });
     } catch {
       // The machine has no memory for the process. It is retried after the delay.
       return;

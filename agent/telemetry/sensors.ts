@@ -7,6 +7,7 @@ import type { Log } from '#runtime/observe/log.ts';
 import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 
 import type { GpuWatch } from './gpus/find-gpus.ts';
+import { heatJudge } from './heat.ts';
 import { holdReading, inBackground } from './held-reading.ts';
 import { logFullDisk } from './log-full-disk.ts';
 import { readFreeMemory } from './memory.ts';
@@ -15,8 +16,10 @@ import { watchOwner } from './owner.ts';
 import { watchSessions } from './sessions.ts';
 import { readVitals } from './vitals.ts';
 import { openWindowsSensors } from './windows.ts';
+import { watchWindowsHost } from './wsl.ts';
 
 const METERED_HOLDS_MS = 15_000;
+const PRESENT_HOLDS_MS = 3_000;
 
 interface SensorOptions {
   readonly clock: Clock;
@@ -30,11 +33,12 @@ interface SensorOptions {
   readonly log: Log;
 }
 
-interface Sensors {
+export interface Sensors {
   /** The machine's vitals, with those of the cache of environments. */
   read(environments: { vitals(): Pick<Vitals, 'environments'> }): Promise<Vitals>;
   /** The free memory is that of the last reading. */
   readonly readLoad: () => { readonly load: number; readonly memoryFreeBytes: number };
+  stop(): void;
 }
 
 /** Windows has no load average. Returns a function that gives the number of cores that were busy since its last call. */
@@ -54,22 +58,30 @@ export function busyCoresMeter(read: () => readonly Pick<CpuInfo, 'times'>[] = c
 export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, log }: SensorOptions): Sensors {
   const { platform } = process;
   const windows = platform === 'win32' ? { ...openWindowsSensors(), ...(IS_SYSTEM_PACKAGE && watchSessions(clock)) } : undefined;
-  const owner = whileInUse ? undefined : watchOwner({ clock, platform, root, windows });
+  const wsl = whileInUse ? undefined : watchWindowsHost(clock, root);
+  const user = whileInUse ? undefined : watchOwner({ clock, platform, root, windows, wsl });
   const busyCores = platform === 'win32' ? busyCoresMeter() : undefined;
-  const readMetered = (): Promise<boolean> => isMetered(platform, root);
+  const readMetered = async (): Promise<boolean> => wsl?.read()?.isMetered ?? isMetered(platform, root);
   const metered = inBackground(holdReading(clock, readMetered, () => METERED_HOLDS_MS));
+  const judgeHeat = heatJudge(clock);
   let memoryFreeBytes = 0;
   const readMachine = async (): Promise<Omit<Vitals, 'owner'>> => {
-    // The counters are the real machine's under any root, so its cgroup must be too.
-    memoryFreeBytes = await readFreeMemory({ platform });
-    const vitals = await readVitals({ folder: folder.work, platform, root: root ?? '/', readGpus: () => gpus.read(), windows });
+    if (platform === 'darwin') memoryFreeBytes = await readFreeMemory({ platform });
+    const vitals = await readVitals({ folder: folder.work, platform, root: root ?? '/', judgeHeat, readGpus: () => gpus.read(), windows });
     return { ...vitals, ...(isLocal === true && { worksOnBattery: true }), ...((await metered()) && { metered: true }) };
   };
-  // On a Mac these readings start two programs, so they are cached while it runs on battery.
-  const machine = holdReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
+  // On a Mac these readings start two programs, so they are also cached while it runs on battery.
+  const held = holdReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
+  const whilePresent = holdReading(clock, held, () => PRESENT_HOLDS_MS);
   const logged = logFullDisk(folder.root, log);
   return {
-    read: async (environments) => logged({ ...(await machine()), ...environments.vitals(), owner: (await owner?.read()) ?? 'unwatched' }),
+    async read(environments) {
+      // The counters are the real machine's under any root, so its cgroup must be too.
+      if (platform !== 'darwin') memoryFreeBytes = await readFreeMemory({ platform });
+      const owner = (await user?.read()) ?? 'unwatched';
+      return logged({ ...(await (owner === 'present' ? whilePresent() : held())), ...environments.vitals(), owner });
+    },
     readLoad: () => ({ load: busyCores?.() ?? loadavg()[0] ?? 0, memoryFreeBytes }),
+    stop: () => wsl?.stop(),
   };
 }

@@ -5,6 +5,7 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 import type { GpuReading } from './gpus/found-gpu.ts';
+import { type JudgeHeat, readZones } from './heat.ts';
 import { run } from './run.ts';
 import type { WindowsSensors } from './windows.ts';
 
@@ -14,6 +15,7 @@ export interface VitalsOptions {
   readonly platform: NodeJS.Platform;
   /** The root of /sys; tests pass a fake tree. */
   readonly root?: string;
+  readonly judgeHeat: JudgeHeat;
   /** Reads each GPU that the agent has advertised. */
   readonly readGpus?: () => Promise<readonly GpuReading[]>;
   /** The source of readings on Windows. */
@@ -21,17 +23,23 @@ export interface VitalsOptions {
 }
 
 /** Reads all telemetry except the user's presence. Unreadable values are reported as unknown; it never throws. */
-export async function readVitals({ folder, platform, root = '/', readGpus, windows }: VitalsOptions): Promise<Omit<Vitals, 'owner'>> {
+export async function readVitals({
+  folder,
+  platform,
+  root = '/',
+  judgeHeat,
+  readGpus,
+  windows,
+}: VitalsOptions): Promise<Omit<Vitals, 'owner'>> {
   const [power, sensors, disk, gpus = []] = await Promise.all([
     windows?.power() ?? readPower(platform, root).catch(() => 'unknown' as const),
-    platform === 'linux' ? hottest(root).catch(() => null) : null,
+    platform === 'linux' ? readZones(root) : [],
     diskOf(folder).catch(() => null),
     readGpus?.(),
   ]);
-  const known = [sensors, ...gpus.map((gpu) => gpu.celsius)].filter((celsius) => celsius !== null);
   return {
     power,
-    celsius: known.length === 0 ? null : Math.max(...known),
+    ...judgeHeat([...sensors, ...gpus.flatMap(({ celsius }) => (celsius === null ? [] : { celsius }))]),
     diskFreeBytes: disk?.free ?? null,
     gpuUsedBytes: gpus.map((gpu) => gpu.usedBytes),
     ...(gpus.length === 0 ? {} : { gpuCelsius: gpus.map((gpu) => gpu.celsius) }),
@@ -39,7 +47,7 @@ export async function readVitals({ folder, platform, root = '/', readGpus, windo
   };
 }
 
-async function readPower(platform: NodeJS.Platform, root: string): Promise<Vitals['power']> {
+export async function readPower(platform: NodeJS.Platform, root: string): Promise<Vitals['power']> {
   if (platform === 'linux') return linuxPower(root);
   if (platform === 'darwin') return macPower(await run('pmset', ['-g', 'batt']));
   return 'unknown';
@@ -77,13 +85,4 @@ async function linuxPower(root: string): Promise<Vitals['power']> {
   }
   if (!battery) return 'mains';
   return offLine ? 'battery' : 'unknown';
-}
-
-/** The temperature of the hottest zone in degrees Celsius; null if there is none. */
-async function hottest(root: string): Promise<number | null> {
-  const folder = path.join(root, 'sys/class/thermal');
-  const zones = (await readdir(folder)).filter((name) => name.startsWith('thermal_zone'));
-  const readings = await Promise.all(zones.map((zone) => readFile(path.join(folder, zone, 'temp'), 'utf8').catch(() => '')));
-  const known = readings.map((text) => Number.parseInt(text, 10) / 1_000).filter((celsius) => celsius > -100 && celsius < 500);
-  return known.length === 0 ? null : Math.max(...known);
 }

@@ -1,9 +1,9 @@
-import { tmpdir } from 'node:os';
-
-import { describeSessions, isWsl, type OwnerOptions, watchOwner } from '#agent/telemetry/owner.ts';
+import { readSessions } from '#agent/telemetry/logind.ts';
+import { type OwnerOptions, watchOwner } from '#agent/telemetry/owner.ts';
 import { askSessions } from '#agent/telemetry/sessions.ts';
-import { readVitals } from '#agent/telemetry/vitals.ts';
+import { readPower } from '#agent/telemetry/vitals.ts';
 import { openWindowsSensors } from '#agent/telemetry/windows.ts';
+import { isWsl, watchWindowsHost } from '#agent/telemetry/wsl.ts';
 import { realHost } from '#runtime/host.ts';
 import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 
@@ -18,7 +18,7 @@ export function sensorsOfMachine(root: string | undefined): Sensors {
 }
 
 export async function checkPower({ platform, root = '/', windows }: Sensors): Promise<Verdict> {
-  const { power } = await readVitals({ folder: tmpdir(), platform, root, windows });
+  const power = windows?.power() ?? (await readPower(platform, root).catch(() => 'unknown'));
   if (power !== 'unknown')
     return ok(power === 'mains' ? 'on mains power' : 'on battery: jobs need `--power any`, except on the agent of `up --with-agent`');
   return warn('the power source is unknown, which counts as battery', 'give jobs `constraints: { power: any }`');
@@ -29,17 +29,22 @@ const IGNORE_USER = 'start the agent with --while-in-use to take work regardless
 export async function checkIdleDetection(sensors: Sensors): Promise<Verdict> {
   const { platform, root, ask } = sensors;
   const windows = sensors.windows && { ...sensors.windows, ...(IS_SYSTEM_PACKAGE && (await askSessions())) };
-  const owner = await watchOwner({ ...sensors, windows, clock: realHost().clock }).read();
+  const { clock } = realHost();
+  const wsl = watchWindowsHost(clock, root);
+  const owner = await watchOwner({ ...sensors, windows, wsl, clock }).read();
+  wsl?.stop();
+  if (wsl && owner === 'unknown')
+    return warn('unknown, which counts as in use: PowerShell does not report from the session at the screen', 'see docs/operate/wsl.md');
   if (owner === 'unknown') {
     const idle = windows?.idleMs();
     const reason = typeof idle === 'object' ? idle.reason : `${platform === 'darwin' ? 'ioreg' : 'loginctl'} gave no reading`;
     return warn(`unknown, which counts as in use: ${reason}`, IGNORE_USER);
   }
-  if (platform !== 'linux') return ok(owner === 'unwatched' ? 'none on this system' : `the user is ${owner}, judged by the last input`);
-  if (isWsl(root))
-    return warn('WSL cannot see the user of Windows, so the agent works while the machine is in use', 'see docs/operate/wsl.md');
+  if (platform !== 'linux' || wsl)
+    return ok(owner === 'unwatched' ? 'none on this system' : `the user is ${owner}, judged by the last input`);
+  if (isWsl(root)) return warn('WSL finds no powershell.exe, so the agent works while the machine is in use', 'see docs/operate/wsl.md');
   if (owner === 'unwatched') return ok('none: this machine has no logind, so it always takes work');
-  if (/^Desktop=.*(?:KDE|plasma)/im.test((await describeSessions(['Desktop'], root, ask)) ?? '')) {
+  if ((await readSessions(root, ask))?.some(({ Desktop = '' }) => /KDE|plasma/i.test(Desktop))) {
     return warn('KDE reports a locked screen, but no idleness', 'turn on automatic screen locking in the settings of KDE');
   }
   return ok(`the user is ${owner}, according to logind`);

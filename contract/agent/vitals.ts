@@ -18,8 +18,10 @@ export const Vitals = z.object({
   metered: z.literal(true).optional(),
   /** `unwatched`: the machine has no user, so its agent does not check for one. `unknown` counts as present. */
   owner: z.enum(['away', 'present', 'unwatched', 'unknown']),
-  /** The hottest sensor, in degrees Celsius; null when there is none that can be read. */
+  /** The hottest sensor; null if none can be read. Above 84 °C it is lasting heat, on a scale on which the chip's own limit is 98. */
   celsius: z.number().min(-100).max(500).nullable(),
+  /** The hottest sensor's present reading, for display; absent if it equals `celsius`. */
+  measuredCelsius: z.number().min(-100).max(500).optional(),
   /** Free bytes where attempts write; null when unknown. */
   diskFreeBytes: z.number().int().nonnegative().nullable(),
   /** What the files of jobs may take there if the caches are emptied. Absent if unknown, and for released agents. */
@@ -49,9 +51,9 @@ export type Vitals = z.infer<typeof Vitals>;
 export const UNKNOWN_VITALS: Vitals = { power: 'unknown', owner: 'unwatched', celsius: null, diskFreeBytes: null, gpuUsedBytes: [] };
 
 /** At this temperature a machine is about to throttle. */
-const HOT_CELSIUS = 95;
+export const HOT_CELSIUS = 95;
 /** A machine that resumes above this temperature overheats again within seconds. */
-const COOLED_CELSIUS = 85;
+export const COOLED_CELSIUS = 85;
 
 /** A condition that a job may choose to keep running through. */
 export const Disturbance = z.enum(['owner', 'battery']);

@@ -29,7 +29,7 @@ function readStat(pid: number): string {
 }
 
 /** The fields from the third on. The second is the name in parentheses, which can contain any character. */
-function statFields(stat: string): readonly string[] {
+export function statFields(stat: string): readonly string[] {
   return stat.slice(stat.lastIndexOf(')') + 2).split(' ');
 }
 

@@ -38,6 +38,7 @@ const PLACES: Readonly<Record<string, string>> = {
   [`${DOC}/copyright`]: 'copyright',
   'usr/share/corpgrid-agent/agent.conf': 'agent.conf',
   'usr/share/corpgrid-agent/apparmor-profile': 'apparmor-profile',
+  'usr/share/polkit-1/rules.d/60-corpgrid-agent.rules': 'polkit.rules',
   'usr/share/lintian/overrides/corpgrid-agent': 'lintian-overrides',
 };
 

@@ -9,7 +9,7 @@ export const TYPES = {
   uint16_t: ['WORD'],
   uint32_t: ['DWORD', 'UINT', 'ULONG', 'SECURITY_INFORMATION', 'EXECUTION_STATE'],
   int32_t: ['BOOL', 'HRESULT', 'JOBOBJECTINFOCLASS', 'SE_OBJECT_TYPE', 'ACCESS_MODE', 'TRUSTEE_FORM', 'TRUSTEE_TYPE'],
-  int: ['LONG', 'NTSTATUS', 'SYSTEM_INFORMATION_CLASS'],
+  int: ['LONG', 'NTSTATUS', 'SYSTEM_INFORMATION_CLASS', 'POWER_INFORMATION_LEVEL', 'WTS_INFO_CLASS'],
   int64_t: ['LARGE_INTEGER'],
   uint64_t: ['ULONGLONG'],
   uintptr_t: ['SIZE_T', 'ULONG_PTR', 'DWORD_PTR'],
@@ -152,7 +152,18 @@ export const STRUCTS = {
 
 /** The offsets of the members that are read from larger structures. */
 export const OFFSETS = {
-  SYSTEM_PROCESS_INFORMATION: { NextEntryOffset: 0, 'ImageName.Length': 56, 'ImageName.Buffer': 64, SessionId: 100 },
+  SYSTEM_PROCESS_INFORMATION: {
+    NextEntryOffset: 0,
+    CreateTime: 32,
+    UserTime: 40,
+    KernelTime: 48,
+    'ImageName.Length': 56,
+    'ImageName.Buffer': 64,
+    BasePriority: 72,
+    UniqueProcessId: 80,
+    InheritedFromUniqueProcessId: 88,
+    SessionId: 100,
+  },
   JOBOBJECT_BASIC_PROCESS_ID_LIST: { NumberOfProcessIdsInList: 4, ProcessIdList: 8 },
 } as const;
 
@@ -193,6 +204,7 @@ export const FUNCTIONS = {
     GetSystemFirmwareTable: ['UINT', 'DWORD, DWORD, PVOID, DWORD'],
     GlobalFree: ['PVOID', 'PVOID'],
     CreateMutexW: ['HANDLE', 'LPSECURITY_ATTRIBUTES, BOOL, LPCWSTR'],
+    OpenMutexW: ['HANDLE', 'DWORD, BOOL, LPCWSTR'],
     CreateNamedPipeW: ['HANDLE', 'LPCWSTR, DWORD, DWORD, DWORD, DWORD, DWORD, DWORD, LPSECURITY_ATTRIBUTES'],
     ConnectNamedPipe: ['BOOL', 'HANDLE, LPOVERLAPPED'],
     GetNamedPipeClientSessionId: ['BOOL', 'HANDLE, _Out_ ULONG *'],
@@ -213,6 +225,11 @@ export const FUNCTIONS = {
     GetProcessWindowStation: ['HWINSTA', 'void'],
     GetThreadDesktop: ['HDESK', 'DWORD'],
     SetUserObjectSecurity: ['BOOL', 'HANDLE, SECURITY_INFORMATION *, PSECURITY_DESCRIPTOR'],
+  },
+  powrprof: { CallNtPowerInformation: ['NTSTATUS', 'POWER_INFORMATION_LEVEL, PVOID, ULONG, PVOID, ULONG'] },
+  wtsapi32: {
+    WTSQuerySessionInformationW: ['BOOL', 'HANDLE, DWORD, WTS_INFO_CLASS, _Out_ LPWSTR *, _Out_ DWORD *'],
+    WTSFreeMemory: ['void', 'PVOID'],
   },
   iphlpapi: { GetNetworkConnectivityHint: ['DWORD', '_Out_ NL_NETWORK_CONNECTIVITY_HINT *'] },
   winhttp: {
@@ -274,6 +291,10 @@ export const WIN = {
   JOB_OBJECT_QUERY: 4,
   SystemProcessInformation: 5,
   NetworkConnectivityCostHintFixed: 2,
+  SystemExecutionState: 16,
+  ES_DISPLAY_REQUIRED: 2,
+  WTS_CURRENT_SESSION: 0xffff_ffff,
+  SYNCHRONIZE: 0x10_0000,
   RRF_RT_REG_SZ: 2,
 
   ERROR_ALREADY_EXISTS: 183,

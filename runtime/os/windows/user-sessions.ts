@@ -16,19 +16,35 @@ let table = Buffer.alloc(0);
  * @throws Win32Error
  */
 export function userSessions(): number[] {
+  // Session 0 has only services and their children, such as jobs.
+  return [...new Set(listProcesses().flatMap(({ session, name }) => (session !== 0 && SHELL.test(name) ? session : [])))];
+}
+
+/** `startedAt` is in ms since 1970, and the normal `priority` is 8. */
+type WindowsProcess = Record<'pid' | 'parent' | 'session' | 'priority' | 'cpuMs' | 'startedAt', number> & { name: string };
+
+/** @throws Win32Error */
+export function listProcesses(): WindowsProcess[] {
   const win32 = loadWin32();
   for (const needed: [number] = [0]; ; table = Buffer.alloc(2 * needed[0])) {
     const status = win32.call('NtQuerySystemInformation', WIN.SystemProcessInformation, table, table.length, needed);
     if (status === 0) break;
     if (status !== TOO_SMALL) throw new Win32Error('NtQuerySystemInformation', status);
   }
-  const sessions = new Set<number>();
+  const processes: WindowsProcess[] = [];
   for (let at = 0, next = -1; next !== 0; at += next) {
     next = table.readUInt32LE(at + AT.NextEntryOffset);
-    const [session, length] = [table.readUInt32LE(at + AT.SessionId), table.readUInt16LE(at + AT['ImageName.Length']) / 2];
-    // Session 0 has only services and their children, such as jobs.
-    if (session === 0 || length === 0) continue;
-    if (SHELL.test(win32.koffi.decode.string16(table.readBigUInt64LE(at + AT['ImageName.Buffer']), length))) sessions.add(session);
+    const length = table.readUInt16LE(at + AT['ImageName.Length']) / 2;
+    const ms = (offset: number): number => Number(table.readBigInt64LE(at + offset) / 10_000n);
+    processes.push({
+      pid: table.readUInt32LE(at + AT.UniqueProcessId),
+      parent: table.readUInt32LE(at + AT.InheritedFromUniqueProcessId),
+      session: table.readUInt32LE(at + AT.SessionId),
+      priority: table.readInt32LE(at + AT.BasePriority),
+      cpuMs: ms(AT.UserTime) + ms(AT.KernelTime),
+      startedAt: Date.UTC(1601, 0) + ms(AT.CreateTime),
+      name: length === 0 ? '' : win32.koffi.decode.string16(table.readBigUInt64LE(at + AT['ImageName.Buffer']), length),
+    });
   }
-  return [...sessions];
+  return processes;
 }

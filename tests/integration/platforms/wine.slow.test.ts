@@ -87,3 +87,8 @@ it('idle time, power and the start time of a process are read', () => {
   const [first, second, none] = results['start'] as unknown[];
   expect([first, second, none]).toEqual([expect.stringMatching(/^\d{18}$/), first, null]);
 });
+
+it('the table of processes has their load and marks an agent, and the link is not metered', () => {
+  expect(results['load']).toEqual({ cores: expect.toSatisfy((cores: number) => cores > 0), hasParent: true, agents: [true] });
+  expect(results['metered']).toBe(false);
+});

@@ -9,6 +9,8 @@ import { createAppContainer } from '#agent/sandbox/appcontainer/appcontainer.ts'
 import { openContainers } from '#agent/sandbox/appcontainer/containers.ts';
 import { findAppContainer } from '#agent/sandbox/appcontainer/find-appcontainer.ts';
 import { testProcess, testTree } from '#agent/sandbox/self-test.ts';
+import { isMetered } from '#agent/telemetry/metered.ts';
+import { windowsTable } from '#agent/telemetry/process-tables.ts';
 import { openWindowsSensors } from '#agent/telemetry/windows.ts';
 import { checkServiceRights } from '#bin/doctor/windows/service-rights.ts';
 import { realHost } from '#runtime/host.ts';
@@ -125,6 +127,13 @@ const CASES: Record<string, () => unknown> = {
   serviceRights: () => checkServiceRights([folder]),
   found: async () => findAppContainer().then(({ sandbox: { grade }, problem }) => ({ grade, ...problem })),
   sensors: () => ({ idleMs: openWindowsSensors().idleMs(), power: openWindowsSensors().power() }),
+  metered: () => isMetered('win32'),
+  async load() {
+    const table = await windowsTable(Date.now)(Infinity);
+    const own = table.get(process.pid);
+    const agents = [...table.values()].filter((each) => each.isGrid());
+    return { cores: own?.cores, hasParent: own?.parent === process.ppid, agents: agents.map((each) => each === own) };
+  },
   start: () => [startedAt(process.pid), startedAt(process.pid), startedAt(4_000_000)],
   profiles: () => profiles.size,
 };

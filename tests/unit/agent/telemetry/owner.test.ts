@@ -1,24 +1,48 @@
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, rm, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { macIdleMs, ownerOfSessions, watchOwner, type Owner } from '#agent/telemetry/owner.ts';
+import type { Owner } from '#agent/telemetry/idleness.ts';
+import { macIdleMs } from '#agent/telemetry/mac-user.ts';
+import { watchOwner } from '#agent/telemetry/owner.ts';
+import { systemTree } from '#tests/support/system-tree.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const PRESENT = ['Seat=seat0', 'Class=user', 'Active=yes', 'IdleHint=no', 'LockedHint=no'];
 
-const session = (...changes: string[]): string =>
-  PRESENT.map((line) => changes.find((change) => change.startsWith(`${line.split('=')[0]}=`)) ?? line).join('\n');
+const session = (...changes: string[]): string => [...PRESENT, ...changes].join('\n');
+const NOW_MS = 1_000_000;
+const CLOCK = { now: () => 0, wall: () => NOW_MS };
+
+async function ownerOfSessions(text: string, terminalIdleSeconds = 300): Promise<Owner> {
+  const { root } = await systemTree({ 'run/systemd/sessions/1': '', 'dev/pts/0': '', 'dev/pts/ptmx': '' });
+  await utimes(path.join(root, 'dev/pts/0'), NOW_MS / 1_000 - terminalIdleSeconds, 0);
+  return watchOwner({ clock: CLOCK, platform: 'linux', root, ask: async () => `${text}\n` }).read();
+}
 
 describe('the user of a Linux machine', () => {
-  it('is present while one of its sessions is neither locked nor idle', () => {
-    expect(ownerOfSessions(`${session()}\n`)).toBe('present');
-    expect(ownerOfSessions(`${session('LockedHint=yes')}\n\n${session()}\n`)).toBe('present');
+  it('is present while one of its sessions is neither locked nor idle', async () => {
+    expect(await ownerOfSessions(session())).toBe('present');
+    expect(await ownerOfSessions(`${session('LockedHint=yes')}\n\n${session()}`)).toBe('present');
   });
 
-  it.each(['LockedHint=yes', 'IdleHint=yes', 'Active=no', 'Class=greeter', 'Seat='])('is away with %s', (change) => {
-    expect(ownerOfSessions(`${session(change)}\n`)).toBe('away');
+  it.each(['LockedHint=yes', 'IdleHint=yes', 'Active=no', 'Class=greeter', 'Seat=', 'State=closing'])('is away with %s', async (change) => {
+    expect(await ownerOfSessions(session(change))).toBe('away');
+  });
+
+  it('is present in a remote desktop', async () => {
+    for (const type of ['x11', 'wayland'])
+      expect(await ownerOfSessions(session('Seat=', `Type=${type}`, 'IdleSinceHint=1'))).toBe('present');
+  });
+
+  it('is present for five minutes after input in a terminal, also over SSH', async () => {
+    const known = (idleMs: number) =>
+      ownerOfSessions(session('Seat=', 'Type=tty', 'TTY=pts/3', `IdleSinceHint=${(NOW_MS - idleMs) * 1_000}`));
+    expect([await known(299_999), await known(300_000)]).toEqual(['present', 'away']);
+    const unknown = (seconds: number, uid = process.getuid?.()) =>
+      ownerOfSessions(session('Seat=', 'Type=tty', 'TTY=', 'IdleSinceHint=0', `User=${uid}`), seconds);
+    expect([await unknown(299), await unknown(300), await unknown(0, 4321)]).toEqual(['present', 'away', 'away']);
   });
 
   it('is read from the sessions of logind', async () => {
@@ -106,6 +130,16 @@ describe('the user on other systems', () => {
     idleNs = 301e9;
     now = 5_000;
     expect(await watch.read()).toBe('away');
+  });
+
+  it('is present at a Mac during a call or over SSH, and away once its screen is locked', async () => {
+    const { root } = await systemTree({ 'dev/ttys001': '' });
+    const read = (...lines: string[]) => watchOwner({ clock: CLOCK, platform: 'darwin', root, ask: async () => lines.join('\n') }).read();
+    const [idle, call, locked] = ['"HIDIdleTime" = 900000000000', '   PreventUserIdleDisplaySleep    1', '"IOConsoleLocked" = Yes'];
+    expect(await read(idle, call)).toBe('present');
+    expect(await read(idle, '   PreventUserIdleDisplaySleep    0', '   PreventUserIdleSystemSleep     1')).toBe('away');
+    expect(await read('"HIDIdleTime" = 1', call, locked, 'ann      ttys001  Jun  1 09:00')).toBe('away');
+    expect(await read(locked, 'ann      ttys001  Jun  1 09:00 (192.0.2.1)')).toBe('present');
   });
 
   it('is unknown when a Mac does not report it, and is not watched on other systems', async () => {

@@ -25,7 +25,7 @@ it('doctor warns that KDE reports no idleness', async () => {
   expect(await checkIdleDetection(await linux('KDE'))).toMatchObject({ state: 'warn', fix: expect.stringContaining('screen locking') });
 });
 
-it('an agent in WSL does not claim to watch the user of Windows', async () => {
+it('an agent in WSL without PowerShell does not claim to watch the user of Windows', async () => {
   const wsl = await linux('', '6.6.87.2-microsoft-standard-WSL2');
   expect(await watchOwner({ ...wsl, clock: { now: () => 0, wall: () => 0 } }).read()).toBe('unwatched');
   expect(await checkIdleDetection(wsl)).toMatchObject({ state: 'warn', detail: expect.stringContaining('WSL') });

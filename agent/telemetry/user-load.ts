@@ -1,0 +1,44 @@
+import type { Clock } from '#runtime/actor/host.ts';
+
+import type { ProcessLoad, ProcessTable } from './process-tables.ts';
+
+const BUSY_CORES = 0.5;
+const EVERY_MS = 10_000;
+/** Reading a process takes about 40 µs, so a machine with many is read less often. */
+const REST_MS_PER_PROCESS = 20;
+/** This many equal samples in a row change the verdict. */
+const SAMPLES = 3;
+
+/** The cores that the user's own programs keep busy. */
+export function userCores(table: ReadonlyMap<number, ProcessLoad>): number {
+  function isGrid(pid: number): boolean {
+    // Windows reuses the ids of ended parents, which can make a cycle.
+    for (const seen = new Set<number>(); !seen.has(pid); pid = table.get(pid)?.parent ?? pid) {
+      if (pid === process.pid || table.get(pid)?.isGrid() === true) return true;
+      seen.add(pid);
+    }
+    return false;
+  }
+  return [...table].reduce((sum, [pid, each]) => (each.cores >= 0.01 && !each.isBackground() && !isGrid(pid) ? sum + each.cores : sum), 0);
+}
+
+/**
+ * Returns a function that tells whether the user's programs cause sustained load. It never rejects.
+ *
+ * @param isRelaxed the user is present anyway, so fewer samples are taken
+ * @param hostCores the load outside this virtual machine
+ */
+export function watchLoad(clock: Clock, read: ProcessTable, isRelaxed: () => boolean, hostCores = (): number => 0): () => Promise<boolean> {
+  let [at, restMs, contrary, isBusy] = [-Infinity, EVERY_MS, 0, false];
+  return async () => {
+    const elapsedMs = clock.now() - at;
+    if (elapsedMs < restMs * (isRelaxed() ? 3 : 1)) return isBusy;
+    at = clock.now();
+    const table = await read(elapsedMs).catch(() => new Map<number, ProcessLoad>());
+    restMs = Math.max(EVERY_MS, table.size * REST_MS_PER_PROCESS);
+    const isLoaded = userCores(table) + hostCores() >= BUSY_CORES;
+    contrary = isLoaded === isBusy ? 0 : contrary + 1;
+    if (contrary === SAMPLES) [isBusy, contrary] = [isLoaded, 0];
+    return isBusy;
+  };
+}
