@@ -5,13 +5,14 @@ import { limitedBy } from '#contract/agent/limited-vitals.ts';
 import { forbidsOwnerAny, type LimitSet, limitsNothing } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Membership } from '#contract/pools/pool-rules.ts';
-import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
+import { LONG_SUSPENSIONS, STAY_AWAKE } from '#contract/agent/protocol-level.ts';
 import { EXEC } from '#contract/exec/exec.ts';
 
 const LATER_LIMITS = [
   ['exec', EXEC],
   ['paging', LONG_SUSPENSIONS],
   ['suspendedMemoryMiB', LONG_SUSPENSIONS],
+  ['stayAwake', STAY_AWAKE],
 ] as const;
 
 /**

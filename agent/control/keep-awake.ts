@@ -17,7 +17,7 @@ export interface KeepAwakeOptions {
   readonly log: Pick<Log, 'warn'>;
 }
 
-/** Holds the system's inhibitors while the machine works on mains power. */
+/** Holds the system's inhibitors on mains power, while the machine works or has to stay awake. Outside its hours it is paused. */
 export class KeepAwake {
   readonly #options: KeepAwakeOptions;
   readonly #releases = new Map<string, () => void>();
@@ -35,10 +35,11 @@ export class KeepAwake {
   }
 
   /** Never rejects. Calls may overlap. */
-  async update(isWorking: boolean, { power, paused, owner }: Vitals): Promise<void> {
+  async update(isWorking: boolean, { power, paused, owner, limits = [] }: Vitals): Promise<void> {
     const { inhibitors, clock } = this.#options;
     const now = clock.now();
-    if (isWorking) this.#workedAt = now;
+    const choices = limits.map(({ stayAwake }) => stayAwake);
+    if (isWorking || (choices.includes('on') && !choices.includes('off'))) this.#workedAt = now;
     if (power !== 'mains' || paused !== undefined || now - this.#workedAt >= LINGER_MS) return this.stop();
     if (this.#chosen?.owner === owner && now < this.#chosen.until) return;
     const chosen = (this.#chosen = { until: now + (owner === 'present' ? CHOOSE_WHILE_PRESENT_MS : CHOOSE_MS), owner });

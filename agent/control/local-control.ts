@@ -76,13 +76,12 @@ export class LocalControl {
 
   private constructor(options: LocalControlOptions, contribution: Awaited<ReturnType<typeof openContribution>>) {
     const { host, folder, systemRoot, log } = options;
-    const { platform } = process;
     this.#options = options;
     this.#contribution = contribution;
     this.contribute = contribution.add;
     this.caches = new Caches({ readDisk: () => diskOf(folder), now: () => host.clock.wall(), isBusy: () => this.#isBusy });
     this.#cores = new CoreLimit(process.pid, log);
-    this.#awake = new KeepAwake({ inhibitors: inhibitorsOf(platform, systemRoot), clock: host.clock, log });
+    this.#awake = new KeepAwake({ inhibitors: inhibitorsOf(process.platform, systemRoot), clock: host.clock, log });
   }
 
   /** Whether this command must end, because running work exceeds the limit although nothing else is cached. */

@@ -16,11 +16,7 @@ export function holdReading<T>(clock: Clock, read: () => Promise<T>, holdsMs: (r
   };
 }
 
-/**
- * Returns the last reading at once and renews it meanwhile, so that a slow program cannot delay other readings. Only the first call waits.
- *
- * @param read never rejects
- */
+/** Returns the last reading while it is renewed, so a slow program delays only the first call. @param read never rejects */
 export function inBackground<T>(read: () => Promise<T>): () => Promise<T> {
   let last: Promise<T> | undefined;
   let pending: Promise<T> | undefined;

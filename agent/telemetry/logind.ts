@@ -37,11 +37,9 @@ async function listSessions(root: string): Promise<string[] | null> {
 /** The text has a block of `Field=value` lines for each session, with an empty line between blocks. */
 function parseSessions(text: string): Session[] {
   const parse = (block: string): Session => Object.fromEntries(block.split('\n').map((line) => line.trim().split('=')));
+  const sessions = text.split(/\n\s*\n/).map(parse);
   // A session is closing if its user has logged out and left a process behind.
-  return text
-    .split(/\n\s*\n/)
-    .map(parse)
-    .filter(({ State }) => State !== 'closing');
+  return sessions.filter(({ State }) => State !== 'closing');
 }
 
 export const isGraphical = ({ Type = '' }: Session): boolean => ['x11', 'wayland', 'mir'].includes(Type);

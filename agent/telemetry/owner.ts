@@ -31,21 +31,25 @@ export interface OwnerOptions {
   readonly wsl?: WindowsHost | undefined;
 }
 
-/** A returning user is noticed by the next reading. While a user is present, the check runs only this often. */
+/** While a user is present, the sessions are read only this often, and half as often in a long visit. */
 const PRESENT_HOLDS_MS = 5_000;
+const LONG_VISIT_MS = 30_000;
 
 export function watchOwner(options: OwnerOptions): OwnerWatch {
   const { clock, windows, wsl } = options;
   const poll = sessionReader(options);
   let session: Owner = 'unknown';
+  let awayAt = clock.now();
+  const holdsMs = (): number => PRESENT_HOLDS_MS * (clock.now() - awayAt < LONG_VISIT_MS ? 1 : 2);
   const hostCores = (): number => wsl?.read()?.cores ?? 0;
   const isBusy = inBackground(watchLoad(clock, tableOf(options), () => session !== 'away', hostCores));
   async function read(): Promise<Owner> {
     session = await poll().catch(() => 'unknown');
+    if (session === 'away') awayAt = clock.now();
     return session !== 'unwatched' && (await isBusy()) ? 'present' : session;
   }
   // The MSI's service must empty its pipe at each reading.
-  return { read: holdReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : PRESENT_HOLDS_MS)) };
+  return { read: holdReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : holdsMs())) };
 }
 
 function sessionReader({ clock, platform, root = '/', ask = run, windows, wsl }: OwnerOptions): () => Promise<Owner> {

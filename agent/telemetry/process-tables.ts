@@ -95,10 +95,8 @@ export function windowsTable(wall: () => number): ProcessTable {
       // Windows forgets the time of ended processes, so the rate of a young one stands for those that a build ran before it.
       const ageMs = Math.max(100, wall() - startedAt);
       const cores = ageMs < elapsedMs ? cpuMs / ageMs : (cpuMs - (last.get(pid) ?? cpuMs)) / elapsedMs;
-      return [
-        pid,
-        { parent, cores, isBackground: () => session === 0 || priority < 8, isGrid: () => MODEL_SERVER.test(name) || isAgent(pid) },
-      ];
+      const isGrid = (): boolean => MODEL_SERVER.test(name) || isAgent(pid);
+      return [pid, { parent, cores, isBackground: () => session === 0 || priority < 8, isGrid }];
     });
     last = new Map(all.map(({ pid, cpuMs }) => [pid, cpuMs]));
     return new Map(entries);

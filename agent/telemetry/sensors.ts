@@ -18,7 +18,7 @@ import { readVitals } from './vitals.ts';
 import { openWindowsSensors } from './windows.ts';
 import { watchWindowsHost } from './wsl.ts';
 
-const METERED_HOLDS_MS = 15_000;
+const METERED_HOLDS_MS = 20_000;
 const PRESENT_HOLDS_MS = 3_000;
 
 interface SensorOptions {

@@ -23,14 +23,8 @@ export interface VitalsOptions {
 }
 
 /** Reads all telemetry except the user's presence. Unreadable values are reported as unknown; it never throws. */
-export async function readVitals({
-  folder,
-  platform,
-  root = '/',
-  judgeHeat,
-  readGpus,
-  windows,
-}: VitalsOptions): Promise<Omit<Vitals, 'owner'>> {
+export async function readVitals(options: VitalsOptions): Promise<Omit<Vitals, 'owner'>> {
+  const { folder, platform, root = '/', judgeHeat, readGpus, windows } = options;
   const [power, sensors, disk, gpus = []] = await Promise.all([
     windows?.power() ?? readPower(platform, root).catch(() => 'unknown' as const),
     platform === 'linux' ? readZones(root) : [],

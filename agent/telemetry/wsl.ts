@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Clock } from '#runtime/actor/host.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
+import { AWAY_AFTER_MS } from './idleness.ts';
 import { AGENT_MUTEX, MODEL_SERVER } from './process-tables.ts';
 import { RunningProgram } from './running-program.ts';
 
@@ -42,7 +43,7 @@ public static class CorpGrid {
   public static void Watch() {
     var end = Console.OpenStandardInput().ReadAsync(new byte[1], 0, 1); var hint = new int[3];
     for (int tick = 0, load = 0; !end.Wait(250); tick++) {
-      if (tick % 40 == 0) try { load = LoadPercent(); GetNetworkConnectivityHint(hint); } catch (EntryPointNotFoundException) {}
+      if (tick % 40 == 0) try { load = IdleMs() < ${AWAY_AFTER_MS} ? 0 : LoadPercent(); GetNetworkConnectivityHint(hint); } catch (EntryPointNotFoundException) {}
       Console.WriteLine("{0} {1} {2} {3}", IdleMs(), session == WTSGetActiveConsoleSessionId() ? 1 : 0, load, hint[1]);
     }
   }
@@ -63,9 +64,8 @@ export function windowsCommand(method: 'Watch' | 'StayAwake', root = '/'): { pro
   const folders = [path.join(root, 'mnt/c/Windows/System32/WindowsPowerShell/v1.0'), ...(process.env['PATH'] ?? '').split(':')];
   const program = folders.map((folder) => path.join('/', folder, 'powershell.exe')).find((file) => existsSync(file));
   const script = `Add-Type '${SOURCE.replaceAll(/\s+/g, ' ')}'; [CorpGrid]::${method}()`;
-  return program === undefined
-    ? undefined
-    : { program, args: ['-NoProfile', '-NonInteractive', '-InputFormat', 'None', '-Command', script] };
+  const args = ['-NoProfile', '-NonInteractive', '-InputFormat', 'None', '-Command', script];
+  return program === undefined ? undefined : { program, args };
 }
 
 export interface WindowsHost {
@@ -91,9 +91,8 @@ export function watchWindowsHost(clock: Clock, root?: string): WindowsHost | und
     read() {
       program.keepRunning();
       const [idleMs = -1, atScreen, percent = 0, cost = 0] = last.line.split(' ').map(Number);
-      return clock.now() - last.at < SILENT_MS
-        ? { idleMs, isAtScreen: atScreen === 1, cores: percent / 100, isMetered: cost >= 2 }
-        : undefined;
+      if (clock.now() - last.at >= SILENT_MS) return undefined;
+      return { idleMs, isAtScreen: atScreen === 1, cores: percent / 100, isMetered: cost >= 2 };
     },
     stop: () => program.stop(),
   };

@@ -6,7 +6,7 @@ import { badFlag, parseMiB } from '#sdk/client/run-flags/units.ts';
 
 /** The flags with which a machine's user and an admin set the same limits. */
 export type LimitOptions = Readonly<
-  Partial<Record<'cores' | 'memory' | 'suspendedMemory' | 'paging' | 'disk' | 'hours' | 'ownerAny' | 'exec', string>>
+  Partial<Record<'cores' | 'memory' | 'suspendedMemory' | 'paging' | 'disk' | 'hours' | 'ownerAny' | 'exec' | 'stayAwake', string>>
 >;
 
 const NONE = 'none';
@@ -20,6 +20,7 @@ export function withLimitOptions(command: Command): Command {
     .option('--paging <choice>', 'allow or forbid moving the memory of suspended shards to swap')
     .option('--disk <size>', `disk space for the caches and the files of running shards, such as 20G${OR_NONE}`)
     .option('--hours <hours>', `when to work, in the machine’s local time, such as '${HOURS_EXAMPLE}'${OR_NONE}`)
+    .option('--stay-awake <choice>', `on to prevent idle sleep during its hours even without work, off to forbid that${OR_NONE}`)
     .option('--owner-any <choice>', 'allow or forbid jobs with `constraints.owner: any` to run while the machine is in use')
     .option('--exec <choice>', 'allow or forbid `corpgrid exec` in the shards that the machine runs');
 }
@@ -47,6 +48,11 @@ function parseHours(text: string): string {
   throw badFlag('--hours', problem, `write them like '${HOURS_EXAMPLE}'${OR_NONE}`);
 }
 
+function parseStayAwake(text: string): 'on' | 'off' {
+  if (text === 'on' || text === 'off') return text;
+  throw badFlag('--stay-awake', `${JSON.stringify(text)} is neither on nor off`, `write on or off${OR_NONE}`);
+}
+
 /** @throws GridError BAD_CONFIGURATION */
 export function parseChoice(text: string, flag: string): 'allow' | 'forbid' {
   if (text === 'allow' || text === 'forbid') return text;
@@ -58,7 +64,8 @@ export function parseChoice(text: string, flag: string): 'allow' | 'forbid' {
  *
  * @throws GridError BAD_CONFIGURATION
  */
-export function limitChangeOf({ cores, memory, suspendedMemory, paging, disk, hours, ownerAny, exec }: LimitOptions): LimitsChange {
+export function limitChangeOf(options: LimitOptions): LimitsChange {
+  const { cores, memory, suspendedMemory, paging, disk, hours, ownerAny, exec, stayAwake } = options;
   const unlessNone = <T>(text: string, parse: (text: string) => T): T | null => (text.toLowerCase() === NONE ? null : parse(text));
   return {
     ...(cores !== undefined && { cores: unlessNone(cores, parseCores) }),
@@ -69,5 +76,6 @@ export function limitChangeOf({ cores, memory, suspendedMemory, paging, disk, ho
     ...(hours !== undefined && { hours: unlessNone(hours, parseHours) }),
     ...(ownerAny !== undefined && { ownerAny: parseChoice(ownerAny, '--owner-any') }),
     ...(exec !== undefined && { exec: parseChoice(exec, '--exec') }),
+    ...(stayAwake !== undefined && { stayAwake: unlessNone(stayAwake, parseStayAwake) }),
   };
 }

@@ -67,7 +67,7 @@ export function statusLines(
       `reason: ${reason}`,
       ...(running.length === 0 ? ['running: nothing'] : running.map((each) => `running: ${workWords(each, now)}`)),
       ...(idle.length === 0 ? [] : [`idle models: ${idle.join(', ')}`]),
-      ...(keepsAwake ? ['sleep: the agent keeps this machine awake while it works'] : []),
+      ...(keepsAwake ? [`sleep: the agent keeps this machine awake${state === 'working' ? ' while it works' : ''}`] : []),
       ...(whileInUse === true ? ['priority: the agent also works while the machine is in use (--while-in-use or --dedicated)'] : []),
       ...limitLines(limits, whileInUse),
       `disk: ${bytesWords(disk.usedBytes)} used${used}${disk.freeBytes === null ? '' : `, ${bytesWords(disk.freeBytes)} free`}`,

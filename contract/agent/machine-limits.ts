@@ -37,6 +37,8 @@ export const MachineLimits = z.object({
   ownerAny: z.enum(['allow', 'forbid']).optional(),
   /** `forbid`: nobody may run commands in the sandboxes of its shards. */
   exec: z.enum(['allow', 'forbid']).optional(),
+  /** `on`: on mains power the machine does not sleep during its hours, even without work. Anyone's `off` overrides that. */
+  stayAwake: z.enum(['on', 'off']).optional(),
 });
 export type MachineLimits = z.infer<typeof MachineLimits>;
 
@@ -52,6 +54,7 @@ export const LimitsChange = z.strictObject({
   hours: shape.hours.nullish(),
   ownerAny: shape.ownerAny.nullish(),
   exec: shape.exec.nullish(),
+  stayAwake: shape.stayAwake.nullish(),
 });
 export type LimitsChange = z.infer<typeof LimitsChange>;
 
@@ -104,16 +107,8 @@ export function whoseLimits({ pool, admin }: LimitSet): string {
 }
 
 /** One phrase for each limit. */
-export function limitWords({
-  cores,
-  memoryMiB,
-  suspendedMemoryMiB: kept,
-  paging,
-  diskMiB,
-  hours,
-  ownerAny,
-  exec,
-}: MachineLimits): string[] {
+export function limitWords(limits: MachineLimits): string[] {
+  const { cores, memoryMiB, suspendedMemoryMiB: kept, paging, diskMiB, hours, ownerAny, exec, stayAwake } = limits;
   return [
     ...(cores === undefined ? [] : [cores === 1 ? '1 core' : `${cores} cores`]),
     ...(memoryMiB === undefined ? [] : [`${mibWords(memoryMiB)} of memory`]),
@@ -123,5 +118,6 @@ export function limitWords({
     ...(hours === undefined ? [] : [`hours ${describeHours(hours)}`]),
     ...(ownerAny === 'forbid' ? ['no jobs while in use (owner: any is forbidden)'] : []),
     ...(exec === 'forbid' ? ['no exec in its shards'] : []),
+    ...(stayAwake === undefined ? [] : [stayAwake === 'on' ? 'stays awake during its hours' : 'may sleep when it has no work']),
   ];
 }

@@ -13,8 +13,11 @@ export const LONG_SUSPENSIONS = 'long-suspensions';
 /** The agent takes a reservation below an attempt's memory limit, and releases attempts that together use too much. */
 export const SHARED_MEMORY_LIMIT = 'shared-memory-limit';
 
+/** The agent knows the limit `stayAwake`. */
+export const STAY_AWAKE = 'stay-awake';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
-const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT]];
+const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT, STAY_AWAKE]];
 
 export const PROTOCOL_LEVEL = LEVELS.length;
 

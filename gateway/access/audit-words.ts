@@ -26,6 +26,7 @@ const LABELS: Readonly<Record<string, string | null>> = {
   storageBytes: 'storage quota in bytes',
   maxGpus: 'max GPUs',
   memoryMiB: 'memory in MiB',
+  stayAwake: 'stay awake',
   paging: 'paging',
   suspendedMemoryMiB: 'suspended memory in MiB',
   diskMiB: 'disk in MiB',

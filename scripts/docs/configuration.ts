@@ -149,6 +149,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_LIMIT_SUSPENDED_MEMORY: { meaning: 'The same for the memory that suspended shards keep; 0 keeps no shard' },
     CORPGRID_LIMIT_DISK: { meaning: 'The same for the caches' },
     CORPGRID_LIMIT_HOURS: { meaning: 'When the machine may work, such as `Mon-Fri 19:00-07:00,Sat-Sun`' },
+    CORPGRID_STAY_AWAKE: { meaning: '`on`: on mains power the machine does not sleep during its hours, even without work' },
     CORPGRID_PAGING: { meaning: '`forbid`: the agent moves no suspended shard to swap', default: 'allow' },
     CORPGRID_EXEC: { meaning: '`forbid`: nobody may use `corpgrid exec` in the shards of this machine', default: 'allow' },
     CORPGRID_OWNER_ANY: { meaning: '`allow`: jobs with `constraints.owner: any` may run while the machine is in use', default: 'forbid' },

@@ -34,6 +34,7 @@ const SETTINGS = [
     'LIMIT_CORES',
     'LIMIT_MEMORY',
     'LIMIT_SUSPENDED_MEMORY',
+    'STAY_AWAKE',
     'LIMIT_DISK',
     'LIMIT_HOURS',
     'OWNER_ANY',

@@ -10,6 +10,7 @@ import { submitCommand, untilDone } from '#tests/support/environment-jobs.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import type { Grid } from '#tests/support/grid.ts';
+import { systemTree } from '#tests/support/system-tree.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -30,6 +31,19 @@ function deskOf(grid: Grid) {
     waitUntil(what, async () => holds(await status()), 60_000);
   return { folder, agent, status, until };
 }
+
+it('a pool keeps its machines awake without work, unless their users forbid it', async () => {
+  const grid = await startTestGrid();
+  const { root } = await systemTree({ 'run/systemd/sessions/1.ref': '', 'sys/class/none': '', 'systemd-inhibit': '#!/bin/sh\ncat' });
+  const { device } = await grid.startAgent('desk', { systemRoot: root, environment: { PATH: `${root}:${process.env['PATH']}` } });
+  const { agent, until } = deskOf(grid);
+  for (const line of ['pools create office --tenants default', 'pools set office --stay-awake on', `pools add office ${device}`])
+    expect(await grid.corpgrid(...line.split(' '))).toMatchObject({ code: 0 });
+  await until('it stays awake', ({ keepsAwake }) => keepsAwake);
+  expect(await agent('status')).toMatch(/keeps this machine awake\n.*pool office: stays awake during its hours/s);
+  await agent('set', '--stay-awake', 'off');
+  await until('it may sleep', ({ keepsAwake }) => !keepsAwake);
+});
 
 it('the user of a machine sees what runs, limits it at once and permanently, and empties its caches', async () => {
   const grid = await startTestGrid();

@@ -45,6 +45,7 @@ const LIMIT_VARIABLES: Readonly<Record<keyof LimitOptions, string>> = {
   hours: 'CORPGRID_LIMIT_HOURS',
   ownerAny: 'CORPGRID_OWNER_ANY',
   exec: 'CORPGRID_EXEC',
+  stayAwake: 'CORPGRID_STAY_AWAKE',
 };
 
 /** The limits in the configuration file. @throws GridError BAD_CONFIGURATION */

@@ -46,6 +46,7 @@ const Request = z.discriminatedUnion('command', [
     hours: Text,
     ownerAny: Text,
     exec: Text,
+    stayAwake: Text,
   }),
 ]);
 

@@ -14,7 +14,6 @@ import { ROOT } from '#runtime/programs/locations.js';
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
 const SERVICE = 'setpriv --reuid corpgrid-agent --regid corpgrid-agent --clear-groups';
-const SAVER = 'as-ann busctl --user call org.gnome.Shell.ScreenShield /org/gnome/ScreenSaver org.gnome.ScreenSaver';
 let machine: ChildProcessWithoutNullStreams;
 let enter: string[];
 
@@ -86,7 +85,7 @@ it('the user is away when GNOME is idle or locked, but not while an application 
   await soon(owner).toBe('away');
   await userReturns();
   await soon(owner).toBe('present');
-  await sh(`${SAVER} Lock`);
+  await sh('loginctl lock-session 1');
   await soon(isLocked).toBe(true);
   await soon(owner).toBe('away');
 });
@@ -115,7 +114,7 @@ it('the package’s agent keeps GNOME from suspending, and the screen still lock
 });
 
 it('a present user can suspend the machine while both kinds of agent work', async () => {
-  await sh(`${SAVER} Lock`);
+  await sh('loginctl lock-session 1');
   for (const as of [SERVICE, 'as-ann']) startAgent(as, 'working');
   await soon(sessionLocks).toContain('CorpGrid');
   await soon(systemLocks).toMatch(/corpgrid-agent .* sleep /);
@@ -126,7 +125,7 @@ it('a present user can suspend the machine while both kinds of agent work', asyn
 });
 
 it('a build of short processes behind the locked screen counts as use', async () => {
-  await sh(`${SAVER} Lock`);
+  await sh('loginctl lock-session 1');
   const { owner } = startAgent(SERVICE);
   await soon(owner).toBe('away');
   start(`as-ann setsid -w sh -c 'for n in 1 2 3 4; do while :; do seq 3000000 >/dev/null; done & done; cat; kill 0'`);

@@ -16,6 +16,12 @@ for name in usr etc; do
   mount -t overlay -o "lowerdir=$1/$name:/$name,upperdir=/run/$name/upper,workdir=/run/$name/work" none /$name
 done
 cp /run/clone/deploy/debian/polkit.rules /usr/share/polkit-1/rules.d/60-corpgrid-agent.rules
+# polkit finds a session by its cgroup, which is missing here. These are the default rights of an active session.
+cat >/usr/share/polkit-1/rules.d/70-ann.rules <<'END'
+polkit.addRule(function (action, subject) {
+  if (subject.user == "ann" && /login1.(suspend$|inhibit-)/.test(action.id)) return polkit.Result.YES;
+});
+END
 mkdir /run/dev
 cp -a /dev/{null,zero,random,urandom} /run/dev
 mount --bind /run/dev /dev
@@ -37,6 +43,8 @@ END
 glib-compile-schemas /usr/share/glib-2.0/schemas
 find /etc/xdg/autostart /usr/share/dbus-1/system-services -type f ! -name "*SettingsDaemon.Power*" -delete
 find /usr/share/dbus-1/services -type f ! -name '*dconf*' ! -name '*ScreenSaver*' -delete
+# Without a cgroup of the session, the shell finds it only through this variable, which gnome-session removes.
+sed -i 's/^Exec=/&env XDG_SESSION_ID=1 /' /usr/share/applications/org.gnome.Shell.desktop
 printf '[GNOME Session]\nName=Test\nRequiredComponents=org.gnome.Shell;org.gnome.SettingsDaemon.Power;\n' |
   install -D /proc/self/fd/0 /usr/share/gnome-session/sessions/test.session
 

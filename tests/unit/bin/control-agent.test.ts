@@ -36,6 +36,7 @@ it.each([
   [{ hours: 'Mon-Fri 19-7' }, '--hours', 'Mon-Fri 19:00-07:00,Sat-Sun'],
   [{ hours: '' }, '--hours', 'Mon-Fri 19:00-07:00,Sat-Sun'],
   [{ memory: '8' }, '--memory', '8G'],
+  [{ stayAwake: 'yes' }, '--stay-awake', 'on or off'],
   [{ suspendedMemory: 'little' }, '--suspended-memory', '8G'],
   [{ disk: '0G' }, '--disk', '8G'],
   [{ cores: '0' }, '--cores', 'like 4'],

@@ -87,6 +87,7 @@ describe('the control socket', () => {
 describe('the admin’s limits', () => {
   it('forbid owner: any unless the configuration allows it', () => {
     expect(adminLimitsOf({ CORPGRID_OWNER_ANY: '' })).toEqual({ ownerAny: 'forbid' });
+    expect(adminLimitsOf({ CORPGRID_STAY_AWAKE: 'on' }).stayAwake).toBe('on');
     const kept = ['0', '0G', '2G', 'none'].map((size) => adminLimitsOf({ CORPGRID_LIMIT_SUSPENDED_MEMORY: size }).suspendedMemoryMiB);
     expect(kept).toEqual([0, 0, 2048, undefined]);
     expect(adminLimitsOf({ CORPGRID_OWNER_ANY: 'allow', CORPGRID_LIMIT_DISK: '1G' })).toEqual({ ownerAny: 'allow', diskMiB: 1024 });

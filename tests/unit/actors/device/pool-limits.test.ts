@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { PoolLimits } from '#actors/device/pool-limits.ts';
 import type { AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
+import { featuresOfLevel } from '#contract/agent/protocol-level.ts';
 import { type Membership, NO_RULES, UNPOOLED } from '#contract/pools/pool-rules.ts';
 
 import { VITALS } from './scene.ts';
@@ -38,4 +39,10 @@ it('applies a pool’s limits to an older agent without sending it anything new'
   const closes = { at: MONDAY_NOON + 19 * 3_600_000, until: MONDAY_NOON + 31 * 3_600_000 };
   expect(limits.beat(undefined, MONDAY_NOON + 8 * 3_600_000)).toEqual({ ...VITALS, closes, limits: [{ ...NIGHTS, pool: 'office' }] });
   expect(limits.restrict({ through: ['owner', 'battery'] } as AttemptSpec).through).toEqual(['battery']);
+});
+
+it('asks only agents that know the limit to stay awake', () => {
+  const limitsAt = (level: number) =>
+    new PoolLimits(true, VITALS, inOffice({ stayAwake: 'on' }), new Set(featuresOfLevel(level))).vitals(0).limits;
+  expect([limitsAt(0), limitsAt(1)]).toEqual([undefined, [{ stayAwake: 'on', pool: 'office' }]]);
 });

@@ -5,6 +5,8 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 
 import { type Inhibit, inhibitorsOf } from '#agent/control/inhibitors.ts';
 import { KeepAwake } from '#agent/control/keep-awake.ts';
+import { limitedBy } from '#contract/agent/limited-vitals.ts';
+import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import type { Win32 } from '#runtime/os/windows/win32.ts';
 import { systemTree } from '#tests/support/system-tree.ts';
@@ -41,6 +43,18 @@ describe('a machine is kept awake', () => {
     expect([await locksAfter(4_999, false), await locksAfter(1, false)]).toEqual([1, 0]);
     for (const vitals of [{ power: 'battery' }, { power: 'unknown' }, { paused: { until: null } }] as const)
       expect([await locksAfter(1, true), await locksAfter(1, true, vitals)]).toEqual([1, 0]);
+  });
+
+  it('without work during its hours if someone has asked for that, and nobody has forbidden it', async () => {
+    const on = { stayAwake: 'on', pool: 'desks' } as const;
+    const locks = (power: Vitals['power'], ...sets: LimitSet[]) =>
+      scene().locksAfter(0, false, limitedBy({ ...UNKNOWN_VITALS, power }, sets, new Date(2026, 5, 1, 12).getTime()));
+    expect([await locks('mains', on), await locks('mains', on, { hours: 'Mon' })]).toEqual([1, 1]);
+    expect([
+      await locks('battery', on),
+      await locks('mains', on, { hours: 'Tue' }),
+      await locks('mains', on, { stayAwake: 'off' }),
+    ]).toEqual([0, 0, 0]);
   });
 
   it('again after a minute if the system refused, with one warning', async () => {

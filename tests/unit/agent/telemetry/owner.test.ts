@@ -113,6 +113,9 @@ describe('the user of a Linux machine', () => {
     expect([await watch.read(), asked]).toEqual(['present', 2]);
     now += 1;
     expect([await watch.read(), asked]).toEqual(['away', 3]);
+    answer = session();
+    for (const end = now + 60_000; now < end; now += 1_000) await watch.read();
+    expect(asked).toBe(3 + 6 + 3);
   });
 });
 

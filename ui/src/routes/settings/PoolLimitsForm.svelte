@@ -17,8 +17,8 @@
 
   const toGiB = (mib: number | undefined): number | null => (mib === undefined ? null : mib / 1024);
   const toMiB = (gib: number | null): number | null => (gib === null ? null : Math.ceil(gib * 1024));
-  const { cores = null, memoryMiB, suspendedMemoryMiB, paging, diskMiB, hours = '', ownerAny, exec } = untrack(() => pool.limits) ?? {};
-  const draft = $state({ cores, memory: toGiB(memoryMiB), suspended: toGiB(suspendedMemoryMiB), forbidsPaging: paging === 'forbid', disk: toGiB(diskMiB), hours, forbids: ownerAny === 'forbid', forbidsExec: exec === 'forbid' });
+  const { cores = null, memoryMiB, suspendedMemoryMiB, paging, diskMiB, hours = '', ownerAny, exec, stayAwake } = untrack(() => pool.limits) ?? {};
+  const draft = $state({ cores, memory: toGiB(memoryMiB), suspended: toGiB(suspendedMemoryMiB), forbidsPaging: paging === 'forbid', disk: toGiB(diskMiB), hours, forbids: ownerAny === 'forbid', forbidsExec: exec === 'forbid', staysAwake: stayAwake === 'on' });
 
   async function save(): Promise<void> {
     const limits: LimitsChange = {
@@ -30,6 +30,7 @@
       hours: draft.hours.trim() || null,
       ownerAny: draft.forbids ? 'forbid' : null,
       exec: draft.forbidsExec ? 'forbid' : null,
+      stayAwake: draft.staysAwake ? 'on' : stayAwake === 'off' ? 'off' : null,
     };
     await http.changePool(pool.name, { limits });
     onsaved();
@@ -43,6 +44,7 @@
   <NumberField label="Memory of suspended shards in GiB" name="limits.suspendedMemoryMiB" hint="With 0, a shard leaves when the device’s user returns." placeholder="no limit" min={0} step="any" bind:value={draft.suspended} />
   <NumberField label="Disk in GiB" name="limits.diskMiB" hint="For the caches and the files of running shards together." placeholder="no limit" min={0} step="any" bind:value={draft.disk} />
   <TextField label="Hours" name="limits.hours" hint="In each device’s local time, such as {HOURS_EXAMPLE}." placeholder="always" bind:value={draft.hours} />
+  <CheckField label="Keep devices awake at those times, even without work" name="limits.stayAwake" bind:checked={draft.staysAwake} />
   <CheckField label="Forbid moving suspended shards to swap" name="limits.paging" bind:checked={draft.forbidsPaging} />
   <CheckField label="Forbid jobs while a device is in use (owner: any)" name="limits.ownerAny" bind:checked={draft.forbids} />
   <CheckField label="Forbid shells and commands in running shards (exec)" name="limits.exec" bind:checked={draft.forbidsExec} />
