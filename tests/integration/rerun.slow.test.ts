@@ -33,6 +33,11 @@ function hint({ stdout, stderr }: Ended, label: string): string[] {
   return Array.from(command.matchAll(/'([^']*)'|\S+/g), ([word, quoted]) => quoted ?? word);
 }
 
+/** The whole id of the submitted job. Hints have only its beginning. */
+function idOf({ stderr }: Ended): string {
+  return /^job ([\da-f-]{36})/m.exec(stderr)?.[1] ?? expect.unreachable(stderr);
+}
+
 describe('retry', () => {
   it('says that it runs the old script, runs the new one with --update, and its receipts tell the two apart', async () => {
     const files = { 'step.sh': '[ "$1" != 2 ] && echo "old $1 $(cat data/n)"', 'data/n': '7' };
@@ -56,7 +61,7 @@ describe('retry', () => {
     const shards = JSON.parse(await readFile(path.join(folder, 'got/shards.json'), 'utf8')) as { beforeChange?: true }[];
     expect(shards.map(({ beforeChange }) => beforeChange)).toEqual([true, undefined, true]);
     expect(exited(0, await corpgrid('verify', 'got')).stdout).toContain(
-      `job ${retry[1]} computed results of this retry before its files were changed`,
+      `job ${idOf(run)} computed results of this retry before its files were changed`,
     );
   });
 
@@ -104,7 +109,7 @@ describe('the declared files of a failed shard', () => {
       'shard-000001.failed/2.log': 'row 2\n',
     });
     exited(0, await corpgrid('verify', 'results'));
-    const { url } = await grid.client.archiveLink(hint(run, 'retry')[1] ?? '');
+    const { url } = await grid.client.archiveLink(idOf(run));
     const archive = (await fetch(new URL(url, grid.url))).body?.pipeThrough(new DecompressionStream('gzip'));
     expect(await new Response(archive).text()).toContain('sh-results/shard-000001.failed/2.log');
 
@@ -164,7 +169,7 @@ describe('the failure summary', () => {
     const retry = exited(1, await corpgrid(...hint(run, 'retry')));
     exited(0, await corpgrid(...hint(retry, 'results')));
     const { inherited } = JSON.parse((await corpgrid('jobs', hint(retry, 'results')[1] ?? '', '--json')).stdout) as JobSummary;
-    expect(inherited).toEqual({ job: hint(run, 'retry')[1], shards: 1 });
+    expect(inherited).toEqual({ job: idOf(run), shards: 1 });
   });
 });
 
