@@ -268,7 +268,7 @@ rule scan:
 def test_an_undeclared_file_is_there_or_is_named(tmp_path: Path, size: int) -> None:
     write(tmp_path, {"Snakefile": UNDECLARED, **{f"ref/{n}": "hit".ljust(size) for n in range(10)}})
     stderr = on_grid_as_locally(tmp_path)
-    assert ("secret-looking: ref/6, ref/7, ref/8, ref/9." in stderr) == (size > 10), stderr
+    assert ("may be secret: ref/6, ref/7, ref/8, ref/9." in stderr) == (size > 10), stderr
 
 
 def test_an_undeclared_file_above_all_limits_is_named(tmp_path: Path) -> None:
