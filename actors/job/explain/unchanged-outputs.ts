@@ -2,7 +2,7 @@ import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import { inputOf, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
-import { type GivenFile, staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
+import { type GivenFile, staleOutputCheck, startsBuildTool } from '#contract/jobs/stale-outputs.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { type Entry, readFileSet } from '#runtime/files/file-set.ts';
 import type { ByteRange, Objects } from '#runtime/objects/objects.ts';
@@ -66,5 +66,6 @@ export async function unchangedOutputWarning({ store, objects }: Places, job: Jo
     const warning = check(await listingOf(output, undefined, inline.get(output.sha256)));
     if (warning !== null) return `shard ${index}: ${warning}`;
   }
-  return null;
+  if (inline === undefined || mapShardCount(spec) <= MAX_CHECKED_SHARDS || startsBuildTool(spec)) return null;
+  return `declared outputs are also among the inputs, which have equal modification times. Only the first ${MAX_CHECKED_SHARDS} shards were checked for outputs that a build tool left unchanged: remove them from the inputs, or force the rebuild (make -B)`;
 }

@@ -12,16 +12,17 @@ import { valueOf } from '#tests/support/thresholds/table.ts';
 const CHECKED = valueOf('actors/job/explain/unchanged-outputs.ts', 'MAX_CHECKED_SHARDS');
 
 it.each([
-  [CHECKED, `shard ${CHECKED - 1}: the declared output "report" came back unchanged`],
-  [CHECKED + 1, 'make takes any uploaded target for up to date'],
-])('a stale target of make in the last of %i shards causes a warning', async (count, warning) => {
+  [CHECKED, 'make', `shard ${CHECKED - 1}: the declared output "report" came back unchanged`],
+  [CHECKED + 1, './build', `Only the first ${CHECKED} shards were checked`],
+  [CHECKED + 1, 'make', 'make takes any uploaded target for up to date'],
+])('a stale target of make in the last of %i shards causes a warning: %s', async (count, program, warning) => {
   const objects = memoryObjects();
   function reportOf(text: string) {
     const listing = encodeListing([{ type: 'file', path: 'report', size: text.length, sha256: sha256Of(text), executable: false }]);
     return objects.put(Buffer.concat([listing, Buffer.from(text)]));
   }
   const [old, fresh] = [await reportOf('old'), await reportOf('new')];
-  const spec = JobSpec.parse({ version: 1, name: 'a', run: ['make'], shards: { count }, bundles: [{ object: old }], outputs: ['report'] });
+  const spec = JobSpec.parse({ version: 1, name: 'a', run: [program], shards: { count }, bundles: [{ object: old }], outputs: ['report'] });
   const shards = Array.from({ length: count }, (_, index) => ({ index, output: index === count - 1 ? old : fresh }));
   const store = {
     shardsOf: async (_: string, { from, to }: { from: number; to: number }) => shards.slice(from, to),
