@@ -277,10 +277,15 @@ function adopt(workingSet: WorkingSet, { shard, attempt }: Found, at: number, ra
   const before = attempt.suspendedMs ?? 0;
   setSuspended(attempt, false, at);
   attempt.suspendedMs = Math.max(before, Math.min(attempt.suspendedMs ?? 0, at - attempt.leasedAt - ranMs));
-  attempt.reversed ??= attempt.counted;
+  attempt.reversed ??= attempt.counted ?? { usedMs: 0, lostMs: 0 };
   Object.assign(attempt, { state: 'leased', reason: null, endedAt: null, stop: undefined, counted: undefined });
   workingSet.touch(shard, attempt);
   return true;
+}
+
+/** The jobs of the attempts that were adopted, and so count towards their quotas again. */
+export function adoptingJobs(workingSet: WorkingSet, touched: ReadonlySet<AttemptUnderChange>): string[] {
+  return [...touched].flatMap(({ reversed, shardId }) => (reversed && workingSet.shard(shardId)?.job) ?? []);
 }
 
 function pauseAfter(failures: number, { firstMs, maxMs }: { readonly firstMs: number; readonly maxMs: number }): number {

@@ -39,3 +39,11 @@ export async function holdQuotas(tx: Tx, tenants: readonly string[]): Promise<Qu
   `.execute(tx);
   return new Quotas(quotas, jobs.rows);
 }
+
+/** Waits for the claims that have counted the quotas of these jobs, and makes later ones wait until the transaction ends. */
+export function lockQuotasOf(tx: Tx, jobs: readonly string[]): void {
+  if (jobs.length === 0) return;
+  tx.send(sql`
+    select from tenants where name in (select tenant from jobs where id = any(${[...jobs]}::uuid[])) order by name for no key update
+  `);
+}

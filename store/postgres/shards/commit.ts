@@ -1,4 +1,4 @@
-import { applyChange } from '../../rules/shard-rules.ts';
+import { adoptingJobs, applyChange } from '../../rules/shard-rules.ts';
 import { type Change, type Outcome, reportsOf } from '../../changes.ts';
 import { writeReports } from '../jobs/attempt-reports.ts';
 import { acceptVote } from './accept-vote.ts';
@@ -7,6 +7,7 @@ import { holdEpochs } from '../hold-epochs.ts';
 import { readWorkingSet } from './read-working-set.ts';
 import { type Database, inTransaction } from '../transaction.ts';
 import { writeWorkingSet } from './write-working-set.ts';
+import { lockQuotasOf } from '../claims/hold-quotas.ts';
 
 /**
  * Applies a batch of changes in one transaction.
@@ -36,6 +37,7 @@ export async function commit(db: Database, changes: readonly Change[]): Promise<
     const outcomes = changes.map((change) => applyChange(workingSet, change));
     await writeWorkingSet(tx, workingSet);
     await countEnded(tx, workingSet);
+    lockQuotasOf(tx, adoptingJobs(workingSet, workingSet.touchedAttempts));
     return outcomes;
   });
 }

@@ -1,7 +1,7 @@
 import { fenceText } from '#contract/primitives.ts';
 
 import { fencesOf } from '#store/rules/fences-of.ts';
-import { applyChange, type AttemptUnderChange, type WorkingSet, type ShardUnderChange } from '#store/rules/shard-rules.ts';
+import { adoptingJobs, applyChange, type AttemptUnderChange, type WorkingSet, type ShardUnderChange } from '#store/rules/shard-rules.ts';
 import type { VoteRow } from '#store/rows.ts';
 import { type Change, type Outcome, reportsOf } from '#store/changes.ts';
 import { writeReports } from './attempt-reports.ts';
@@ -23,6 +23,8 @@ export function commit(connection: Connection, tables: Tables, changes: readonly
     const workingSet = await readWorkingSet(tx, tables, changes);
     const outcomes = changes.map((change) => applyChange(workingSet, change));
     await writeWorkingSet(tx, tables, workingSet);
+    const tenants = adoptingJobs(workingSet, workingSet.touchedAttempts).flatMap((job) => tables.jobs.get(job)?.row.tenant ?? []);
+    if (tenants.length > 0) await tx.lock('tenant', [...new Set(tenants)].sort(), 'no key update');
     return outcomes;
   });
 }
