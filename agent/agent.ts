@@ -3,6 +3,8 @@ import path from 'node:path';
 import { openJobAccess } from '#agent/access/job-access.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
+import { BulkWork } from '#agent/bulk/bulk-work.ts';
+import { FULL_SPEED, resultRule } from '#agent/bulk/speed-rules.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { CACHE_FOLDERS, type Caches } from '#agent/bundle/caches.ts';
 import { watchRoom } from '#agent/bundle/disk-room.ts';
@@ -40,6 +42,7 @@ import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { type OtelTracing, tracingOfProcess } from '#runtime/observe/tracing.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
+import { useIdleIoClass } from '#runtime/os/io-class.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 import { type Compute, openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
@@ -121,7 +124,10 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const system = createAgentSystem(options, host, tracing);
     const grid = gridConnection(membership, key, host, log);
     const { holdings } = jobData;
-    const peerService = new PeerService({ ...membership, port: options.peers, key, host, transfer: grid.transfer, bundles, holdings, log });
+    const bulk = await openBulkWork(host, isWatched, log);
+    const forPeers = bulk.pace('data for other machines', FULL_SPEED);
+    const transfer: typeof grid.transfer = () => ({ ...grid.transfer(), pace: forPeers });
+    const peerService = new PeerService({ ...membership, port: options.peers, key, host, transfer, bundles, holdings, log });
 
     const session = system.spawn({
       id: 'session',
@@ -145,8 +151,10 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         jobData,
         peerService,
         workFolder: folder.work,
-        upload: (file, put, signal) => uploadFile(file, put, { ...grid.transfer(), signal }),
-        onUpdate: (order, report) => options.updates?.receive(order, report, grid.transfer()),
+        upload: (file, put, signal, pace) => uploadFile(file, put, { ...grid.transfer(), signal, pace }),
+        bulk,
+        onUpdate: (order, report) =>
+          options.updates?.receive(order, report, { ...grid.transfer(), pace: bulk.pace('an update', resultRule()) }),
         log,
         attempt: attemptActor,
         models: modelsActor,
@@ -159,6 +167,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           usage: control.models,
           gridUrl: grid.url,
           peers: peerService.downloads,
+          bulk,
           signatory: { device: membership.device, key },
           sequences,
           threads: options.threads,
@@ -198,6 +207,11 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     await (joined ? folder.release() : folder.abandon());
     throw error;
   }
+}
+
+async function openBulkWork(host: Host, isWatched: boolean, log: AgentOptions['log']): Promise<BulkWork> {
+  if (isWatched) await useIdleIoClass().catch((error: unknown) => log.warn({ error }, 'the agent uses the disk at normal priority'));
+  return new BulkWork(host, isWatched);
 }
 
 /** Opens the caches of jobs' files, and the record of whose data they hold. */

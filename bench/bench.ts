@@ -11,6 +11,7 @@ import { commands } from './commands.ts';
 import { convert } from './convert.ts';
 import { data } from './data.ts';
 import { deployments } from './deployments.ts';
+import { desk } from './desk.ts';
 import { dispatch } from './dispatch.ts';
 import { downloads } from './downloads.ts';
 import { drafts } from './drafts.ts';
@@ -54,6 +55,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   convert,
   data,
   deployments,
+  desk,
   dispatch,
   downloads,
   drafts,

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 
+import { type ModelBar, modelBarOf } from '#contract/agent/model-bars.ts';
 import { isDiskFull, isTooHot, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 import type { Draining } from './draining.ts';
@@ -54,7 +55,11 @@ export class Condition {
 
   /** Draining or pausing a device also frees its memory. A device that is too hot starts nothing new, even if no other device can. */
   get takesNothing(): boolean {
-    return this.#draining.on || this.paused || this.#tooHot;
+    return this.#draining.on || this.paused || this.#tooHot || this.modelBar === 'models';
+  }
+
+  get modelBar(): ModelBar | undefined {
+    return modelBarOf(this.#vitals);
   }
 
   /** The machine's temperature is the only reason why it takes no work, so the state is temporary. */
@@ -76,11 +81,12 @@ export class Condition {
 
   /** Applies new telemetry. Returns whether the machine's availability or its limits have changed. */
   received(now: Vitals): boolean {
-    const { paused, wantedBack, takesNothing } = this;
+    const { paused, wantedBack, takesNothing, modelBar } = this;
     const hasOtherLimits = !isDeepStrictEqual(now.limits, this.#vitals.limits);
     this.#tooHot = isTooHot(now, this.#tooHot);
     this.#vitals = now;
     if (hasOtherLimits || (wantedBack && !this.wantedBack)) this.becameAvailable();
+    if (modelBar !== this.modelBar) return true;
     return hasOtherLimits || paused !== this.paused || wantedBack !== this.wantedBack || takesNothing !== this.takesNothing;
   }
 }

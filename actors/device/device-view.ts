@@ -1,6 +1,7 @@
 import type { Capabilities, Gpu } from '#contract/agent/agent-link.ts';
 import type { UpdateProgress } from '#contract/agent/agent-update.ts';
-import { isDiskFull, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
+import { MODEL_BARS, modelBarOf } from '#contract/agent/model-bars.ts';
+import { isDiskFull, isMeteredOut, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 import { fingerprint } from '#runtime/identity/digest.ts';
 import type { DeviceRow } from '#store/rows.ts';
@@ -74,6 +75,7 @@ export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
     JSON.stringify([
       v.power,
       v.owner,
+      v.metered,
       v.measuredCelsius ?? v.celsius,
       v.gpuUsedBytes,
       v.gpuCelsius,
@@ -91,6 +93,7 @@ export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
 export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): DeviceSummary {
   const c = row.capabilities;
   const { owner, power, worksOnBattery, celsius, paused, outsideHours, limits } = session.vitals;
+  const bar = modelBarOf(session.vitals);
   const suspended = Math.min(session.running, session.vitals.suspended?.length ?? 0);
   return {
     id: row.id,
@@ -118,6 +121,8 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(suspended > 0 && { suspended }),
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
     ...((owner === 'present' || owner === 'unknown') && outsideHours !== true && { inUse: true }),
+    ...(isMeteredOut(session.vitals) && { metered: true }),
+    ...(bar && { whyNoModels: MODEL_BARS[bar] }),
     ...(session.tooHot && { tooHot: true }),
     ...(power !== 'unknown' && { power }),
     ...(worksOnBattery && { worksOnBattery }),

@@ -5,7 +5,7 @@ import { limitedBy } from '#contract/agent/limited-vitals.ts';
 import { forbidsOwnerAny, type LimitSet, limitsNothing } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Membership } from '#contract/pools/pool-rules.ts';
-import { LONG_SUSPENSIONS, STAY_AWAKE } from '#contract/agent/protocol-level.ts';
+import { BULK_LIMITS, LONG_SUSPENSIONS, STAY_AWAKE } from '#contract/agent/protocol-level.ts';
 import { EXEC } from '#contract/exec/exec.ts';
 
 const LATER_LIMITS = [
@@ -13,6 +13,9 @@ const LATER_LIMITS = [
   ['paging', LONG_SUSPENSIONS],
   ['suspendedMemoryMiB', LONG_SUSPENSIONS],
   ['stayAwake', STAY_AWAKE],
+  ['bandwidthMbit', BULK_LIMITS],
+  ['metered', BULK_LIMITS],
+  ['modelsInUse', BULK_LIMITS],
 ] as const;
 
 /**

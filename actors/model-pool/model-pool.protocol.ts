@@ -1,4 +1,5 @@
 import type { Backend, StageEvent, StageCapacity } from '#actors/device/models/stage-claim.ts';
+import type { ModelBar } from '#contract/agent/model-bars.ts';
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';
@@ -39,6 +40,8 @@ export interface ServingDevice extends Partial<Membership> {
   readonly avoided: boolean;
   /** The device accepts no new work because it is too hot, which passes within minutes. */
   readonly coolsDown?: boolean;
+  /** Why it loads no model now. */
+  readonly bar?: ModelBar | undefined;
   readonly site?: string | undefined;
   readonly trusted?: boolean;
   /** The device's ways to run a stage of a split model with all of its memory free. Absent if its agent runs none. */

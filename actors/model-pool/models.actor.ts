@@ -68,7 +68,7 @@ export const modelsActor = defineActor({
         const before = serving.get(id);
         const isNewSession = before?.ref !== ref;
         const isReassigned = !isNewSession && (before.trusted !== device.trusted || !haveSamePools(before.pools, device.pools));
-        const hasOtherLimits = !isDeepStrictEqual(before?.limits, device.limits);
+        const hasOtherLimits = before?.bar !== device.bar || !isDeepStrictEqual(before?.limits, device.limits);
         serving.set(id, device);
         for (const entry of pools.values()) {
           if (isNewSession) entry.ref.back({ device: id, ref, capacity });

@@ -1,3 +1,4 @@
+import { MODEL_BARS } from '#contract/agent/model-bars.ts';
 import { gib } from '#contract/gib.ts';
 import { poolsText } from '#contract/pools/pool-words.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -38,7 +39,8 @@ export const UNAVAILABLE = 'the device is being drained, was paused by its owner
 export function noReplicaError(situation: PoolSituation, hasRun: boolean, whyNotSplit: string): GridError {
   const reasons = failuresOf(situation);
   const code = reasons !== '' && !hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
-  const why = [reasons, isRuledOut(situation) ? '' : whyNotSplit].filter((part) => part !== '').join('; ') || whyNone(situation);
+  const why =
+    [reasons, barsOf(situation), isRuledOut(situation) ? '' : whyNotSplit].filter((part) => part !== '').join('; ') || whyNone(situation);
   const where = situation.inside === undefined ? '' : ` by the devices ${situation.inside}`;
   return new GridError(code, `model ${situation.model} cannot be served now${where}: ${why}`, {
     fix: '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
@@ -54,13 +56,23 @@ export function cannotLoadError(model: string, device: string | undefined, why: 
 
 /** Why the model cannot be loaded on this device, or on any. */
 export function whyNotOn(situation: PoolSituation, device: string | undefined): string {
-  if (device === undefined) return failuresOf(situation) || whyNone(situation);
+  if (device === undefined) return failuresOf(situation) || barsOf(situation) || whyNone(situation);
   if (situation.serving.has(device)) return `${device} does not have its file, and the grid keeps no copy`;
   return `${device} is not connected, or serves no models`;
 }
 
 function failuresOf({ replicas }: PoolSituation): string {
   return replicas.flatMap(({ device, reason }) => (reason === '' ? [] : [`${device}: ${reason}`])).join('; ');
+}
+
+function barsOf({ serving, permits }: PoolSituation): string {
+  const byBar = Map.groupBy(
+    [...serving.values()].filter(({ device }) => permits(device)),
+    ({ bar }) => bar,
+  );
+  return [...byBar]
+    .flatMap(([bar, { length }]) => (bar ? `on ${length} ${length === 1 ? 'device' : 'devices'}, ${MODEL_BARS[bar]}` : []))
+    .join('; ');
 }
 
 function whyNone(situation: PoolSituation): string {

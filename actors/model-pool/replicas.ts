@@ -1,3 +1,4 @@
+import { MODEL_BARS, type ModelBar } from '#contract/agent/model-bars.ts';
 import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import type { Services } from '#actors/services.ts';
 import { haveSamePools, type WorkScope } from '#contract/pools/pool-rules.ts';
@@ -326,10 +327,11 @@ export class Replicas {
     }
   }
 
-  /** Unloads a replica whose device is draining, or one that is avoided or surplus while others can serve. */
-  releaseDrained(entry: Entry): void {
-    if (entry.draining && isComing(entry)) return this.release(entry);
-    if (entry.active > 0 || entry.state !== 'ready') return;
+  /** Unloads a draining replica, or an avoided or surplus one while others can serve; with `endsLoad`, even before it is ready. */
+  releaseDrained(entry: Entry, endsLoad = false): void {
+    const isLoadingWhole = isComing(entry) && entry.split === undefined;
+    if ((entry.draining && isComing(entry)) || (isLoadingWhole && this.#barOf(entry.device))) return this.release(entry);
+    if (entry.active > 0 || (entry.state !== 'ready' && !(isLoadingWhole && endsLoad))) return;
     // A replica in other device pools may serve other tenants.
     const isPeer = ({ device }: Entry): boolean => haveSamePools(this.#hosts.poolsOf(device), this.#hosts.poolsOf(entry.device));
     const others = this.open.some((r) => r !== entry && !r.avoided && !r.retiring && isPeer(r));
@@ -338,12 +340,14 @@ export class Replicas {
 
   /** Marks a device as preferring no load, or clears the mark. */
   avoid(entry: Entry, on: boolean): void {
+    const wasAvoided = entry.avoided;
     entry.avoided = on;
     if (on) {
       if (isWanted(entry)) this.#suspended.add(entry.device);
-      this.releaseDrained(entry);
+      this.releaseDrained(entry, !wasAvoided);
       this.releaseIdle();
-    } else if (!entry.draining && this.#suspended.delete(entry.device) && entry.state === 'offered') this.load(entry);
+    } else if (!entry.draining && !this.#barOf(entry.device) && this.#suspended.delete(entry.device) && entry.state === 'offered')
+      this.load(entry);
   }
 
   /** Unloads a model that has been unused for a long time. */
@@ -400,10 +404,16 @@ export class Replicas {
   }
 
   #mayLoadOn(device: string): boolean {
-    return this.#hosts.settings.split === undefined && !this.#heads.has(device) && this.#permits(device);
+    return this.#hosts.settings.split === undefined && !this.#heads.has(device) && this.#permits(device) && !this.#barOf(device);
+  }
+
+  #barOf(device: string): ModelBar | undefined {
+    return this.#hosts.serving.get(device)?.bar;
   }
 
   #whyBarred(device: string): string {
+    const bar = this.#barOf(device);
+    if (bar !== undefined) return MODEL_BARS[bar];
     const isSplit = this.#hosts.settings.split !== undefined || this.#heads.has(device);
     return isSplit ? 'it is split over several machines; unload it first' : 'its settings limit it to other devices';
   }
@@ -419,7 +429,9 @@ export class Replicas {
     const now = this.#args.context.clock.now();
     const known = this.all.filter((r) => (isComing(r) ? !r.draining && !r.arrival.isLate(now) : mayLoad(r, now + WORTH_WAITING_MS)));
     const fresh = this.#fresh.filter((one) => this.#hosts.canHold(one));
-    return [...known, ...fresh].flatMap(({ device }) => (this.quarantined.includes(device) || !this.#permits(device) ? [] : [device]));
+    return [...known, ...fresh].flatMap(({ device }) =>
+      this.quarantined.includes(device) || !this.#permits(device) || this.#barOf(device) ? [] : [device],
+    );
   }
 
   /** The replica to load next, among the devices that are `eligible`. */

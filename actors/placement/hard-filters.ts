@@ -1,6 +1,6 @@
 import { accessBlock } from '#contract/agent/access-order.ts';
 import { forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
-import { isDiskFull } from '#contract/agent/vitals.ts';
+import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
 import { holdsInputs, inputsBlock } from '#contract/data/job-sizes.ts';
 import { kernelBlock } from '#contract/jobs/kernels/kernel-needs.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
@@ -81,6 +81,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
     if (c.owner === 'away') return 'owner';
     if (forbidsOwnerAny(vitals.limits)) return 'ownerAny';
   }
+  if (isMeteredOut(vitals)) return 'metered';
   if (node.tooHot || (vitals.celsius !== null && vitals.celsius > c.maxCelsius)) return 'temperature';
   if (isDiskFull(vitals)) return 'diskFull';
   if (reputation?.quarantined === true) return 'quarantine';

@@ -1,6 +1,6 @@
-import { defineActor } from '#runtime/actor/actor.ts';
-import { isWantedBack } from '#contract/agent/vitals.ts';
 import { HEADROOM, RECENT_PEAKS, reservationFor } from '#actors/services/scheduling/memory.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
+import { isMeteredOut, isWantedBack } from '#contract/agent/vitals.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
 import { demandOf } from './demand.ts';
@@ -81,7 +81,7 @@ export const placementActor = defineActor({
         const before = node.vitals;
         readVitals(node, vitals);
         if ((before.suspended ?? vitals.suspended) !== undefined) placement.held.readSuspended(node);
-        if (isWantedBack(before) && !isWantedBack(vitals)) loop.rescan();
+        if ([isWantedBack, isMeteredOut].some((bars) => bars(before) && !bars(vitals))) loop.rescan();
         else if (placement.ahead.isActive) loop.claim();
       },
       taken({ share, ...session }) {

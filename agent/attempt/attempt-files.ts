@@ -72,10 +72,10 @@ export class AttemptFiles {
     this.#exist ||= result.ok && result.bytes === undefined;
   }
 
-  async describeOutput(piped: Uint8Array | undefined): Promise<Output> {
+  async describeOutput(piped: Uint8Array | undefined, outgoing: Transfer): Promise<Output> {
     const file = this.outputPath;
     const size = piped?.length ?? (await stat(file)).size;
-    if (size > INLINE_LIMIT) return { output: await describeUpload(file) };
+    if (size > INLINE_LIMIT) return { output: await describeUpload(file, outgoing) };
     const bytes = new Uint8Array(piped ?? (await readFile(file)));
     return { output: { sha256: sha256Hex(bytes), size }, bytes };
   }

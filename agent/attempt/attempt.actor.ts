@@ -1,12 +1,14 @@
 import { existsSync } from 'node:fs';
 
+import { type BulkWork, shardWords } from '#agent/bulk/bulk-work.ts';
+import { inputRule, outputRule } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { type ResourceSample, RESULT_LOG_BYTES, SAMPLE_EVERY_MS } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
-import { defineActor, type Timer } from '#runtime/actor/actor.ts';
+import { type Context, defineActor, type Timer } from '#runtime/actor/actor.ts';
 import { messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
@@ -28,6 +30,9 @@ const REASON_LIMIT = 2_000;
 export interface AttemptArgs extends ExecutionArgs, SuspensionArgs {
   /** The attempt fetches its files, and then waits for the message `start`. */
   readonly isQueued?: boolean;
+  readonly bulk?: BulkWork | undefined;
+  /** The attempt will be released after its next checkpoint. */
+  readonly isLeaving?: () => boolean;
   readonly owner: AttemptOwner;
   readonly onStarted?: (process: RunningProcess) => void;
   readonly onMemory?: (bytes: number) => void;
@@ -45,6 +50,26 @@ function refuseCheckpoint({ command, owner, log }: AttemptArgs, { sha256, size }
   owner.checkpoint({ type: 'checkpoint', fence, event: 'refused', checkpoint, steps: 1, reason: reason.slice(0, REASON_LIMIT) });
 }
 
+/** `transfer` is for what the attempt needs, and `outgoing` for what it produces. */
+function transfersOf(
+  context: Context<typeof AttemptProtocol>,
+  args: AttemptArgs,
+  signal: AbortSignal,
+): Record<'transfer' | 'outgoing', Transfer> {
+  const { command, bulk, isLeaving } = args;
+  const transfer: Transfer = {
+    gridUrl: args.gridUrl(),
+    signal,
+    after: (ms, run) => context.after(ms, run),
+    random: () => context.random(),
+    work: command,
+    peers: args.peerService?.downloads,
+    pace: bulk?.pace(`the inputs of ${shardWords(command)}`, inputRule(command), command.fence),
+  };
+  const pace = bulk?.pace(`a checkpoint or the outputs of ${shardWords(command)}`, outputRule(command, isLeaving));
+  return { transfer, outgoing: { ...transfer, pace } };
+}
+
 /**
  * fetching ──▶ (queued) ──▶ running ──▶ signing ──▶ voted | failed
  *
@@ -59,23 +84,16 @@ export const attemptActor = defineActor({
     const turn = Promise.withResolvers<void>();
     if (args.isQueued !== true) turn.resolve();
     const abort = new AbortController();
-    const transfer: Transfer = {
-      gridUrl: args.gridUrl(),
-      signal: abort.signal,
-      after: (ms, run) => context.after(ms, run),
-      random: () => context.random(),
-      work: command,
-      peers: args.peerService?.downloads,
-    };
+    const { transfer, outgoing } = transfersOf(context, args, abort.signal);
     const uploader = createCheckpointUploader({
       fence,
-      transfer,
+      transfer: outgoing,
       tell: (message) => owner.checkpoint(message),
       pipe: (work, then) => context.pipe(work, then),
       onIdle: () => suspension.reportIfSaved(),
       warn: (error) => args.log.warn({ job, shard, error: withoutJobData(error) }, 'a checkpoint could not be stored'),
     });
-    const failedFiles = new FailedFilesUpload(fence, transfer, (offer) => owner.report(offer));
+    const failedFiles = new FailedFilesUpload(fence, outgoing, (offer) => owner.report(offer));
     const reporter = createAttemptReporter({
       fence,
       after: (ms, run) => context.after(ms, run),
@@ -84,7 +102,7 @@ export const attemptActor = defineActor({
       isMasked: command.process?.access !== undefined,
     });
     const suspension: Suspension = new Suspension(context, args, () => uploader.isIdle());
-    let finished = false;
+    let [finished, isHashing] = [false, false];
     let sampling: Timer | undefined;
     /** Set while the report waits for the vote. */
     let report: OnlyReport | undefined;
@@ -93,7 +111,7 @@ export const attemptActor = defineActor({
 
     context.onStop(async () => {
       // Aborting costs more than a small attempt's other steps, and nothing listens after the end.
-      if (!finished || command.checkpoint !== undefined) abort.abort();
+      if (!finished || isHashing || command.checkpoint !== undefined) abort.abort();
       turn.resolve();
       if (report !== undefined && command.reports === true) owner.report(report.message);
       const removal = files.remove();
@@ -131,6 +149,7 @@ export const attemptActor = defineActor({
       const result = await execute(args, {
         files,
         transfer,
+        outgoing,
         turn: turn.promise,
         now: () => context.clock.wall(),
         log: (stream, bytes) => reporter.log(stream, bytes),
@@ -158,7 +177,9 @@ export const attemptActor = defineActor({
       owner.vacated(fence);
       report = reporter.end(result, stored);
       if (!result.ok) throw new DriverFailure(result);
-      const made = await files.describeOutput(result.bytes);
+      isHashing = true;
+      const made = await files.describeOutput(result.bytes, outgoing);
+      isHashing = false;
       const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output: made.output };
       const signed = await args.signer.sign(job, voteBytes(claim));
       const vote: VoteMessage = { type: 'vote', fence, job, shard, ...made, seconds: result.seconds, ...signed };

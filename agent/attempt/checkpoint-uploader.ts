@@ -53,7 +53,7 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, on
     busy = true;
     if (offered !== null) forget(offered.file);
     offered = null;
-    pipe(measure(file), (result) => {
+    pipe(measure(file, transfer), (result) => {
       busy = false;
       if (result.ok) offered = { file, steps, object: result.value };
       else {
@@ -101,9 +101,9 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, on
   };
 }
 
-async function measure(file: string): Promise<ObjectRef> {
+async function measure(file: string, transfer: Transfer): Promise<ObjectRef> {
   const { size } = await stat(file);
   // Such an offer would violate the contract, and the grid would end the session.
   if (size > SINGLE_UPLOAD_LIMIT) throw new Error(`it has ${size} bytes, and the limit of a checkpoint is ${SINGLE_UPLOAD_LIMIT}`);
-  return { sha256: await hashFile(file), size };
+  return { sha256: await hashFile(file, transfer), size };
 }

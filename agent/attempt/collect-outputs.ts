@@ -1,5 +1,6 @@
 import { lstat } from 'node:fs/promises';
 
+import { onDisk, type Paced } from '#agent/bulk/paced.ts';
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
 import { hasTime } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -13,6 +14,7 @@ import { BadOutput, OutputFinder, quoted, readable, type Search } from './find-o
 
 export interface Collection extends Search {
   readonly maxBytes: number;
+  readonly outgoing?: Paced | undefined;
   /** The file to write the file set to. */
   readonly outputPath: string;
   /** Tells the user of matches that are left out. */
@@ -42,7 +44,12 @@ export async function collectOutputs(collection: Collection): Promise<string | n
     const { entries, locations } = await describeOutputs(collection, leaveOut);
     if (leftOut > MAX_NOTES) collection.note?.(`warning: ${leftOut - MAX_NOTES} more outputs are left out`);
     if (collection.isPartial === true && entries.length === 0) return 'there are no outputs';
-    await writeFileSet(collection.outputPath, entries, (entry) => locations.get(entry.path) ?? '');
+    await writeFileSet(
+      collection.outputPath,
+      entries,
+      (entry) => locations.get(entry.path) ?? '',
+      (bytes) => onDisk(collection.outgoing, bytes, [collection.outputPath]),
+    );
     return null;
   } catch (error) {
     if (error instanceof BadOutput) return error.message;

@@ -43,6 +43,7 @@ export interface ExecutionArgs {
 interface Surroundings extends Required<Pick<PreparedAttempt, 'log' | 'started'>> {
   readonly files: AttemptFiles;
   readonly transfer: Transfer;
+  readonly outgoing: Transfer;
   /** Resolves when the attempt has a slot, or is stopped. */
   readonly turn: Promise<void>;
   readonly now: () => number;
@@ -58,7 +59,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
   const { job, kind, limits, kernel, gpus, process: order } = command;
   const { files, transfer, log, warn, started } = around;
   const { folder, inputPath, outputPath, failedPath } = files;
-  const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer };
+  const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing: around.outgoing };
 
   async function runInTurn(process?: PreparedProcess): Promise<DriverResult> {
     await around.turn;

@@ -21,7 +21,7 @@ export class FailedFilesUpload {
 
   /** Resolves to the stored object. @throws if the grid does not reply or the upload fails */
   async store(file: string): Promise<ObjectRef> {
-    const files = await describeUpload(file);
+    const files = await describeUpload(file, this.#transfer);
     const { promise, resolve, reject } = Promise.withResolvers<SignedRequest | null>();
     this.#offered = { files, reply: resolve };
     this.#transfer.after(REPLY_MS, () => reject(new Error('the grid did not reply to the offer')));

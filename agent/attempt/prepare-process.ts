@@ -29,6 +29,8 @@ export interface ProcessPlace {
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
   readonly transfer: Transfer;
+  /** For the outputs. */
+  readonly outgoing?: Transfer | undefined;
 }
 
 /** Fetches the files of a process spec and calls `run` with the driver's request. What it uses stays cached until it has settled. */
@@ -75,7 +77,10 @@ function withEnvironment<T>(
   { environments, bundles, transfer }: ProcessPlace,
   use: (environment: Environment) => Promise<T>,
 ): Promise<T> {
-  return environments.with({ ...order, archive: remoteArchive(order.archive, transfer, bundles), signal: transfer.signal }, use);
+  return environments.with(
+    { ...order, archive: remoteArchive(order.archive, transfer, bundles), signal: transfer.signal, pace: transfer.pace },
+    use,
+  );
 }
 
 /** Keeps what a worker has mounted in the caches until it has closed. Call it while its first attempt has them in use. Never rejects. */
@@ -91,17 +96,17 @@ export async function keepWorkerFiles(order: ProcessSpec, place: ProcessPlace, u
 export function preparedProcessOf(
   { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
   layers: readonly Layer[],
-  { outputPath, failedPath, limits, warn }: Pick<ProcessPlace, 'outputPath' | 'failedPath' | 'limits' | 'warn'>,
+  { outputPath, failedPath, limits, warn, outgoing }: Pick<ProcessPlace, 'outputPath' | 'failedPath' | 'limits' | 'warn' | 'outgoing'>,
 ): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
   const collect: PreparedProcess['collect'] =
     patterns &&
     ((files, note, tooLarge, onConverted) =>
-      collectOutputs({ ...files, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted }));
+      collectOutputs({ ...files, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted, outgoing }));
   const collectFailed: PreparedProcess['collectFailed'] =
     patterns === undefined || failedPath === undefined
       ? undefined
-      : (files, note) => collectFailedOutputs({ ...files, layers, patterns, maxBytes, outputPath: failedPath, note });
+      : (files, note) => collectFailedOutputs({ ...files, layers, patterns, maxBytes, outputPath: failedPath, note, outgoing });
   const isCommand = argv !== undefined && build === undefined;
   return { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed, outputs: patterns, ...(isCommand && { warn }) };
 }

@@ -1,8 +1,10 @@
 import { createHash } from 'node:crypto';
+import { addAbortListener } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { link, mkdir, open, readdir, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import { onDisk, uncached } from '#agent/bulk/paced.ts';
 import type { LocalFile } from '#agent/peers/shared-object.ts';
 import type { Body } from '#contract/primitives.ts';
 import { copyOf } from '#runtime/chunks/fetch-chunks.ts';
@@ -74,11 +76,13 @@ export async function fetchTree(
 ): Promise<Tree> {
   await requireRoom(wanted.body.size, () => diskOf(path.dirname(target)));
   await mkdir(target, { mode: 0o755 });
-  return receive(wanted, transfer, async (bytes) => {
+  return receive(wanted, transfer, async (received) => {
+    const files: string[] = [];
+    const bytes = uncached(transfer, received, files);
     // This view has no `return`, so a failed extraction leaves the download open.
     const view = { [Symbol.asyncIterator]: () => ({ next: () => bytes.next() }) };
     try {
-      return { folder: target, entries: await extractFileSet(view, target, onListing) };
+      return { folder: target, entries: await extractFileSet(view, target, onListing, (file) => files.push(file)) };
     } catch (error) {
       // Only the hash of the whole shows whether the store has damaged the set. The download throws at its end if so.
       if (error instanceof FileSetError) while ((await bytes.next()).done !== true);
@@ -260,10 +264,15 @@ export class BundleCache implements SharedCache {
   }
 
   async #treeOf(body: Body, cached: Cached, transfer: Transfer): Promise<Tree> {
+    using _need = transfer.pace?.bulk.need(transfer.pace, cached);
     // Another attempt's download ends when that attempt is stopped. This one then starts its own.
     for (let shared = cached.tree; shared !== null; shared = cached.tree) {
-      const tree = await shared.catch(() => null);
+      // That download may wait for the machine's user, and an erasure waits for this attempt.
+      const stopped = Promise.withResolvers<null>();
+      using _listener = addAbortListener(transfer.signal, () => stopped.resolve(null));
+      const tree = await Promise.race([shared, stopped.promise]).catch(() => null);
       if (tree !== null) return this.#touch(cached, tree);
+      transfer.signal.throwIfAborted();
       if (cached.tree === shared) cached.tree = null;
     }
     cached.tree = this.#load(cached, body, transfer);
@@ -280,8 +289,9 @@ export class BundleCache implements SharedCache {
 
   async #load(wanted: Cached, body: Body, transfer: Transfer): Promise<Tree> {
     const place = this.#placeOf(wanted);
-    const verified = await verifiedTree(place, body.sha256).catch(() => null);
+    const verified = await verifiedTree(place, body.sha256, transfer).catch(() => null);
     if (verified !== null) return verified;
+    transfer.signal.throwIfAborted();
     const listed = await listedOf(body, transfer);
     await this.#setAside(wanted, body, listed !== null);
     const copies = await this.#prepare(wanted, listed, true);
@@ -407,10 +417,15 @@ function forget(cached: Cached): void {
 }
 
 /** The cached tree if it still gives the bundle's bytes, or null. */
-async function verifiedTree(place: string, sha256: string): Promise<Tree | null> {
+async function verifiedTree(place: string, sha256: string, transfer: Transfer): Promise<Tree | null> {
   const folder = path.join(place, KEPT.files);
   const entries = await readFileSet(createReadStream(path.join(place, KEPT.listing)), (listing) => listing.entries);
   const hash = createHash('sha256');
-  for await (const chunk of fileSetBytes(entries, (entry) => path.join(folder, entry.path))) hash.update(chunk);
+  const files: string[] = [];
+  const bytes = fileSetBytes(entries, (entry) => {
+    files.push(path.join(folder, entry.path));
+    return path.join(folder, entry.path);
+  });
+  for await (const chunk of onDisk(transfer, bytes, files)) hash.update(chunk);
   return hash.digest('hex') === sha256 ? { folder, entries } : null;
 }

@@ -1,5 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 
+import { interruptible } from '#agent/bulk/paced.ts';
 import type { LocalFile } from '#agent/peers/shared-object.ts';
 import { scopeText, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
 import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
@@ -82,21 +83,27 @@ export async function receive<T>(wanted: Wanted, transfer: Transfer, write: (byt
       }
     },
   };
-  async function* pieces({ list }: Listed): AsyncGenerator<Uint8Array> {
-    const sources = { origin, copies: async () => [...copies, ...((await download?.sources()) ?? [])], signal: transfer.signal };
+  let position = start;
+  async function* rest({ list }: Listed, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const sources = { origin, copies: async () => [...copies, ...((await download?.sources()) ?? [])], signal };
     try {
-      for await (const piece of fetchSpan(list, start, end, sources)) {
+      for await (const piece of fetchSpan(list, position, end, sources)) {
+        position += piece.length;
         download?.add(piece);
         yield piece;
       }
     } catch (error) {
+      if (signal.aborted) download?.withdraw();
       if (!(error instanceof ChunkError)) throw error;
       throw new TransferError(`${hasOtherBytes(sha256)}: ${error.message}`, { failure: { code: 'damaged-object', object: sha256 } });
     }
   }
+  const pieces = interruptible(transfer, 'download', (signal) => rest(listed, signal));
+  // Another download of the object on this machine may read from this one.
+  using _need = transfer.pace?.bulk.need(transfer.pace, sha256);
   let isWhole = false;
   try {
-    const written = await write(span === undefined ? checkedBytes(body, pieces(listed)) : pieces(listed));
+    const written = await write(span === undefined ? checkedBytes(body, pieces) : pieces);
     isWhole = end === size;
     return written;
   } finally {

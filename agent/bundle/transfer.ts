@@ -1,3 +1,4 @@
+import { interruptible, limited, type Paced } from '#agent/bulk/paced.ts';
 import type { PeerDownloads } from '#agent/peers/peer-downloads.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { FailureCause } from '#contract/agent/attempt-report.ts';
@@ -10,7 +11,7 @@ import { download, pause, type RetryPolicy, type Span } from '#runtime/net/resum
 import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
 
 /** The context of an object transfer. URLs may be relative to `gridUrl`. */
-export interface Transfer extends Pick<RetryPolicy, 'signal' | 'after'> {
+export interface Transfer extends Paced, Pick<RetryPolicy, 'after'> {
   readonly gridUrl: string;
   /** [0, 1) */
   readonly random: () => number;
@@ -40,6 +41,8 @@ export class AddressError extends TransferError {}
 const STALL_MS = 10_000;
 /** The consecutive failures without progress that end a transfer: enough for a coordinator to restart. */
 const TRIES = 8;
+/** A limited download asks for ranges that are too short to take a turn at the coordinator, where it would delay faster machines. */
+const LIMITED_RANGE_BYTES = 8 * 1024 ** 2;
 const BACKOFF = { minMs: 200, maxMs: 5_000, jitter: 0.5 };
 
 /** Retries after network and server errors, so that a brief outage wastes no work. It gives up with a TransferError or an OutageError. */
@@ -79,7 +82,17 @@ export function storedBytes(
     if (response.status !== 416 || from === span.start) await expectOk(response, what);
     return response;
   }
-  return download(retryPolicy(transfer), request, span);
+  let { start } = span;
+  return interruptible(transfer, 'download', async function* (signal) {
+    const own = { ...transfer, signal };
+    for (let end = start; start === end && end < span.end;) {
+      end = Number.isFinite(transfer.pace?.bulk.bandwidth) ? Math.min(span.end, start + LIMITED_RANGE_BYTES) : span.end;
+      for await (const piece of limited(own, 'download', download(retryPolicy(own), request, { ...span, start, end }))) {
+        start += piece.length;
+        yield piece;
+      }
+    }
+  });
 }
 
 /** Throws for a failed response: a plain Error if it is worth retrying, and otherwise a TransferError. */

@@ -1,6 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
+import { evictionOf, interruptible, limited, onDisk, type Paced } from '#agent/bulk/paced.ts';
 import { isChunkedUpload, OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
@@ -27,31 +28,46 @@ const MAX_LISTS = 16;
 /** The chunk lists of the outputs that wait for their upload, by hash. A missing one is made again. */
 const lists = new Map<string, ChunkList>();
 
-async function cutFile(file: string, size: number): Promise<{ readonly ref: ObjectRef; readonly list: ChunkList }> {
+async function cutFile(
+  file: string,
+  size: number,
+  paced: Paced | undefined,
+): Promise<{ readonly ref: ObjectRef; readonly list: ChunkList }> {
   const { describeChunks } = await import('#runtime/chunks/cut-chunks.ts');
-  return describeChunks(diskFile(file, size).read(0, size));
+  return describeChunks(onDisk(paced, diskFile(file, size).read(0, size), [file]));
 }
 
 /** Hashes a file that will be uploaded. The same pass makes the chunk list of a large one. */
-export async function describeUpload(file: string): Promise<ObjectRef> {
+export async function describeUpload(file: string, paced?: Paced): Promise<ObjectRef> {
   const { size } = await stat(file);
-  if (size <= OUTPUTS_CHUNKED_ABOVE_BYTES) return { sha256: await hashFile(file), size };
-  const { ref, list } = await cutFile(file, size);
+  if (size <= OUTPUTS_CHUNKED_ABOVE_BYTES) return { sha256: await hashFile(file, paced), size };
+  const { ref, list } = await cutFile(file, size, paced);
   evictOldest(lists.set(ref.sha256, list), MAX_LISTS);
   return ref;
 }
 
 /** Uploads a file with a presigned request. Repeating an upload is harmless, and a chunked one then continues. */
 export async function uploadFile(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {
+  const tries = interruptible(transfer, 'upload', async function* (signal) {
+    yield await upload(file, put, { ...transfer, signal });
+  });
+  while ((await tries.next()).done !== true);
+}
+
+async function upload(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {
+  const { pace } = transfer;
+  await using eviction = evictionOf(pace, [file]);
   const { size } = await stat(file);
   const [policy, content] = [retryPolicy(transfer), diskFile(file, size)];
 
   async function send({ method, url, body }: UploadRequest, one: Try): Promise<Response> {
-    const sending = body && { body: ReadableStream.from(paced(body, one)), ...STREAMED_BODY };
+    const sending = body && { body: ReadableStream.from(piecesOf(body, one, pace)), ...STREAMED_BODY };
     const type = isChunkedUpload(put) ? { 'content-type': 'application/octet-stream' } : put.headers;
     const headers = body === undefined ? {} : { ...type, 'content-length': String(body.size) };
+    const since = pace?.bulk.host.clock.now() ?? 0;
     const response = await pinnedFetch(new URL(url, transfer.gridUrl), { method, headers, signal: one.signal, ...sending });
     await expectOk(response, 'upload of the output');
+    pace?.bulk.uploaded(body?.size ?? 0, pace.bulk.host.clock.now() - since);
     return response;
   }
 
@@ -61,7 +77,7 @@ export async function uploadFile(file: string, put: SignedRequest, transfer: Tra
   const [sha256 = ''] = /[0-9a-f]{64}/.exec(put.url) ?? [];
   await uploadChunks({
     url: put.url,
-    list: lists.get(sha256) ?? (await cutFile(file, size)).list,
+    list: lists.get(sha256) ?? (await cutFile(file, size, transfer)).list,
     read: (start, end) => content.read(start, end),
     async send(request) {
       const one = new Try(policy);
@@ -69,6 +85,7 @@ export async function uploadFile(file: string, put: SignedRequest, transfer: Tra
         return (await (await send(request, one)).json()) as UploadState;
       } finally {
         one.end();
+        await eviction?.passed(request.body?.size ?? 0);
       }
     },
     recover(error, failures) {
@@ -79,12 +96,15 @@ export async function uploadFile(file: string, put: SignedRequest, transfer: Tra
   lists.delete(sha256);
 }
 
-async function* paced({ size, bytes }: NonNullable<UploadRequest['body']>, one: Try): AsyncGenerator<Uint8Array> {
-  for await (const chunk of bytes) {
+async function* piecesOf({ size, bytes }: NonNullable<UploadRequest['body']>, one: Try, pace: Paced['pace']): AsyncGenerator<Uint8Array> {
+  // The wait for the rate is no stall.
+  one.suspend();
+  for await (const chunk of limited({ pace, signal: one.signal }, 'upload', bytes)) {
     for (let at = 0; at < chunk.length; at += SEND_BYTES) {
       one.progressed();
       yield chunk.subarray(at, at + SEND_BYTES);
     }
+    one.suspend();
   }
   one.progressed(Math.min(ANSWER_MS.most, ANSWER_MS.least + size / SLOW_DISK_BYTES_PER_MS));
 }

@@ -2,7 +2,7 @@ import type { CacheName } from '#agent/bundle/caches.ts';
 import type { LoadedModel } from '#agent/models/model-usage.ts';
 import type { RunningShard, SessionActivity } from '#agent/session/session.protocol.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
-import { isDiskFull } from '#contract/agent/vitals.ts';
+import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
 
 import type { Contribution } from './contribution.ts';
 
@@ -21,6 +21,8 @@ export interface AgentStatus {
   readonly running: readonly (({ readonly kind: 'shard' } & RunningShard) | ({ readonly kind: 'model' } & LoadedModel))[];
   /** The models that are loaded or loading, busy or not. */
   readonly models: readonly LoadedModel[];
+  /** The agent's own downloads, uploads and work on files. Absent if it is stopped or older. */
+  readonly transfers?: SessionActivity['transfers'];
   readonly disk: {
     /** The caches and the files of running shards. */
     readonly usedBytes: number;
@@ -59,6 +61,7 @@ export function stateOf(activity: SessionActivity, models: readonly LoadedModel[
   if (owner === 'present') return is('in-use', 'its user is present, and has priority');
   if (owner === 'unknown') return is('in-use', 'the agent cannot tell whether its user is present; `corpgrid doctor` says why');
   if (power === 'battery') return is('paused', 'it runs on battery power');
+  if (isMeteredOut(vitals)) return is('paused', 'its network is metered; `corpgrid agent set --metered allow` permits work on it');
   if (isTooHot) return is('paused', 'it is too hot, and cools down');
   if (isDiskFull(vitals)) return is('paused', 'its disk is full');
   if (power === 'unknown') return is('available', 'its power source is unknown, so it gets only jobs that may run on battery');

@@ -216,6 +216,7 @@ export class LocalControl {
         ...models.filter(({ busy }) => busy).map((model) => ({ kind: 'model', ...model }) as const),
       ],
       models,
+      transfers: activity.transfers,
       disk: {
         usedBytes: Object.values(caches).reduce((sum, bytes) => sum + bytes, workBytes),
         caches,

@@ -10,7 +10,8 @@ const builder = new TreeBuilder();
 const operations = {
   plan: builder.plan.bind(builder),
   linkStored: builder.linkStored.bind(builder),
-  verifyStored: builder.verifyStored.bind(builder),
+  verifySome: builder.verifySome.bind(builder),
+  neededPacks: builder.neededPacks.bind(builder),
   unpack: builder.unpack.bind(builder),
   finish: builder.finish.bind(builder),
   sweepStore,

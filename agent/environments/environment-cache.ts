@@ -2,6 +2,8 @@ import { addAbortListener } from 'node:events';
 import { lstat, lutimes, mkdir, mkdtemp, readdir, rm, stat, symlink, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
+import type { Pace } from '#agent/bulk/bulk-work.ts';
+import { evictionOf } from '#agent/bulk/paced.ts';
 import type { Admit, CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { hasRoom, NoRoomError } from '#agent/bundle/disk-room.ts';
 import { evictUntilFits } from '#agent/bundle/evict.ts';
@@ -17,6 +19,7 @@ import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { DiskThread } from './disk-thread.ts';
 import { fetchPacks } from './fetch-packs.ts';
 import { createStandIn, type StandIn } from './stand-in.ts';
+import type { Touched } from './tree-builder.ts';
 
 /**
  * The environments on one machine:
@@ -47,6 +50,7 @@ export interface WantedEnvironment {
   readonly archive: ArchiveSource;
   /** Ends the wait for other installations. The archive's own reads end a download. */
   readonly signal?: AbortSignal | undefined;
+  readonly pace?: Pace | undefined;
 }
 
 /** Runs tasks one at a time, in the order of their arrival. */
@@ -148,8 +152,7 @@ export class EnvironmentCache implements SharedCache {
     const store = this.#storeAt(cacheKeyOf(wanted.tenant, ''));
     this.#users.set(key, (this.#users.get(key) ?? 0) + 1);
     try {
-      const install = async (): Promise<Environment> => (await this.#installed(key)) ?? this.#install(wanted, key, store);
-      return await use((await this.#installed(key)) ?? (await store.installing.run(install, wanted.signal)));
+      return await use((await this.#installed(key)) ?? (await this.#installInTurn(wanted, key, store)));
     } finally {
       const users = (this.#users.get(key) ?? 1) - 1;
       if (users === 0) this.#users.delete(key);
@@ -236,7 +239,19 @@ export class EnvironmentCache implements SharedCache {
     return link;
   }
 
-  async #install({ id, archive }: WantedEnvironment, key: string, store: Store): Promise<Environment> {
+  async #installInTurn(wanted: WantedEnvironment, key: string, store: Store): Promise<Environment> {
+    using _need = wanted.pace?.bulk.need(wanted.pace, store);
+    return await store.installing.run(async () => (await this.#installed(key)) ?? this.#install(wanted, key, store), wanted.signal);
+  }
+
+  async #install({ id, archive, pace, signal }: WantedEnvironment, key: string, store: Store): Promise<Environment> {
+    const touched: string[] = [];
+    using _operation = pace?.bulk.begin(pace, 'disk');
+    await using eviction = evictionOf(pace, touched);
+    async function passed({ bytes, files }: Touched): Promise<void> {
+      for (const file of files) touched.push(file);
+      await eviction?.passed(bytes);
+    }
     const thread = new DiskThread();
     let tree: Tree | undefined;
     try {
@@ -264,8 +279,9 @@ export class EnvironmentCache implements SharedCache {
         await this.#makeRoom(missingBytes, thread);
         store.reservedBytes = missingBytes;
       });
-      const packs = await thread.call('verifyStored');
-      await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes));
+      for (let step; (step = await thread.call('verifySome')); await passed(step)) await pace?.bulk.untilAllowed(pace, signal);
+      const packs = await thread.call('neededPacks');
+      await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes).then(passed));
       await thread.call('finish');
       const root = this.#options.relocates === true ? await this.#relocate(tree, place.root, thread) : place.root;
       await this.#touch(tree);

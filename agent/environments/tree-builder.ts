@@ -20,6 +20,13 @@ import { renameSync } from '#runtime/programs/rename-sync.js';
 const BLOCK_BYTES = 4096;
 /** An estimate for a directory entry and an inode. */
 const NAME_BYTES = 256;
+const VERIFY_BYTES = 16 * 1024 ** 2;
+
+/** What a step has read or written. */
+export interface Touched {
+  bytes: number;
+  readonly files: string[];
+}
 
 export interface Plan {
   readonly description: Description;
@@ -96,6 +103,8 @@ export class TreeBuilder {
   #wanted: Content[] = [];
   #writing: { readonly hash: Hash; readonly open: ReadonlyMap<StoredFile, number> } | null = null;
   #hasFailed = false;
+  /** The number of contents that `verifySome` has handled. */
+  #verified = 0;
 
   /** Writes nothing. @throws EnvironmentError */
   plan(head: ArchiveHead, id: string): Plan {
@@ -143,16 +152,27 @@ export class TreeBuilder {
     return missingBytes;
   }
 
-  /** Hashes the linked files, because the store is written without fsync. Returns the numbers of the packs that are needed, in order. */
-  verifyStored(): number[] {
-    const packs = new Set<number>();
-    for (const content of this.#contents) {
-      const { sha256, start, size, files } = content;
-      for (const file of files) {
-        if (file.isMissing || sha256Of(`${this.#place.store}/${file.name}`) === sha256) continue;
+  /** Hashes the linked files, because the store is written without fsync. Each call does a short part, and the last returns null. */
+  verifySome(): Touched | null {
+    const touched: Touched = { bytes: 0, files: [] };
+    for (let content; touched.bytes < VERIFY_BYTES && (content = this.#contents[this.#verified]); this.#verified++) {
+      const { sha256, size, files } = content;
+      for (const file of files.filter(({ isMissing }) => !isMissing)) {
+        touched.bytes += onDisk(size);
+        touched.files.push(`${this.#place.store}/${file.name}`);
+        if (sha256Of(`${this.#place.store}/${file.name}`) === sha256) continue;
         file.isMissing = true;
         for (const path of file.paths) fs.unlinkSync(`${this.#place.root}/${path}`);
       }
+    }
+    return touched.files.length === 0 ? null : touched;
+  }
+
+  /** The numbers of the packs with missing files, in order. */
+  neededPacks(): number[] {
+    const packs = new Set<number>();
+    for (const content of this.#contents) {
+      const { start, size, files } = content;
       if (!files.some(({ isMissing }) => isMissing)) continue;
       this.#wanted.push(content);
       for (let pack = Math.floor(start / PACK_BYTES); pack * PACK_BYTES < start + size; pack++) packs.add(pack);
@@ -166,11 +186,11 @@ export class TreeBuilder {
    *
    * @throws EnvironmentError
    */
-  unpack(pack: number, bytes: Uint8Array): void {
+  unpack(pack: number, bytes: Uint8Array): Touched {
     // Later packs are already queued when a write fails. They would complete the hash of a file that lacks a part.
     if (this.#hasFailed) throw new Error('an earlier pack of the environment could not be written');
     try {
-      this.#writeFrom(pack * PACK_BYTES, bytes);
+      return { bytes: bytes.length, files: this.#writeFrom(pack * PACK_BYTES, bytes) };
     } catch (error) {
       this.#hasFailed = true;
       throw error;
@@ -188,16 +208,20 @@ export class TreeBuilder {
     for (const folder of this.#folders()) fs.utimesSync(folder, FILE_TIME, FILE_TIME);
   }
 
-  #writeFrom(from: number, bytes: Uint8Array): void {
+  /** Returns the files that it has written to. */
+  #writeFrom(from: number, bytes: Uint8Array): string[] {
+    const written: string[] = [];
     for (let content = this.#wanted.at(-1); content !== undefined && content.start < from + bytes.length; content = this.#wanted.at(-1)) {
       const { start, size } = content;
       const part = bytes.subarray(Math.max(0, start - from), start + size - from);
       const isComplete = start + size <= from + bytes.length;
       if (part.length === size) this.#writeWhole(content, part);
       else this.#writePart(content, part, isComplete);
-      if (!isComplete) return;
+      for (const file of content.files) written.push(isComplete ? `${this.#place.store}/${file.name}` : this.#partialOf(file));
+      if (!isComplete) break;
       this.#wanted.pop();
     }
+    return written;
   }
 
   /** Most files lie within one pack. They are checked first and created in their place, which saves a rename. */

@@ -63,12 +63,12 @@ export function fetchRanges(parts: readonly SlicePart[], get: SignedRequest, tar
 
 /** @param fetch gets the parts that the file lacks, and the size of the others */
 async function complete(
-  { path, onProgress }: Target,
+  { path, onProgress, transfer }: Target,
   parts: readonly SlicePart[],
   fetch: (rest: readonly SlicePart[], size: number, write: Write) => Promise<void>,
 ): Promise<void> {
   await using file = await open(path, 'a+', 0o600);
-  const done = await soundParts(file, parts);
+  const done = await soundParts(file, parts, transfer.signal);
   let size = parts.slice(0, done).reduce((sum, part) => sum + part.size, 0);
   // By path: Windows refuses to truncate through a handle that was opened for appending.
   await truncate(path, size);
@@ -89,9 +89,10 @@ function hasHash(bytes: Uint8Array, { sha256 }: HashedRange): boolean {
 }
 
 /** The number of leading parts that the file holds. */
-async function soundParts(file: FileHandle, parts: readonly SlicePart[]): Promise<number> {
+async function soundParts(file: FileHandle, parts: readonly SlicePart[], signal: AbortSignal): Promise<number> {
   let position = 0;
   for (const [index, part] of parts.entries()) {
+    signal.throwIfAborted();
     const { buffer: bytes, bytesRead } = await file.read(Buffer.alloc(part.size), 0, part.size, position);
     if (bytesRead < part.size) return index;
     if (!('sha256' in part ? hasHash(bytes, part) : bytes.equals(await readRange(part, 0, part.size)))) return index;

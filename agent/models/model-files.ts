@@ -199,7 +199,8 @@ export class ModelFiles implements SharedCache {
       await fetchModelFile(name, { ...order, sha256 }, { read }, { path: part, transfer, onProgress });
       await rename(part, target);
       const file = await inspect(target, undefined, transfer.signal).catch(async (error: unknown) => {
-        await rm(target, { force: true });
+        // The next load checks the file again.
+        if (!transfer.signal.aborted) await rm(target, { force: true });
         throw error;
       });
       if (file.sha256 === sha256 && file.size === order.size) return file;

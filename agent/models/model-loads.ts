@@ -104,6 +104,11 @@ export class ModelLoads {
     for (const { download } of this.#pending.values()) download?.abort(new Error(reason));
   }
 
+  /** Without this, the download of an unloaded model goes on for a later load. */
+  abortUnwanted(): void {
+    for (const { download, wanted } of this.#pending.values()) if (wanted === null) download?.abort(new Error('its machine is in use'));
+  }
+
   #start(model: string, one: Served, order: LoadOrder): void {
     const { context, served, files, host, log, peers } = this.#parts;
     const { offer, inference } = one;
@@ -137,7 +142,7 @@ export class ModelLoads {
         this.#offered.splice(at < 0 ? this.#offered.length : at, 1, result.value);
       } else log.warn({ model, error: result.error }, 'model not fetched');
       if (wanted === null) return;
-      if (result.ok || wanted.sha256 !== sha256) return this.load(wanted);
+      if (result.ok || download.signal.aborted || wanted.sha256 !== sha256) return this.load(wanted);
       served.tellState(model, 'failed', 0, `the file could not be fetched: ${messageOf(result.error)}`);
     });
   }

@@ -1,5 +1,7 @@
 import { availableParallelism } from 'node:os';
 
+import type { BulkWork } from '#agent/bulk/bulk-work.ts';
+import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { defaultThreads } from '#agent/inference/host-options.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
@@ -25,6 +27,7 @@ export interface ModelsArgs extends ServingArgs, GenerationArgs {
   readonly files: (inUse: () => ReadonlySet<string>) => ModelFiles;
   readonly gridUrl: () => string;
   readonly peers?: Transfer['peers'];
+  readonly bulk?: BulkWork | undefined;
   /** CPU threads for a model that runs alone; undefined for the default. */
   readonly threads?: number | undefined;
   /** Whether the machine's user is present. */
@@ -67,6 +70,7 @@ export const modelsActor = defineActor({
       return {
         gridUrl: args.gridUrl(),
         peers: args.peers,
+        pace: args.bulk?.pace('a model', FULL_SPEED),
         signal,
         after: (ms, run) => host.scheduler.after(ms, run),
         random: () => host.random(),
@@ -106,7 +110,15 @@ export const modelsActor = defineActor({
 
     return {
       load: (order) => loads.load(order),
-      unload: (model) => loads.unload(model),
+      unload(model) {
+        loads.unload(model);
+        if (args.isInUse()) loads.abortUnwanted();
+      },
+      cancelLoads(reason) {
+        loads.abortDownloads(reason);
+        for (const [model, engine] of loads.engines) if (engine?.ready !== true) loads.unload(model);
+        for (const [model, engine] of stages?.engines ?? []) if (engine?.ready !== true) stages?.unloadModel(model, reason);
+      },
       unloadAll,
       unloadNow(names) {
         const ending = engines().flatMap(([model, engine]) => (engine !== undefined && names.includes(model) ? [engine] : []));
@@ -132,7 +144,10 @@ export const modelsActor = defineActor({
       compute: (order) => generations.compute(order, engineOf(order.model)?.inference),
       cancel: (generation) => generations.cancel(generation),
       stage: (command) => stages?.obey(command),
-      inUse: shareThreads,
+      inUse() {
+        shareThreads();
+        if (args.isInUse()) loads.abortUnwanted();
+      },
       abandon() {
         served.forgetPlans();
         generations.forgetAnnouncements();

@@ -38,6 +38,8 @@ export const ModelsProtocol = protocol('agent-models', {
   unloadNow: ask<readonly string[]>(),
   /** Unloads all models, and ends their generations. The text says why, such as that the user has paused the machine. */
   unloadAll: tell<string>(),
+  /** Ends the downloads and loads in progress. The text says why. */
+  cancelLoads: tell<string>(),
   /** Unloads the models that serve no request, so that their files can be deleted. */
   unloadIdle: tell(),
   /** The machine's limits have changed: unloads the models if they no longer fit. */

@@ -32,6 +32,8 @@ export interface PeerDownload {
   sources(): Promise<ChunkSource[]>;
   /** The next bytes of the object. */
   add(bytes: Uint8Array): void;
+  /** The download has to wait. The coordinator forgets it until the next call of `sources`. */
+  withdraw(): void;
   end(isWhole: boolean): void;
 }
 
@@ -94,6 +96,7 @@ export class PeerDownloads {
       },
       sources,
       add: (bytes) => entry.object.add(bytes),
+      withdraw: () => this.#withdraw(entry),
       end: (isWhole) => {
         entry.timer?.cancel();
         const first = this.#entries.get(wanted.sha256) ?? entry;
@@ -166,6 +169,10 @@ export class PeerDownloads {
 
   #drop(entry: Entry): void {
     entry.object.close();
+    this.#withdraw(entry);
+  }
+
+  #withdraw(entry: Entry): void {
     if (this.#entries.get(entry.object.sha256) !== entry) return;
     entry.timer?.cancel();
     entry.asking?.resolve();

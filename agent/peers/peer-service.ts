@@ -1,6 +1,7 @@
 import { networkInterfaces } from 'node:os';
 
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
+import { limited } from '#agent/bulk/paced.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { listedOf } from '#agent/bundle/fetch-listed.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -8,7 +9,7 @@ import type { Holdings } from '#agent/erasure/holdings.ts';
 import { listedModel } from '#agent/models/fetch-ranges.ts';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { PeerCommand, PeerReport, SeedOrder } from '#contract/agent/peer-link.ts';
-import { isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
+import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { gib } from '#contract/gib.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { messageOf } from '#runtime/errors.ts';
@@ -38,6 +39,7 @@ export interface PeerServiceOptions {
   readonly gridKey: string;
   readonly key: KeyPair;
   readonly host: Pick<Host, 'scheduler' | 'clock'>;
+  /** Its pace applies to all traffic with peers. */
   readonly transfer: () => Omit<Transfer, 'signal'>;
   readonly bundles: Pick<BundleCache, 'seed' | 'maxBytes'>;
   readonly holdings: Pick<Holdings, 'seed'>;
@@ -70,7 +72,12 @@ export class PeerService {
       scheduler,
       log,
       mayServe: port !== undefined,
-      readPeer: (peer, start, end, signal) => readPeer({ key, scheduler, gridUrl: transfer().gridUrl }, peer, { start, end, signal }),
+      readPeer: (peer, start, end, signal) =>
+        limited(
+          { ...transfer(), signal },
+          'download',
+          readPeer({ key, scheduler, gridUrl: transfer().gridUrl }, peer, { start, end, signal }),
+        ),
     });
   }
 
@@ -93,7 +100,7 @@ export class PeerService {
 
   /** An unknown presence counts as present. */
   review(vitals: Vitals, isDraining: boolean): void {
-    this.#isIdle = !isWantedBack(vitals) && vitals.owner !== 'unknown' && !isDraining;
+    this.#isIdle = !isWantedBack(vitals) && !isMeteredOut(vitals) && vitals.owner !== 'unknown' && !isDraining;
     void this.#apply();
   }
 
@@ -123,7 +130,7 @@ export class PeerService {
       for (const abort of this.#seeds.values()) abort.abort();
       const now = (): number => host.clock.now() + this.#clockOffset;
       const starting = isWanted
-        ? startPeerServer({ ...identity, ...port, scheduler: host.scheduler, now, objects: this.downloads })
+        ? startPeerServer({ ...identity, ...port, scheduler: host.scheduler, now, objects: { read: this.#serve.bind(this) } })
         : undefined;
       this.#server =
         (await starting?.catch((error: unknown) => {
@@ -136,6 +143,12 @@ export class PeerService {
       else log.info({ addresses: this.#addresses() }, this.#server === null ? 'not serving peers' : 'serving peers');
       this.#reportServing();
     });
+  }
+
+  async *#serve(sha256: string, start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { pace } = this.#options.transfer();
+    using _operation = pace?.bulk.begin(pace, 'upload');
+    yield* limited({ pace, signal }, 'upload', this.downloads.read(sha256, start, end, signal));
   }
 
   #addresses(): string[] {

@@ -35,8 +35,8 @@ export interface Journal {
   settle(fence: Fence): Promise<void>;
   /** Makes an acknowledged vote pending again; nothing happens when there is none of this fence. */
   recall(fence: Fence): Promise<void>;
-  /** Removes the votes that are too old. Never rejects. */
-  tidy(): Promise<void>;
+  /** Removes the votes that are too old. Never rejects. @param awaited the votes whose day starts again, by `fenceText` */
+  tidy(awaited?: readonly string[]): Promise<void>;
   /** Removes a vote that was never sent and is no longer needed. */
   discard(fence: Fence): Promise<void>;
   /** The jobs of which the journal may have bytes. */
@@ -189,7 +189,9 @@ class DiskJournal implements Journal {
     if (entry && !this.#pending.has(key)) this.#keep(entry, null);
   }
 
-  async tidy(): Promise<void> {
+  async tidy(awaited: readonly string[] = []): Promise<void> {
+    for (const { vote, file } of awaited.flatMap((key) => this.#pending.get(key) ?? []))
+      this.#keep({ vote, at: this.#options.clock.wall() }, file);
     // Without this, expired outputs would keep a full disk full.
     const marks = [this.#evict(null).catch((error: unknown) => this.#log.warn({ error }, 'an expired output was not removed'))];
     for (const [key, at] of this.#acknowledged) {

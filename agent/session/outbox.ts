@@ -23,7 +23,7 @@ export interface OutboxOptions {
   /** Returns false if the link accepts nothing now. */
   readonly send: (message: FromAgent) => boolean;
   readonly isConnected: () => boolean;
-  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;
+  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, vote: VoteMessage) => Promise<void>;
   /** The form in which a vote of the journal is sent. */
   readonly outgoing?: (vote: VoteMessage) => VoteMessage;
   /** Called when the store has finally refused the vote's output. */
@@ -44,6 +44,8 @@ export interface Outbox {
   upload(fence: Fence, put: SignedRequest | null): void;
   /** Whether the output of this pending vote still has to be uploaded. */
   owes(fence: Fence): boolean;
+  /** The votes whose outputs are being uploaded, or wait for that, by `fenceText`. */
+  uploading(): string[];
   /** The grid has no record of these votes, so they are sent again, even if they were acknowledged. */
   recall(fences: readonly Fence[]): void;
   /** Null unless recalled votes are being read from the disk. What is piped to it runs when they have been sent. */
@@ -129,17 +131,19 @@ export function createOutbox(options: OutboxOptions): Outbox {
       const file = journal.outputOf(fence);
       if (file === null || uploads.has(key) || stored.has(key)) return;
       if (put === null) return hasIt(key);
+      const vote = journal.pending().find((one) => fenceText(one.fence) === key);
+      if (vote === undefined) return;
+      const since = now();
       const abort = new AbortController();
       uploads.set(key, abort);
-      pipe(upload(file, put, abort.signal), (result) => {
+      pipe(upload(file, put, abort.signal, vote), (result) => {
         if (abort.signal.aborted) return;
         uploads.delete(key);
         if (result.ok) return hasIt(key);
-        const vote = journal.pending().find((one) => fenceText(one.fence) === key);
         const { error } = result;
-        // The URL may have expired while the machine slept, so try one new URL. If that is refused too, the refusal is final.
-        const mayHaveExpired = error instanceof AddressError && !unaddressed.has(key);
-        if (error instanceof TransferError && !mayHaveExpired && vote !== undefined) return refused(vote, error);
+        // The URL may have expired during a sleep, a pause or a slow upload. If a new one is refused at once, the refusal is final.
+        const mayHaveExpired = error instanceof AddressError && (!unaddressed.has(key) || now() - since >= RESEND_MS);
+        if (error instanceof TransferError && !mayHaveExpired) return refused(vote, error);
         if (mayHaveExpired) unaddressed.add(key);
         else unaddressed.delete(key);
         // The output is offered again a minute after the last offer.
@@ -147,6 +151,7 @@ export function createOutbox(options: OutboxOptions): Outbox {
       });
     },
     owes,
+    uploading: () => [...uploads.keys()],
     recall(fences) {
       const reading = Promise.all([recalling, ...fences.map((fence) => journal.recall(fence))]);
       recalling = reading;

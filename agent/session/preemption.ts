@@ -66,6 +66,10 @@ export class Preemption {
     return this.#suspension !== null;
   }
 
+  get isLeaving(): boolean {
+    return this.#suspension?.leavingFor !== undefined;
+  }
+
   /** The times of an attempt that is suspended for the machine's user; null for any other. */
   get kept(): { readonly ranMs: number; readonly suspendedMs: number } | null {
     return this.#suspension?.cause === 'wanted' ? { ranMs: this.#ranMs, suspendedMs: this.#options.now() - this.#since } : null;

@@ -1,5 +1,6 @@
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
+import type { BulkWork, Pace } from '#agent/bulk/bulk-work.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import type { Contribute } from '#agent/control/contribution.ts';
 import type { JobRunner } from '#agent/drivers/driver.ts';
@@ -45,7 +46,8 @@ export interface SessionArgs {
   readonly peerService?: PeerService | undefined;
   readonly workFolder: string;
   /** Uploads a file with a presigned request. */
-  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal) => Promise<void>;
+  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, pace?: Pace) => Promise<void>;
+  readonly bulk?: BulkWork | undefined;
   readonly log: Log;
   readonly attempt: ActorDefinition<typeof AttemptProtocol, AttemptArgs>;
   readonly models: ActorDefinition<typeof ModelsProtocol, ModelsArgs>;

@@ -278,11 +278,14 @@ export class SessionAttempts {
     this.reviewSuspended();
   }
 
-  /** The fence numbers of the suspended attempts that the coordinator is told of. */
-  suspended(): number[] {
+  /** The fence numbers of the suspended attempts that the coordinator is told of. @param delayed those whose inputs wait */
+  suspended(delayed: ReadonlySet<number>): number[] {
     const kept = this.#queue
       .running()
-      .filter(({ command, preemption }) => command.longSuspensions === true && preemption?.isSuspended === true);
+      .filter(
+        ({ command, preemption }) =>
+          command.longSuspensions === true && (preemption?.isSuspended === true || delayed.has(command.fence.seq)),
+      );
     return kept.map(({ command }) => command.fence.seq);
   }
 
@@ -391,7 +394,8 @@ export class SessionAttempts {
     const onStarted = (process: RunningProcess): void => void (held.process = process);
     const onMemory = (bytes: number): void => this.#measured(held, bytes);
     const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
-    const own = { command, isQueued, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease };
+    const isLeaving = (): boolean => held.preemption?.isLeaving === true || this.#parts.drain.closing;
+    const own = { command, isQueued, isLeaving, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease };
     const ref = this.#context.spawn({
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,

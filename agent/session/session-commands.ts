@@ -2,6 +2,7 @@ import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import { commandsOf, type AttemptSpec, type ToAgent } from '#contract/agent/agent-link.ts';
 import { LOWER_EPOCH } from '#contract/agent/legacy/failure-texts.ts';
+import { MODEL_BARS, modelBarOf } from '#contract/agent/model-bars.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
@@ -46,7 +47,9 @@ export class SessionCommands {
   async carryOut(message: ToAgent): Promise<void> {
     const { uplink, heartbeat, attempts, results, erasures, models, logs } = this.#parts;
     const { outbox } = results;
-    const refusal = heartbeat.vitals.paused && ({ state: 'failed', memoryBytes: 0, reason: pauseReason(heartbeat.vitals) } as const);
+    const bar = modelBarOf(heartbeat.vitals);
+    const reason = heartbeat.vitals.paused ? pauseReason(heartbeat.vitals) : bar && MODEL_BARS[bar];
+    const refusal = reason && ({ state: 'failed', memoryBytes: 0, reason } as const);
     switch (message.type) {
       case 'run':
         return this.#run(message);

@@ -1,6 +1,8 @@
 import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
 import type { FinishedAttempt, OnlyReport } from '#agent/attempt/attempt.protocol.ts';
-import type { VoteMessage } from '#contract/agent/agent-link.ts';
+import { shardWords } from '#agent/bulk/bulk-work.ts';
+import { resultRule, type SpeedRule } from '#agent/bulk/speed-rules.ts';
+import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
@@ -25,13 +27,15 @@ export class SessionResults {
   readonly #uplink: Uplink;
   readonly #onEnd: () => void;
   readonly #unwritten = new Map<string, Fence>();
+  /** A result from an earlier run of the agent has none, and yields to the user. */
+  readonly #rules = new WeakMap<VoteMessage, SpeedRule>();
   readonly #writes = new Set<Promise<unknown>>();
   /** The reports that travel with their votes. Each is sent alone if its vote does not reach the grid in this session, or is refused. */
   readonly #reports = new Map<string, AttemptReportMessage>();
 
   /** @param onEnd called when a result is settled or lost */
   constructor(context: SessionContext, args: SessionArgs, uplink: Uplink, onEnd: () => void) {
-    const { journal, log, upload } = args;
+    const { journal, log, upload, bulk } = args;
     this.#context = context;
     this.#args = args;
     this.#uplink = uplink;
@@ -42,7 +46,8 @@ export class SessionResults {
     this.outbox = createOutbox({
       journal,
       log,
-      upload,
+      upload: (file, put, signal, vote) =>
+        upload(file, put, signal, bulk?.pace(`the result of ${shardWords(vote)}`, this.#rules.get(vote) ?? resultRule(), vote.fence)),
       now: () => context.clock.now(),
       after: (ms, run) => context.after(ms, run),
       pipe: (work, then) => context.pipe(work, then),
@@ -63,12 +68,13 @@ export class SessionResults {
   }
 
   /** @param onMoved called when the attempt's files are no longer needed */
-  add({ vote: bare, output, report }: FinishedAttempt, onMoved: () => void): void {
+  add({ vote: bare, output, report }: FinishedAttempt, through: AttemptSpec['through'], onMoved: () => void): void {
     const key = fenceText(bare.fence);
     this.#unwritten.set(key, bare.fence);
     if (report !== undefined) this.#reports.set(key, report.message);
     if (this.#uplink.accepts.voteReports !== true) this.#reportAlone(key);
     const vote = report !== undefined && this.#reports.has(key) ? withReport(bare, report) : bare;
+    if (output !== undefined) this.#rules.set(vote, resultRule({ through }));
     const written = this.#write(vote, output);
     this.#writes.add(written);
     this.#context.pipe(written, (settled) => {

@@ -4,6 +4,7 @@ import { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
 import { ceilingsOf, limitWords } from '#contract/agent/machine-limits.ts';
+import { MODEL_BARS, modelBarOf } from '#contract/agent/model-bars.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 
 import { createDrain } from './drain.ts';
@@ -36,11 +37,15 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
     running: () => attempts.started().length,
     unfinished,
     available: (readings) => attempts.seats.withoutIdle(readings),
-    suspended: () => attempts.suspended(),
+    suspended() {
+      const delayed = args.bulk?.delayed() ?? [];
+      const uploads = delayed.filter((fence) => results.outbox.owes(fence)).map(({ seq }) => seq);
+      return [...attempts.suspended(new Set(delayed.map(({ seq }) => seq))), ...new Set(uploads)];
+    },
     tick(ms) {
       attempts.countRunTime(ms);
       attempts.reviewSuspended();
-      void args.journal.tidy();
+      void args.journal.tidy(uplink.isConnected ? results.outbox.uploading() : []);
       if (uplink.isConnected) results.outbox.send();
     },
   });
@@ -72,6 +77,7 @@ export const sessionActor = defineActor({
   protocol: SessionProtocol,
   mailbox: { capacity: 65_536 },
   start(context, args: SessionArgs) {
+    args.bulk?.update(args.vitals);
     const parts = createParts(context, args);
     const { uplink, heartbeat, drain, attempts, results, models, logs } = parts;
     const commands = new SessionCommands(args, parts);
@@ -91,6 +97,8 @@ export const sessionActor = defineActor({
         if (!resumed) {
           uplink.restart();
           logs.detach();
+          // No pool would adopt them.
+          if (modelBarOf(heartbeat.vitals) !== undefined) models.unloadIdle();
           models.abandon();
           results.restart();
           args.peerService?.restart();
@@ -132,8 +140,9 @@ export const sessionActor = defineActor({
       finished(result) {
         const { fence, seconds } = result.vote;
         if (attempts.has(fence)) args.contribute?.({ shards: 1, coreSeconds: seconds * attempts.coresOf(fence) });
+        const through = attempts.heldOf(fence)?.command.through;
         // The lease may have been taken back while the last byte was written. An attempt keeps its files until its output is moved.
-        if (attempts.ended(fence)) results.add(result, () => result.output !== undefined && attempts.stopActor(fence));
+        if (attempts.ended(fence)) results.add(result, through, () => result.output !== undefined && attempts.stopActor(fence));
       },
       failed(failure) {
         if (!attempts.ended(failure.fence)) return;
@@ -145,6 +154,7 @@ export const sessionActor = defineActor({
         const before = heartbeat.vitals;
         const ownerChanged = reading.owner !== before.owner;
         const pauseChanged = reading.paused?.until !== before.paused?.until;
+        args.bulk?.update(reading);
         heartbeat.read(reading);
         args.peerService?.review(reading, drain.on);
         if (!isDeepStrictEqual(reading.limits, before.limits)) {
@@ -156,6 +166,8 @@ export const sessionActor = defineActor({
         if (ownerChanged || pauseChanged) args.log.info({}, availabilityOf(reading));
         if (ownerChanged) models.inUse();
         if (pauseChanged && reading.paused !== undefined) models.unloadAll(pauseReason(reading));
+        const bar = modelBarOf(reading);
+        if (bar !== undefined && bar !== modelBarOf(before)) models[bar === 'models' ? 'unloadAll' : 'cancelLoads'](MODEL_BARS[bar]);
       },
       activity: () => ({
         isConnected: uplink.isConnected,
@@ -163,6 +175,7 @@ export const sessionActor = defineActor({
         isTooHot: heartbeat.isTooHot,
         vitals: heartbeat.vitals,
         shards: attempts.describe(),
+        transfers: args.bulk?.describe() ?? [],
         hasVotes: results.fences().length > 0,
       }),
       unloadIdleModels: () => void models.unloadIdle(),

@@ -1,4 +1,5 @@
 import type { FailedAttempt, FinishedAttempt } from '#agent/attempt/attempt.protocol.ts';
+import type { BulkActivity } from '#agent/bulk/bulk-work.ts';
 import type { CheckpointMessage, ToAgent } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Fence } from '#contract/primitives.ts';
@@ -37,6 +38,7 @@ export interface SessionActivity {
   readonly isTooHot: boolean;
   readonly vitals: Vitals;
   readonly shards: readonly RunningShard[];
+  readonly transfers?: readonly BulkActivity[];
   /** Results have yet to reach the grid. */
   readonly hasVotes: boolean;
 }

@@ -16,6 +16,8 @@ const STATES: Readonly<Record<AgentState, string>> = {
   offline: 'offline',
 };
 
+const SPEEDS = { full: '', slow: ' (slowed down)', waiting: ' (waiting)' };
+
 const counted = (count: number, noun: string): string => `${count.toLocaleString('en-GB')} ${noun}${count === 1 ? '' : 's'}`;
 
 export function bytesWords(bytes: number): string {
@@ -51,7 +53,7 @@ function workWords(work: AgentStatus['running'][number], now: number): string {
 /** @param machine `resume` is the command that ends its pause */
 export function statusLines(
   machine: { readonly name: string; readonly paused: Pause | null; readonly resume: string; readonly now: number },
-  { state, reason, until, running, models, disk, limits, whileInUse, keepsAwake, contributed }: AgentStatus,
+  { state, reason, until, running, transfers = [], models, disk, limits, whileInUse, keepsAwake, contributed }: AgentStatus,
 ): string[] {
   const { name, paused, resume, now } = machine;
   const isPaused = state === 'paused' && paused !== null;
@@ -65,7 +67,9 @@ export function statusLines(
     isPaused ? `${name} is ${pauseWords(paused)}; resume it with ${resume}` : `${name} is ${STATES[state]}${untilWords(until)}`,
     ...[
       `reason: ${reason}`,
-      ...(running.length === 0 ? ['running: nothing'] : running.map((each) => `running: ${workWords(each, now)}`)),
+      ...(running.length === 0 && transfers.every(({ speed }) => speed === 'waiting') ? ['running: nothing'] : []),
+      ...running.map((each) => `running: ${workWords(each, now)}`),
+      ...transfers.map(({ what, activity, speed }) => `${activity === 'disk' ? 'hashing or copying' : activity}: ${what}${SPEEDS[speed]}`),
       ...(idle.length === 0 ? [] : [`idle models: ${idle.join(', ')}`]),
       ...(keepsAwake ? [`sleep: the agent keeps this machine awake${state === 'working' ? ' while it works' : ''}`] : []),
       ...(whileInUse === true ? ['priority: the agent also works while the machine is in use (--while-in-use or --dedicated)'] : []),

@@ -9,7 +9,9 @@ export const MACHINE_LIMITS = 'machine-limits';
 
 export const MAX_LIMIT_CORES = 4096;
 export const MAX_LIMIT_MIB = 1024 ** 3;
+export const BANDWIDTH_MBIT = { min: 0.1, max: 1e6 };
 
+const RATE = `expected Mbit/s from ${BANDWIDTH_MBIT.min} to ${BANDWIDTH_MBIT.max}, such as 20`;
 const CORES = `expected a whole number of cores from 1 to ${MAX_LIMIT_CORES}, such as 4`;
 const SIZE = 'expected a whole number of MiB, such as 8192';
 const MiB = z.number(SIZE).int(SIZE).min(1, SIZE).max(MAX_LIMIT_MIB, SIZE);
@@ -25,6 +27,12 @@ export const MachineLimits = z.object({
   paging: z.enum(['allow', 'forbid']).optional(),
   /** The size of the agent's caches and of its attempts' files, and the disk space that attempts may reserve. */
   diskMiB: MiB.optional(),
+  /** The agent's transfers in each direction, in Mbit/s. */
+  bandwidthMbit: z.number(RATE).min(BANDWIDTH_MBIT.min, RATE).max(BANDWIDTH_MBIT.max, RATE).optional(),
+  /** Whether the machine takes work on a metered link. It does only if one of its sets allows that, and none forbids it. */
+  metered: z.enum(['allow', 'forbid']).optional(),
+  /** `forbid`: no model runs while the machine is in use or on battery, even if no other machine can serve it. */
+  modelsInUse: z.enum(['allow', 'forbid']).optional(),
   /** When the machine works, in its local time, such as `Mon-Fri 19:00-07:00,Sat-Sun`. */
   hours: z
     .string()
@@ -33,7 +41,7 @@ export const MachineLimits = z.object({
       if (problem !== null) context.addIssue({ code: 'custom', message: `${problem}; write hours like "${HOURS_EXAMPLE}"` });
     })
     .optional(),
-  /** `forbid`: a job with `constraints.owner: any` yields to the machine's user like every other job. */
+  /** `forbid`: a job with `constraints.owner: any` yields to the machine's user like every other job, and no model is loaded then. */
   ownerAny: z.enum(['allow', 'forbid']).optional(),
   /** `forbid`: nobody may run commands in the sandboxes of its shards. */
   exec: z.enum(['allow', 'forbid']).optional(),
@@ -51,6 +59,9 @@ export const LimitsChange = z.strictObject({
   suspendedMemoryMiB: shape.suspendedMemoryMiB.nullish(),
   paging: shape.paging.nullish(),
   diskMiB: shape.diskMiB.nullish(),
+  bandwidthMbit: shape.bandwidthMbit.nullish(),
+  metered: shape.metered.nullish(),
+  modelsInUse: shape.modelsInUse.nullish(),
   hours: shape.hours.nullish(),
   ownerAny: shape.ownerAny.nullish(),
   exec: shape.exec.nullish(),
@@ -85,6 +96,11 @@ export function ceilingsOf(sets: readonly MachineLimits[] | undefined): Ceilings
   return { cores: least('cores'), memoryMiB: least('memoryMiB'), diskMiB: least('diskMiB') };
 }
 
+/** In bytes per second; Infinity if nobody has set a limit. */
+export function bandwidthOf(sets: readonly MachineLimits[] = []): number {
+  return (Math.min(...sets.map(({ bandwidthMbit = Infinity }) => bandwidthMbit)) * 1e6) / 8;
+}
+
 export function forbidsOwnerAny(sets: readonly MachineLimits[] | undefined): boolean {
   return sets?.some(({ ownerAny }) => ownerAny === 'forbid') === true;
 }
@@ -108,7 +124,8 @@ export function whoseLimits({ pool, admin }: LimitSet): string {
 
 /** One phrase for each limit. */
 export function limitWords(limits: MachineLimits): string[] {
-  const { cores, memoryMiB, suspendedMemoryMiB: kept, paging, diskMiB, hours, ownerAny, exec, stayAwake } = limits;
+  const { cores, memoryMiB, suspendedMemoryMiB: kept, paging, diskMiB, hours } = limits;
+  const { ownerAny, exec, stayAwake, modelsInUse, bandwidthMbit, metered } = limits;
   return [
     ...(cores === undefined ? [] : [cores === 1 ? '1 core' : `${cores} cores`]),
     ...(memoryMiB === undefined ? [] : [`${mibWords(memoryMiB)} of memory`]),
@@ -117,6 +134,9 @@ export function limitWords(limits: MachineLimits): string[] {
     ...(diskMiB === undefined ? [] : [`${mibWords(diskMiB)} of disk`]),
     ...(hours === undefined ? [] : [`hours ${describeHours(hours)}`]),
     ...(ownerAny === 'forbid' ? ['no jobs while in use (owner: any is forbidden)'] : []),
+    ...(modelsInUse === 'forbid' ? ['no models while in use or on battery'] : []),
+    ...(bandwidthMbit === undefined ? [] : [`${bandwidthMbit} Mbit/s`]),
+    ...(metered === undefined ? [] : [metered === 'allow' ? 'metered networks are allowed' : 'no work on metered networks']),
     ...(exec === 'forbid' ? ['no exec in its shards'] : []),
     ...(stayAwake === undefined ? [] : [stayAwake === 'on' ? 'stays awake during its hours' : 'may sleep when it has no work']),
   ];

@@ -16,8 +16,11 @@ export const SHARED_MEMORY_LIMIT = 'shared-memory-limit';
 /** The agent knows the limit `stayAwake`. */
 export const STAY_AWAKE = 'stay-awake';
 
+/** The agent knows the limits `bandwidthMbit`, `metered` and `modelsInUse`. */
+export const BULK_LIMITS = 'bulk-limits';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
-const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT, STAY_AWAKE]];
+const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT, STAY_AWAKE, BULK_LIMITS]];
 
 export const PROTOCOL_LEVEL = LEVELS.length;
 

@@ -38,7 +38,7 @@ export const Vitals = z.object({
   outsideHours: z.literal(true).optional(),
   /** Within its hours: the next period outside them, in ms since 1970. */
   closes: z.object({ at: z.number().nonnegative(), until: z.number().nonnegative() }).optional(),
-  /** The fence numbers of the suspended attempts whose commands had `longSuspensions`; absent if there are none. */
+  /** The fence numbers of the suspended attempts whose commands had `longSuspensions`, and of delayed uploads of results. */
   suspended: z.array(z.number().int().nonnegative()).max(8192).optional(),
   /** The limits in force; absent if there are none. */
   limits: LimitSets.optional(),
@@ -63,6 +63,13 @@ export type Disturbance = z.infer<typeof Disturbance>;
 export function isWantedBack({ power, worksOnBattery, owner, paused, limits }: Vitals, through: readonly Disturbance[] = []): boolean {
   if (paused !== undefined || (power === 'battery' && worksOnBattery !== true && !through.includes('battery'))) return true;
   return owner === 'present' && (!through.includes('owner') || forbidsOwnerAny(limits));
+}
+
+/** Whether a metered link bars new work: nobody allows it, or somebody forbids it. The coordinator's own agent does not use the link. */
+export function isMeteredOut({ metered, worksOnBattery, limits }: Vitals): boolean {
+  if (metered !== true || worksOnBattery === true) return false;
+  const choices = new Set(limits?.map((set) => set.metered));
+  return choices.has('forbid') || !choices.has('allow');
 }
 
 /** Whether the machine is too hot to work. Once it is, it has to cool down by some degrees first. */

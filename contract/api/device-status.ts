@@ -18,13 +18,15 @@ export const DEVICE_STATUSES = [
   'enrolled',
   'revoked',
   'outside hours',
+  'metered',
 ] as const;
 export type DeviceStatus = (typeof DEVICE_STATUSES)[number];
 
 type StatusFields = Pick<
   DeviceSummary,
   'state' | 'running' | 'completions' | 'drained' | 'paused' | 'outsideHours' | 'diskFull' | 'inUse' | 'power' | 'worksOnBattery' | 'tooHot'
->;
+> &
+  Pick<DeviceSummary, 'metered'>;
 
 export function statusOf(device: StatusFields): DeviceStatus {
   if (device.drained === true) return 'drained';
@@ -34,6 +36,7 @@ export function statusOf(device: StatusFields): DeviceStatus {
   if (device.tooHot === true) return 'too hot';
   if (device.power === 'battery' && device.worksOnBattery !== true) return 'on battery';
   if (device.inUse === true) return 'in use';
+  if (device.metered === true) return 'metered';
   if (device.diskFull === true) return 'disk full';
   return device.running + (device.completions ?? 0) > 0 ? 'busy' : 'idle';
 }

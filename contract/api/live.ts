@@ -227,6 +227,10 @@ export const DeviceSummary = z.strictObject({
   limits: LimitSets.optional(),
   /** The disk of its agent's state folder is full: it takes no jobs. */
   diskFull: z.literal(true).optional(),
+  /** It takes no new work, because its network is metered. */
+  metered: z.literal(true).optional(),
+  /** Why its limits let it load no model now, as text for users. */
+  whyNoModels: z.string().optional(),
   /** The device's user is present, or its agent cannot tell. */
   inUse: z.literal(true).optional(),
   /** The device gets no work until it has cooled down. */

@@ -29,6 +29,7 @@ const LABELS: Readonly<Record<string, string | null>> = {
   stayAwake: 'stay awake',
   paging: 'paging',
   suspendedMemoryMiB: 'suspended memory in MiB',
+  bandwidthMbit: 'bandwidth in Mbit/s',
   diskMiB: 'disk in MiB',
   kvCache: 'KV cache',
   coreHour: 'per core-hour',

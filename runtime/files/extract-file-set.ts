@@ -16,6 +16,7 @@ export function extractFileSet(
   source: AsyncIterable<Uint8Array>,
   folder: string,
   onListing?: (entries: readonly Entry[]) => Promise<void>,
+  onFile?: (location: string) => void,
 ): Promise<readonly Entry[]> {
   return readFileSet(source, async (reader) => {
     const problem = process.platform === 'win32' ? windowsNamesProblem(reader.entries.map((entry) => entry.path)) : null;
@@ -33,6 +34,7 @@ export function extractFileSet(
     for (const entry of reader.entries) {
       const location = await prepare(entry);
       if (entry.type === 'link') links.push({ target: entry.target, location });
+      if (entry.type === 'file') onFile?.(location);
       if (entry.type === 'file') await writeNewFile(location, reader.contents(entry), entry.executable ? 0o755 : 0o644);
     }
     await reader.finish();

@@ -8,9 +8,15 @@ import { writeChunks } from './write-chunks.ts';
  * Writes the file set of these sorted files, whose hashes need not be known. Each file is read once, and hashed while it is copied. The
  * listing then gets those hashes, which does not change its length.
  *
+ * @param through may delay the bytes
  * @throws FileSetError if the entries are invalid, or a file has become shorter
  */
-export async function writeFileSet(target: string, files: readonly FileEntry[], locate: (entry: FileEntry) => string): Promise<void> {
+export async function writeFileSet(
+  target: string,
+  files: readonly FileEntry[],
+  locate: (entry: FileEntry) => string,
+  through = (bytes: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => bytes,
+): Promise<void> {
   const hashed: FileEntry[] = [];
   async function* bytes(): AsyncGenerator<Uint8Array> {
     yield encodeListing(files);
@@ -18,7 +24,7 @@ export async function writeFileSet(target: string, files: readonly FileEntry[], 
   }
   const file = await open(target, 'w');
   try {
-    await writeChunks(file, bytes(), { flushesEarly: true });
+    await writeChunks(file, through(bytes()), { flushesEarly: true });
   } finally {
     await file.close();
   }

@@ -148,11 +148,17 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_LIMIT_MEMORY: { meaning: 'The same for main memory, such as `8G`' },
     CORPGRID_LIMIT_SUSPENDED_MEMORY: { meaning: 'The same for the memory that suspended shards keep; 0 keeps no shard' },
     CORPGRID_LIMIT_DISK: { meaning: 'The same for the caches' },
+    CORPGRID_LIMIT_BANDWIDTH: { meaning: 'The same for the agent’s transfers, such as `20Mbit`' },
+    CORPGRID_METERED: { meaning: '`allow` or `forbid` work on a metered network. If it is unset, the user or a pool can allow that' },
+    CORPGRID_MODELS_IN_USE: { meaning: '`forbid`: no model runs while the machine is in use or on battery', default: 'allow' },
     CORPGRID_LIMIT_HOURS: { meaning: 'When the machine may work, such as `Mon-Fri 19:00-07:00,Sat-Sun`' },
     CORPGRID_STAY_AWAKE: { meaning: '`on`: on mains power the machine does not sleep during its hours, even without work' },
     CORPGRID_PAGING: { meaning: '`forbid`: the agent moves no suspended shard to swap', default: 'allow' },
     CORPGRID_EXEC: { meaning: '`forbid`: nobody may use `corpgrid exec` in the shards of this machine', default: 'allow' },
-    CORPGRID_OWNER_ANY: { meaning: '`allow`: jobs with `constraints.owner: any` may run while the machine is in use', default: 'forbid' },
+    CORPGRID_OWNER_ANY: {
+      meaning: '`allow`: jobs with `constraints.owner: any` may run, and models may load, while the machine is in use',
+      default: 'forbid',
+    },
   },
   Launcher: {
     CORPGRID_CACHE_DIR: {

@@ -94,10 +94,21 @@ describeRealGridUi('device pools', (ui) => {
     await dialog.getByText('write hours like').first().waitFor();
     expect(await limits()).toEqual({ diskMiB: 1024 });
     await dialog.getByLabel('Hours').fill('Sat-Sun');
+    await dialog.getByLabel('Bandwidth').fill('2.5');
+    await dialog.getByLabel('Work on metered networks').selectOption('Allow');
+    await dialog.getByLabel('Forbid models').check();
     await dialog.getByLabel('Keep devices awake').check();
     await click(page, 'Save');
     await page.getByRole('row', { name: /office 1.5 GiB of memory/ }).waitFor();
-    expect(await limits()).toEqual({ memoryMiB: 1536, suspendedMemoryMiB: 0, hours: 'Sat-Sun', stayAwake: 'on' });
+    expect(await limits()).toEqual({
+      memoryMiB: 1536,
+      suspendedMemoryMiB: 0,
+      hours: 'Sat-Sun',
+      stayAwake: 'on',
+      bandwidthMbit: 2.5,
+      metered: 'allow',
+      modelsInUse: 'forbid',
+    });
     expect(await accessibilityViolations(page)).toEqual([]);
   });
 });

@@ -58,6 +58,7 @@ const noModels = defineActor<typeof ModelsProtocol, ModelsArgs>({
     unload: () => {},
     unloadNow: () => {},
     unloadAll: () => {},
+    cancelLoads: () => {},
     unloadIdle: () => {},
     limited: () => {},
     generate: () => {},

@@ -137,7 +137,9 @@ export class DeviceAttempts {
     const before = this.#suspended;
     this.#suspended = new Set(this.#options.vitals().suspended);
     if (before.size + this.#suspended.size === 0 && !again) return;
-    const held = this.#held.all().filter(({ voted, isLease }) => voted !== true && isLease !== true);
+    const held = this.#held
+      .all()
+      .filter(({ fence, voted, isLease }) => (voted !== true || this.#held.isUploading(fence)) && isLease !== true);
     const due = held.filter(({ fence: { seq }, isLong }) => (again && isLong === true) || before.has(seq) !== this.#suspended.has(seq));
     this.#report(due, true);
     if (again) for (const attempt of held) attempt.isLong = true;

@@ -125,6 +125,11 @@ export class HeldAttempts {
     });
   }
 
+  /** Whether the attempt has given up its slot, and has not sent its vote yet. */
+  isUploading(fence: Fence): boolean {
+    return this.get(fence)?.uploadBytes !== undefined && (this.#unanswered.get(fenceText(fence))?.type ?? 'offer') === 'offer';
+  }
+
   answered(fence: Fence): void {
     this.#unanswered.delete(fenceText(fence));
   }

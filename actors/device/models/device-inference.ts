@@ -113,6 +113,7 @@ export class DeviceInference {
       draining: condition.takesNothing,
       avoided: condition.wantedBack,
       coolsDown: condition.coolsDown,
+      bar: condition.modelBar,
       site,
       trusted: row.trusted,
       ...status.gate.membership,

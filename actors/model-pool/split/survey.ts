@@ -18,9 +18,11 @@ export async function surveyHosts(serving: Iterable<ServingDevice>, pool: ModelP
   const asked = candidatesOf(permitted, ({ device, stages, draining, avoided }) =>
     include.includes(device) || stages?.includes(model) === true ? 3 : draining ? 0 : avoided ? 1 : 2,
   );
-  const hosts = asked.map(async ({ device, name, ref, site = null, trusted = false, pools = [], avoided, draining }) => {
+  const hosts = asked.map(async ({ device, name, ref, site = null, trusted = false, pools = [], avoided, draining, bar }) => {
     const capacity = await ref.stageCapacity({ model, table }, ASK).catch(() => null);
-    return capacity === null ? [] : [{ device, name, ref, pool, site, trusted, pools, avoided, draining, ...capacity }];
+    return capacity === null
+      ? []
+      : [{ device, name, ref, pool, site, trusted, pools, avoided, draining: draining || bar !== undefined, ...capacity }];
   });
   return (await Promise.all(hosts)).flat();
 }

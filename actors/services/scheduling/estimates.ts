@@ -1,4 +1,4 @@
-import { isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
+import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 /**
  * How long work will take on a machine. No estimate uses the past presence of a user, which the grid does not keep. All times are in ms.
@@ -59,7 +59,7 @@ export interface Suspension {
 /** @param at wall clock */
 export function suspensionOf(vitals: Vitals, at: number): Suspension {
   const until = vitals.paused?.until ?? at;
-  return { isHeat: !isWantedBack(vitals), endsInMs: until > at ? until - at : undefined };
+  return { isHeat: !isWantedBack(vitals) && !isMeteredOut(vitals), endsInMs: until > at ? until - at : undefined };
 }
 
 /**

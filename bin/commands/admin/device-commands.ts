@@ -166,6 +166,7 @@ export function deviceCommands(program: Command): void {
         printGpus(device);
         printKinds(device);
         if (device.limits !== undefined) for (const line of limitLines(device.limits)) print(line);
+        if (device.whyNoModels !== undefined) print(`loads no models now: ${device.whyNoModels}`);
         printRelease(device);
         if (resources !== undefined) for (const line of resourceLines('load', resources)) print(line);
         return printTrust(trust);

@@ -7,6 +7,7 @@ import { beforeEach, expect, it, vi } from 'vitest';
 import { readLimits } from '#agent/control/limits-file.ts';
 import { writeMembership } from '#agent/session/enrol.ts';
 import { cleanCaches, setLimits, showStatus } from '#bin/commands/agent/control-agent.ts';
+import { limitChangeOf } from '#bin/commands/limit-options.ts';
 import { limitLines } from '#bin/terminal/agent-status-lines.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -32,12 +33,20 @@ it('changes only the limits that are named, and removes one with none', async ()
   expect(await readLimits(state)).toEqual({ memoryMiB: 1536, hours: 'Sat-Sun', ownerAny: 'forbid' });
 });
 
+it('reads a bandwidth in bits or in bytes', () => {
+  const rates = ['20Mbit', '20 Mbps', '20Mb/s', '2.5MB/s', '2.5M', '100kbit/s', '1MiB/s', '1Gbit', 'none'];
+  expect(rates.map((bandwidth) => limitChangeOf({ bandwidth }).bandwidthMbit)).toEqual([20, 20, 20, 20, 20, 0.1, 8.389, 1000, null]);
+});
+
 it.each([
   [{ hours: 'Mon-Fri 19-7' }, '--hours', 'Mon-Fri 19:00-07:00,Sat-Sun'],
   [{ hours: '' }, '--hours', 'Mon-Fri 19:00-07:00,Sat-Sun'],
   [{ memory: '8' }, '--memory', '8G'],
   [{ stayAwake: 'yes' }, '--stay-awake', 'on or off'],
   [{ suspendedMemory: 'little' }, '--suspended-memory', '8G'],
+  [{ bandwidth: '20' }, '--bandwidth', '20Mbit'],
+  [{ bandwidth: '0M' }, '--bandwidth', '20Mbit'],
+  [{ metered: 'yes' }, '--metered', 'allow'],
   [{ disk: '0G' }, '--disk', '8G'],
   [{ cores: '0' }, '--cores', 'like 4'],
   [{ ownerAny: 'no' }, '--owner-any', 'forbid'],

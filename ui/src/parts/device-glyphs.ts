@@ -11,6 +11,7 @@ export const STATUS_GLYPHS: Readonly<Record<DeviceStatus, CellKind>> = {
   'too hot': 'retrying',
   paused: 'retrying',
   'outside hours': 'retrying',
+  metered: 'retrying',
   'disk full': 'retrying',
   draining: 'draining',
   drained: 'draining',

@@ -30,6 +30,13 @@ it('sends a current agent its pool’s limits once, and leaves the hours to its 
   expect(sent).toEqual([[repeated.limits[1]], []].map((sets) => ({ type: 'limits', limits: sets })));
 });
 
+it('sends an older agent no limit that it would not repeat', () => {
+  const sent: ToAgent[] = [];
+  const office = inOffice({ cores: 1, bandwidthMbit: 20, metered: 'allow', modelsInUse: 'forbid' });
+  new PoolLimits(true, VITALS, office).tell((message) => sent.push(message) > 0);
+  expect(sent).toEqual([{ type: 'limits', limits: [{ cores: 1, pool: 'office' }] }]);
+});
+
 it('applies a pool’s limits to an older agent without sending it anything new', () => {
   const sent: ToAgent[] = [];
   const limits = new PoolLimits(false, VITALS, inOffice(NIGHTS));

@@ -17,7 +17,7 @@ async function builderOf(...packs: Buffer[]) {
   const builder = new TreeBuilder();
   builder.plan(await readHead(archive), archive.id);
   builder.linkStored({ store, root, partial });
-  builder.verifyStored();
+  builder.neededPacks();
   return { builder, store, written: () => Object.keys({ ...describeTree(store), ...describeTree(root) }) };
 }
 

@@ -5,8 +5,10 @@ import path from 'node:path';
 import { pack } from 'msgpackr';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
+import { AddressError } from '#agent/bundle/transfer.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
 import { KEEP_MS, openJournal } from '#agent/session/journal.ts';
+import { createOutbox } from '#agent/session/outbox.ts';
 import { openStateFolder } from '#agent/session/state-folder.ts';
 import { VoteLog } from '#agent/session/vote-log.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
@@ -116,6 +118,35 @@ describe('the journal of votes', () => {
     // They count for the quota.
     await journal.add(vote(2));
     expect([await readdir(path.join(folder, 'outputs')), journal.pending().length]).toEqual([[], 1]);
+  });
+
+  it('keeps a result through a pause of days, and asks for a new URL as often as one expires', async () => {
+    const { bytes: _bytes, ...large } = vote(1);
+    await writeFile(path.join(folder, 'made'), 'out');
+    const journal = await openJournal(folder, log, { clock });
+    await journal.add(large, path.join(folder, 'made'));
+    const [sent, refused]: [string[], unknown[]] = [[], []];
+    let expire = (): void => undefined;
+    const outbox = createOutbox({
+      journal,
+      log,
+      now: () => now,
+      after: () => ({ cancel() {} }),
+      isConnected: () => true,
+      upload: () => Promise.resolve(),
+      pipe: (_work, then) => void (expire = () => then({ ok: false, error: new AddressError('expired') })),
+      send: ({ type }) => sent.push(type) > 0,
+      refused: (one) => refused.push(one),
+    });
+    for (const waitMs of [3 * KEEP_MS, KEEP_MS, 0]) {
+      expect(refused).toEqual([]);
+      outbox.send();
+      outbox.upload(large.fence, { method: 'PUT', url: '/put', headers: {} });
+      now += waitMs;
+      await journal.tidy(outbox.uploading());
+      expire();
+    }
+    expect([sent, refused]).toEqual([['offer', 'offer', 'offer'], [large]]);
   });
 
   it('frees an expired output without writing a vote', async () => {

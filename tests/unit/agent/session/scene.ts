@@ -157,6 +157,7 @@ export async function openScene({
             unload: () => undefined,
             unloadNow: () => undefined,
             unloadAll: () => void (machine.unloads += 1),
+            cancelLoads: () => undefined,
             unloadIdle: () => undefined,
             limited: () => undefined,
             generate: () => undefined,

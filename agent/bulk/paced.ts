@@ -1,0 +1,65 @@
+import type { Channel, Pace } from './bulk-work.ts';
+import { PageEviction } from './page-cache.ts';
+
+/** The operations of bulk work. Without a pace they run at full speed. Each wait ends with the signal's reason when that aborts. */
+export interface Paced {
+  readonly pace?: Pace | undefined;
+  readonly signal: AbortSignal;
+}
+
+type Bytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
+/** Passes bytes on at the channel's rate. */
+export async function* limited({ pace, signal }: Paced, channel: Channel, source: Bytes): AsyncGenerator<Uint8Array> {
+  if (pace === undefined) return yield* source;
+  for await (const chunk of source) {
+    for (let at = 0; at < chunk.length;) yield chunk.subarray(at, (at += await pace.bulk.take(pace, channel, chunk.length - at, signal)));
+  }
+}
+
+/**
+ * Runs a transfer while it is allowed. When it has to wait, the signal of `run` aborts, and `run` is called again afterwards. A waiting
+ * transfer therefore has no connection, no timeout, and no place in a server's queue.
+ */
+export async function* interruptible<T>(
+  { pace, signal }: Paced,
+  channel: Channel,
+  run: (signal: AbortSignal) => AsyncIterable<T>,
+): AsyncGenerator<T> {
+  if (pace === undefined) return yield* run(signal);
+  using operation = pace.bulk.begin(pace, channel);
+  for (;;) {
+    await pace.bulk.untilAllowed(pace, signal);
+    const interrupted = (operation.interruption = new AbortController()).signal;
+    try {
+      return yield* run(AbortSignal.any([signal, interrupted]));
+    } catch (error) {
+      if (signal.aborted || !interrupted.aborted) throw error;
+    }
+  }
+}
+
+/** For bytes that are hashed or copied on this machine. @param files as for `PageEviction` */
+export async function* onDisk(paced: Paced | undefined, source: Bytes, files: string[]): AsyncGenerator<Uint8Array> {
+  if (paced?.pace === undefined) return yield* source;
+  const { pace, signal } = paced;
+  using _operation = pace.bulk.begin(pace, 'disk');
+  for await (const piece of limited(paced, 'disk', uncached(paced, source, files))) {
+    await pace.bulk.untilAllowed(pace, signal);
+    yield piece;
+  }
+}
+
+/** Undefined unless the page cache is a user's. */
+export function evictionOf(pace: Pace | undefined, files: string[]): PageEviction | undefined {
+  return pace?.bulk.isWatched === true && process.platform === 'linux' ? new PageEviction(files) : undefined;
+}
+
+/** For bytes that are read from these files, or written to them. */
+export async function* uncached({ pace }: Paced, source: Bytes, files: string[]): AsyncGenerator<Uint8Array> {
+  await using eviction = evictionOf(pace, files);
+  for await (const chunk of source) {
+    yield chunk;
+    await eviction?.passed(chunk.length);
+  }
+}
