@@ -1,6 +1,6 @@
 import { hostname } from 'node:os';
 
-import { CLUSTER_FIX } from '#contract/api/coordinator-words.ts';
+import { CLUSTER_FIX } from '#contract/api/words/coordinator-words.ts';
 import type { NodeRow } from '#runtime/cluster/cluster-store.ts';
 
 import { notShared } from './not-shared.ts';

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { enrolBytes, EnrolReply } from '#contract/agent/enrolment.ts';
-import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import { DeviceId, PublicKey } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';

@@ -1,4 +1,4 @@
-import { CLUSTER_FIX, reachWords } from '#contract/api/coordinator-words.ts';
+import { CLUSTER_FIX, reachWords } from '#contract/api/words/coordinator-words.ts';
 import type { Connection } from '#sdk/client/credentials.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 

@@ -4,7 +4,7 @@ import { request as httpsRequest } from 'node:https';
 import type { Socket } from 'node:net';
 import { Readable } from 'node:stream';
 
-import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import { GridError } from '#runtime/errors.ts';
 import { keptAlive } from '#runtime/net/keep-alive.ts';
 import { tlsProblem } from '#runtime/net/pin.ts';

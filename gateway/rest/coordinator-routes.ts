@@ -1,6 +1,6 @@
 import type { FastifyInstance } from 'fastify';
 
-import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import type { CoordinatorSummary } from '#contract/api/coordinators.ts';
 import type { NodeRow } from '#runtime/cluster/cluster-store.ts';
 import { failureText, isStandby, lacksStorage, linkOf } from '#runtime/cluster/serving-side.ts';

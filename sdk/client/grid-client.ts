@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { UploadRequest, UploadState } from '#runtime/chunks/upload-chunks.ts';

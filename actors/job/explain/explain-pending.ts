@@ -1,4 +1,4 @@
-import { stateWord } from '#contract/api/state-words.ts';
+import { stateWord } from '#contract/api/words/state-words.ts';
 import type { Blocks } from '#actors/placement/placement.protocol.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import { systemName } from '#contract/jobs/requirements.ts';

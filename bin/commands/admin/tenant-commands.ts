@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, printJson, printTable } from '#bin/terminal/print.ts';
-import { cacheWords } from '#contract/api/cache-words.ts';
+import { cacheWords } from '#contract/api/words/cache-words.ts';
 import { targetsText } from '#contract/api/notices.ts';
 import { MAX_CACHE_SECONDS, MAX_STORAGE_BYTES, MIN_CACHE_SECONDS, type TenantSummary } from '#contract/api/tenant-policy.ts';
 import { sizeText } from '#contract/data/size-text.ts';

@@ -5,7 +5,7 @@ import { note, print, printJson } from '#bin/terminal/print.ts';
 import { warningLines } from '#bin/terminal/warning-lines.ts';
 import { attemptText } from '#contract/api/interruptions.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
-import { stateWord } from '#contract/api/state-words.ts';
+import { stateWord } from '#contract/api/words/state-words.ts';
 import type { LogEntry } from '#contract/api/shard-reports.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { MAX_SHARDS } from '#contract/primitives.ts';

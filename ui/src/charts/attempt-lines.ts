@@ -1,6 +1,6 @@
 import { attemptText } from '#contract/api/interruptions.ts';
 import type { AttemptDetail, ShardDetail, VoteDetail } from '#contract/api/live.ts';
-import { stateWord } from '#contract/api/state-words.ts';
+import { stateWord } from '#contract/api/words/state-words.ts';
 import { headlineOf } from '#contract/jobs/failure-words.ts';
 import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 

@@ -1,6 +1,6 @@
 import { attemptText } from '#contract/api/interruptions.ts';
 import type { HistoryEntry } from '#contract/api/live.ts';
-import { stateWord } from '#contract/api/state-words.ts';
+import { stateWord } from '#contract/api/words/state-words.ts';
 
 import type { AttemptKind } from './attempt-lines.ts';
 

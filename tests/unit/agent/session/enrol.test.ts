@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { enrol } from '#agent/session/enrol.ts';
-import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

@@ -8,7 +8,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { GridUpstream } from '#bin/proxy/grid-upstream.ts';
 import { allowedOrigin } from '#bin/proxy/local-callers.ts';
 import { startModelProxy } from '#bin/proxy/model-proxy.ts';
-import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import { PROXIED_ROUTES } from '#contract/inference/proxied-routes.ts';
 import { denial } from '#gateway/access/permissions.ts';
 import { describedRoutes } from '#gateway/openapi/document.ts';

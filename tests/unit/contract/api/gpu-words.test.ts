@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { gpusInSum } from '#contract/api/gpu-words.ts';
+import { gpusInSum } from '#contract/api/words/gpu-words.ts';
 import type { GpuSummary } from '#contract/api/live.ts';
 
 const card = (name: string, usedBytes: number | null): GpuSummary => ({

@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http';
 
 import { expect, it, vi } from 'vitest';
 
-import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { Coordinators } from '#sdk/client/coordinators.ts';
 import { createGridClient, TIMERS } from '#sdk/client/grid-client.ts';

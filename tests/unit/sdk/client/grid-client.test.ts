@@ -4,7 +4,7 @@ import { type AddressInfo, createServer, Socket } from 'node:net';
 
 import { expect, it, onTestFinished, vi } from 'vitest';
 
-import { STANDBY_HEADER } from '#contract/api/coordinator-words.ts';
+import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';
 import { virtualHost, type VirtualHost } from '#runtime/simulation/virtual-host.ts';
 import { directRequest } from '#sdk/client/direct-request.ts';

@@ -1,6 +1,6 @@
 <script lang="ts">
   import { isConnected, loadShare, statusOf } from '#contract/api/device-status.ts';
-  import { gpusInSum } from '#contract/api/gpu-words.ts';
+  import { gpusInSum } from '#contract/api/words/gpu-words.ts';
   import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 
   import { useNow } from '../../app/context.ts';

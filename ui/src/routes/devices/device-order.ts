@@ -1,5 +1,5 @@
 import { isConnected, loadShare, statusOf } from '#contract/api/device-status.ts';
-import { gpusInSum } from '#contract/api/gpu-words.ts';
+import { gpusInSum } from '#contract/api/words/gpu-words.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 
 export const DEVICE_FILTERS = ['all', 'present', 'draining', 'absent', 'enrolled', 'revoked'] as const;

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { reachWords } from '#contract/api/coordinator-words.ts';
+  import { reachWords } from '#contract/api/words/coordinator-words.ts';
 
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';

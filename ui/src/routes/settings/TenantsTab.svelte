@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { cacheWords } from '#contract/api/cache-words.ts';
+  import { cacheWords } from '#contract/api/words/cache-words.ts';
   import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 
   import { useSession } from '../../app/context.ts';

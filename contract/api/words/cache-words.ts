@@ -1,4 +1,4 @@
-import type { TenantSummary } from './tenant-policy.ts';
+import type { TenantSummary } from '../tenant-policy.ts';
 
 /** How long machines keep a tenant's job data, for a table. */
 export function cacheWords({ cacheSeconds, eraseAfterJob }: Pick<TenantSummary, 'cacheSeconds' | 'eraseAfterJob'>): string {

@@ -1,4 +1,4 @@
-import type { CoordinatorSummary } from './coordinators.ts';
+import type { CoordinatorSummary } from '../coordinators.ts';
 
 /** The response header of a request that a coordinator on standby has refused before acting on it. Another coordinator may get the request. */
 export const STANDBY_HEADER = 'x-corpgrid-standby';

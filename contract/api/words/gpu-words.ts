@@ -1,4 +1,4 @@
-import type { GpuSummary } from './live.ts';
+import type { GpuSummary } from '../live.ts';
 
 /** A summary of a machine's GPUs and their memory use, for display. */
 export interface GpusInSum {
