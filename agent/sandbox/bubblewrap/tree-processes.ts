@@ -79,10 +79,13 @@ export function countTasks(processes: readonly TreeProcess[]): number {
 
 /** The CPU time of the processes and of those that have ended, which their parents or the supervisor have inherited. */
 export function cpuSecondsOf(root: string, processes: readonly TreeProcess[], supervisor = 1): number {
-  const stats = [`${root}/proc/${supervisor}`, ...processes.map(({ folder }) => folder)].map((folder) => readKernelFile(`${folder}/stat`));
+  return sum([`${root}/proc/${supervisor}`, ...processes.map(({ folder }) => folder)].map(ticksOf)) / 100;
+}
+
+function ticksOf(folder: string): number {
+  const stat = readKernelFile(`${folder}/stat`);
   // The fields utime, stime, cutime and cstime, in hundredths of a second. The name before them may contain spaces.
-  const ticks = stats.flatMap((stat) => stat.slice(stat.lastIndexOf(')')).split(' ').slice(12, 16));
-  return sum(ticks.map(Number)) / 100;
+  return sum(stat.slice(stat.lastIndexOf(')')).split(' ').slice(12, 16).map(Number));
 }
 
 /** The memory that the files in /dev/shm take. */
@@ -127,8 +130,19 @@ export function sessionFolders(processes: readonly TreeProcess[]): string[] {
   return [...new Map(processes.map(({ status, folder }) => [fieldOf(status, 'NSsid'), folder])).values()];
 }
 
-/** Whether the process has installed a handler for the signal, and so will not die of it. */
-export function handlesSignal({ status, folder }: TreeProcess, signal: NodeJS.Signals): boolean {
+/**
+ * The ids of the processes that have a handler for the signal, and so will not die of it. A child that has just been forked is left out: it
+ * shows its parent's handler, but may have reset it or executed another program when the signal arrives.
+ */
+export function handlersOf(processes: readonly TreeProcess[], signal: NodeJS.Signals): number[] {
+  const handlers = processes.filter((each) => handlesSignal(each, signal));
+  const names = new Map(handlers.map(({ pid, status }) => [String(pid), status.split('\n', 1)[0]]));
+  const isNewFork = ({ pid, status, folder }: TreeProcess): boolean =>
+    names.get(fieldOf(status, 'PPid')) === names.get(String(pid)) && fieldOf(status, 'State') !== 'S' && ticksOf(folder) === 0;
+  return handlers.flatMap((each) => (isNewFork(each) ? [] : each.pid));
+}
+
+function handlesSignal({ status, folder }: TreeProcess, signal: NodeJS.Signals): boolean {
   const caught = BigInt(`0x0${fieldOf(status, 'SigCgt')}`);
   const catches = (name: NodeJS.Signals): boolean => ((caught >> BigInt(constants.signals[name] - 1)) & 1n) === 1n;
   if (!catches(signal)) return false;

@@ -26,7 +26,7 @@ import {
   areStopped,
   countTasks,
   cpuSecondsOf,
-  handlesSignal,
+  handlersOf,
   listOpenFiles,
   listProcesses,
   measureMemory,
@@ -259,8 +259,8 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
     },
     openFiles: async () => (isRunning() ? listOpenFiles(await listProcesses(root), ['/work', '/tmp', '/corpgrid']) : []),
     async signalHandlers(signal) {
-      const handlers = isRunning() ? (await listProcesses(root)).filter((each) => handlesSignal(each, signal)) : [];
-      if (handlers.length > 0) supervisor.send(['signal', signal.slice('SIG'.length), ...handlers.map(({ pid }) => pid)]);
+      const handlers = isRunning() ? handlersOf(await listProcesses(root), signal) : [];
+      if (handlers.length > 0) supervisor.send(['signal', signal.slice('SIG'.length), ...handlers]);
       return handlers.length;
     },
     setLowestPriority(isLowest) {

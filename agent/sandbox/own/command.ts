@@ -150,7 +150,7 @@ export async function startCommand(
     },
     openFiles: async () => proc.listOpenFiles(await processes(), writes),
     async signalHandlers(signal) {
-      const handlers = (await processes()).filter((each) => proc.handlesSignal(each, signal)).map(({ pid }) => pid);
+      const handlers = proc.handlersOf(await processes(), signal);
       signalAll(handlers, signal);
       return handlers.length;
     },

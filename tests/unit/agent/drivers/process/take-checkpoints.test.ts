@@ -1,5 +1,6 @@
 import { createReadStream, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 
 import { describe, expect, it } from 'vitest';
 
@@ -92,6 +93,16 @@ describe.runIf(anySandbox.takesPrograms)('checkpoints of a command', () => {
     const names = await readFileSet(createReadStream(file), ({ entries }) => entries.map((entry) => entry.path));
     expect(names).toEqual(['files/sub/state', 'state.json']);
     expect(readFileSync(second.file, 'utf8').split('\n')[2]).toBe(`2${JSON.stringify({ ...OWNER, step: 2 })}`);
+  });
+
+  it('do not kill the commands that a shell with a handler is starting', async () => {
+    const attempt = start({ run: ['bash', '-c', 'trap : USR1; echo ready; while :; do /bin/true || echo killed; done'] });
+    await attempt.logged('ready');
+    const tree = attempt.running?.sandbox?.() ?? expect.unreachable();
+    const handlers = new Set<number>();
+    for (let n = 0; n < 200; n++, await setImmediate()) handlers.add(await tree.signalHandlers('SIGUSR1'));
+    await attempt.stop();
+    expect([attempt.log, [...handlers]]).toEqual(['ready\n', [1]]);
   });
 
   it('are still made when the program is paused before it has answered the signal', async () => {
