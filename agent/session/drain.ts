@@ -1,5 +1,7 @@
 import type { Timer } from '#runtime/actor/actor.ts';
 
+import { LAST_CHECKPOINT_MS } from './preemption.ts';
+
 /** In the last part of the grace period (at most half), running attempts are asked for a checkpoint, so that they can resume elsewhere. */
 const CLOSING_MS = 10_000;
 
@@ -9,6 +11,8 @@ export interface DrainOptions {
   readonly after: (ms: number, run: () => void) => Timer;
   /** Attempts that run and votes that are not settled yet. */
   readonly unfinished: () => number;
+  /** Whether a program saves its checkpoint on a signal. It is then asked early enough for its handler and the upload. */
+  readonly hasHandler: () => boolean;
   /** Asks every attempt for a checkpoint. */
   readonly close: () => void;
   /** Hands every running attempt back to the grid. */
@@ -37,7 +41,7 @@ export interface Drain {
  * From `finishing` on, the machine is drained as soon as nothing is left. Unsettled votes are waited for without a limit, because they
  * are unfinished work. `undrain` returns to `working` from any state; released attempts stay released.
  */
-export function createDrain({ now, after, unfinished, close, release, drained }: DrainOptions): Drain {
+export function createDrain({ now, after, unfinished, hasHandler, close, release, drained }: DrainOptions): Drain {
   let state: 'working' | 'finishing' | 'closing' | 'released' | 'drained' = 'working';
   let deadline = Number.POSITIVE_INFINITY;
   let timer: Timer | null = null;
@@ -52,7 +56,8 @@ export function createDrain({ now, after, unfinished, close, release, drained }:
   function closeSoon(): void {
     const left = Math.max(0, deadline - now());
     state = 'finishing';
-    timer = after(left - Math.min(CLOSING_MS, left / 2), () => {
+    const closingMs = hasHandler() ? Math.min(LAST_CHECKPOINT_MS, left) : Math.min(CLOSING_MS, left / 2);
+    timer = after(left - closingMs, () => {
       state = 'closing';
       close();
       timer = after(Math.max(0, deadline - now()), () => {

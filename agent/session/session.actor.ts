@@ -28,6 +28,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
     now: () => context.clock.now(),
     after: (ms, run) => context.after(ms, run),
     unfinished,
+    hasHandler: () => attempts.started().some(({ command }) => command.checkpoint?.signal !== undefined),
     close: () => attempts.started().forEach(({ ref }) => ref?.checkpointNow()),
     release: () => attempts.releaseAll('the machine is draining and its grace period has ended'),
     drained: () => void uplink.send({ type: 'drained' }),
