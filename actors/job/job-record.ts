@@ -22,6 +22,7 @@ import { isFinal, ShardTable } from './job.state.ts';
 const FEED_MS = 100;
 /** With more shard changes than this in one interval, clients read a new snapshot instead. */
 const MAX_CHANGES = 20_000;
+const NOTE_FIGURES_MS = 60_000;
 
 export type JobContext = Context<typeof JobProtocol>;
 
@@ -52,6 +53,7 @@ export class JobRecord {
   readonly #incarnation: string;
   #seq = 0;
   #isFlushQueued = false;
+  #noted: { readonly notes: string[]; readonly words: string; readonly at: number } | undefined;
 
   constructor(active: ActiveJob, options: JobRecordOptions) {
     this.row = active.job;
@@ -103,12 +105,15 @@ export class JobRecord {
     if (pace.losing && this.row.warning?.includes(LOSING) !== true) this.warn('losing', losingWarning(this.row.spec, pace.losing));
   }
 
-  /** What the client of an open job shows of its interruptions. */
-  notes(): { notes?: string[] } {
+  /** What the client of an open job shows of its interruptions. Clients print each new line, so figures change rarely until it `isIdle`. */
+  notes(isIdle: boolean): { notes?: string[] } {
     const text = this.interruptions.sums && interruptionsText(this.interruptions.sums);
     const losing = (this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []));
     const notes = [text === null ? [] : [text, ...losing], this.#warnings.get('memory') ?? []].flat();
-    return notes.length === 0 ? {} : { notes };
+    if (notes.length === 0) return {};
+    const [words, at] = [notes.join().replaceAll(/[\d.]+/g, ''), this.#options.context.clock.now()];
+    if (isIdle || words !== this.#noted?.words || at - this.#noted.at >= NOTE_FIGURES_MS) this.#noted = { notes, words, at };
+    return { notes: this.#noted.notes };
   }
 
   hasWarning(topic: string): boolean {

@@ -98,6 +98,10 @@ export class Reservation {
     return this.#held?.node === node && (this.#held.job.job !== job || (this.#held.index !== undefined && this.isEmptying(node)));
   }
 
+  isFor(node: FleetNode, { job }: OpenJob): boolean {
+    return this.#held?.node === node && this.#held.job.job === job;
+  }
+
   /** Whether the machine is reserved, and the reserving job does not fit on it yet. */
   isEmptying(node: FleetNode): boolean {
     return this.#held !== null && this.#held.node === node && roomBlock(node, this.#held.job.demand) !== null;

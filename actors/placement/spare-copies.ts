@@ -3,6 +3,7 @@ import { chooseForCopy, isWorthCopy, isWorthMove, type Outlook, type Wish } from
 import type { CopyRequest } from '#store/claims.ts';
 import type { Machine } from '#actors/services/scheduling/estimates.ts';
 
+import type { Demand } from './demand.ts';
 import { type FleetNode, refund } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
@@ -72,18 +73,21 @@ export class SpareCopies {
     // Those that are already leaving are counted first.
     const left = new Set(spares.toSorted((a, b) => Number(this.#isRecalled(b)) - Number(this.#isRecalled(a))));
     const byNode = Map.groupBy(left, ({ node }) => node);
-    const unserved = new Set<OpenJob>();
-    for (const { job, bars } of requests) {
-      if (unserved.has(job)) continue;
+    const unserved = new Set<string>();
+    for (const { job, bars: all } of requests) {
+      // A shard's own demand is compared with the machine as it is without the spare attempts.
+      const { large: demand = job.demand, ...bars } = all;
+      const need = `${job.job} ${demand.hasOwnLimit && demand.memoryMiB} ${demand.inputMiB}`;
+      if (unserved.has(need)) continue;
       let leaving: readonly Held[] = [];
       if (tenants.isOverQuota(job)) leaving = [...left].filter(({ open }) => open?.tenant === job.tenant).slice(0, 1);
       for (const [node, ofNode] of tenants.isOverQuota(job) ? [] : byNode) {
         const own = ofNode.filter((spare) => left.has(spare));
         if (own.length === 0 || shardBlock(node, bars) !== null || !this.#couldUse(node, job, at)) continue;
-        leaving = reservation.isEmptying(node) ? own : roomFor(job, node, own);
+        leaving = reservation.isEmptying(node) ? own : roomFor(demand, node, own);
         if (leaving.length > 0) break;
       }
-      if (leaving.length === 0 && bars.devices.size === 0) unserved.add(job);
+      if (leaving.length === 0 && bars.devices.size === 0) unserved.add(need);
       for (const spare of leaving) {
         left.delete(spare);
         if (this.#isRecalled(spare)) continue;
@@ -150,7 +154,8 @@ export class SpareCopies {
   }
 
   #couldUse(node: FleetNode, job: OpenJob, at: number): boolean {
-    return this.#fleet.mayUse(node, job, at) && this.#fleet.outlooks.block(node, job) === null && hasRoomAlone(node, job.demand);
+    const mayUse = this.#fleet.reservation.isFor(node, job) || this.#fleet.mayUse(node, job, at);
+    return mayUse && this.#fleet.outlooks.block(node, job) === null && hasRoomAlone(node, job.demand);
   }
 
   #isRecalled(key: Held | FleetNode): boolean {
@@ -158,8 +163,8 @@ export class SpareCopies {
   }
 }
 
-/** The first of a machine's spare attempts that make room for the job; none if all of them do not. */
-function roomFor({ demand }: OpenJob, node: FleetNode, spares: readonly Held[]): readonly Held[] {
+/** The first of a machine's spare attempts that make room for the demand; none if all of them do not. */
+function roomFor(demand: Demand, node: FleetNode, spares: readonly Held[]): readonly Held[] {
   const after = { ...node, gpus: node.gpus.map((gpu) => ({ ...gpu })) };
   for (const [n, { claim }] of spares.entries()) {
     after.freeSlots += 1;

@@ -14,10 +14,15 @@ import type { EndState, LiveAttempt } from './shard.state.ts';
 
 /** A grown shard waits at least this long for a large machine that may only be restarting. */
 const ABSENCE_MS = 4 * 60_000;
+/** A higher limit does not change a heap size that the job sets. */
+const OWN_HEAP = /-Xmx\d|--max[-_]old[-_]space[-_]size=/;
 
 export type GrowthArgs = EndArgs & { readonly placement: Pick<GridPlacement, 'memoryOffers'> };
 export type Reported = Pick<AttemptEvent, 'damagedObject' | 'seconds' | 'failure' | 'limitMiB' | 'nextLimitMiB'>;
 type End = (attempt: LiveAttempt, state: EndState, reason: string, reported: Reported) => void;
+
+/** Node or Java has ended by itself, below the limit. */
+const isFullHeap = ({ failure }: Reported): boolean => failure !== undefined && failure.cause !== 'limit';
 
 /** Repeats the shards that ran out of memory with a higher limit, or fails them if no machine may give that. */
 export function createMemoryGrowth(context: Context<typeof ShardProtocol>, { job, placement, owner }: GrowthArgs, end: End) {
@@ -33,7 +38,9 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, { job
   }
 
   function fail(attempt: LiveAttempt, exceeded: number, reported: Reported = {}): void {
-    const message = `the program needs more than ${mibWords(exceeded)} of memory, and no connected machine may give it much more: split the work into more shards, or add a larger machine`;
+    const message = isFullHeap(reported)
+      ? `the program’s heap was full with a memory limit of ${mibWords(exceeded)}, and no connected machine may give it much more: raise its own heap size if it sets one, or split the work into more shards`
+      : `the program needs more than ${mibWords(exceeded)} of memory, and no connected machine may give it much more: split the work into more shards, or add a larger machine`;
     // Without `limit`, clients do not suggest a retry with a limit that would wait for ever.
     const failure = { ...reported.failure, cause: 'limit', limit: undefined, message } as const;
     end(attempt, 'failed', headlineOf(failure) + quoteNote(failure), { ...reported, failure });
@@ -44,6 +51,7 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, { job
     failed(attempt: LiveAttempt, reported: Reported): boolean {
       const limit = reported.failure?.limit;
       if (limit?.name !== 'memoryMiB' || !adaptsMemory(job.spec)) return false;
+      if (isFullHeap(reported) && OWN_HEAP.test(JSON.stringify([job.spec.run, job.spec.env]))) return false;
       const exceeded = Math.max(job.spec.limits.memoryMiB, reported.limitMiB ?? Math.floor(limit.value));
       unmetSince.delete(attempt.index);
       askLimit(exceeded, (nextLimitMiB) => {

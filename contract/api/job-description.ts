@@ -31,6 +31,8 @@ export interface JobDescription {
   /** A key that cannot submit jobs gets null for each value. */
   readonly env?: Readonly<Record<string, string | null>> | undefined;
   readonly limits: Limits;
+  /** `limits.memoryMiB` is only the first limit: a shard that needs more is repeated with more. */
+  readonly autoMemory?: true | undefined;
   readonly resources?: Resources | undefined;
   readonly retries: number;
   readonly copies?: boolean | undefined;

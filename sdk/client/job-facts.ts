@@ -48,14 +48,14 @@ function filesText({ files, stdinBytes }: JobDescription): string {
 }
 
 function limitsText(
-  { limits, resources, retries, maxParallel, copies, os, pools }: JobDescription,
+  { limits, autoMemory, resources, retries, maxParallel, copies, os, pools }: JobDescription,
   { quorum, maxError, priority = 0 }: JobSummary,
 ): string {
   const gpus = resources?.gpu?.count;
   const perShard = [
     `${resources?.cores ?? 1} ${(resources?.cores ?? 1) === 1 ? 'core' : 'cores'}`,
     gpus !== undefined && counted(gpus, 'GPU'),
-    `${sizeText(limits.memoryMiB * MIB)} of memory`,
+    autoMemory ? 'automatic memory' : `${sizeText(limits.memoryMiB * MIB)} of memory`,
     limits.scratchMiB !== undefined && `${sizeText(limits.scratchMiB * MIB)} of disk`,
     limits.processes !== undefined && `${limits.processes} processes`,
   ];

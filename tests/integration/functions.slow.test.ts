@@ -71,6 +71,12 @@ it.each([
   expect((await grid.client.job(workers.jobId)).notes).toEqual([expect.stringContaining('started again with up to 4 GiB')]);
 });
 
+it('does not repeat a call with more memory if the job sets its own heap size', async () => {
+  const workers = await start({ env: { NODE_OPTIONS: '--max-old-space-size=64' } });
+  await expect(workers.run(200, { name: 'heap' })).rejects.toThrow('the program ended with');
+  expect((await grid.client.job(workers.jobId)).notes ?? []).toEqual([]);
+});
+
 it('maps in order and in batches, reuses its process, and seals its job at the end', async () => {
   const workers = await start();
   expect(await workers.run(0, { name: 'process_' })).toBe(await workers.run(0, { name: 'process_' }));

@@ -4,6 +4,8 @@ import { grownLimit, reservationFor } from '#actors/services/scheduling/memory.t
 import { withChanges } from '#actors/job/retry-spec.ts';
 import { CROWDED, hasAutoMemory, specToSend } from '#contract/agent/auto-memory.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { scheduleRoutes } from '#sdk/client/api/schedules.ts';
+import type { Verbs } from '#sdk/client/api/transport.ts';
 import { officeGrid } from '#tests/support/office-grid.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 
@@ -41,6 +43,13 @@ describe('a job without a given memory limit', () => {
     const given = { limits: { memoryMiB: 2048 } };
     const specs = [withChanges(specOf(), {}), specOf(given), withChanges(specOf(), given), specOf({ resources: { memoryMiB: 4096 } })];
     expect(specs.map(hasAutoMemory)).toEqual([true, false, false, false]);
+  });
+
+  it('is scheduled without the field that released coordinators refuse', async () => {
+    const sent: string[] = [];
+    const put = async (_path: string, body: unknown) => void sent.push(JSON.stringify(body));
+    await scheduleRoutes({ put } as Verbs).saveSchedule('nightly', [{ id: 'job', spec: specOf() }], { cron: '0 2 * * *' });
+    expect(sent).toEqual([expect.not.stringMatching(/autoMemory|memoryMiB/)]);
   });
 
   it('bounds what one lying device can cause', () => {
@@ -105,6 +114,21 @@ describe('a job without a given memory limit', () => {
     await grid.pass(5 * MINUTE);
     const large = await grid.machine(16);
     expect([(await grid.outcome(job)).state, limits(small), limits(large)]).toEqual(['done', [], [4096]]);
+  });
+
+  it.each([1, 2])('takes a machine with %i slots from a spare copy for a grown shard', async (slots) => {
+    const grid = await gridOf((shard) => (shard === 1 ? 3000 : 10));
+    const desk = await grid.machine(2);
+    await grid.run(1, {}, 300 * MINUTE);
+    await grid.pass(60 * MINUTE);
+    desk.senses({ owner: 'present' });
+    const large = await grid.machine(5, slots);
+    await grid.pass(20 * MINUTE);
+    expect(limits(large)).toEqual([2048]);
+    await grid.machine(2);
+    const job = await grid.run(2, { maxParallel: 1 });
+    await grid.pass(3 * MINUTE);
+    expect([(await grid.store.findJob(job))?.state, limits(large)]).toEqual(['done', expect.arrayContaining([4096])]);
   });
 
   it.each(['limit', 'real memory'])('releases shards once when they together reach the machine’s %s', async (bound) => {

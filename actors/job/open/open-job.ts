@@ -132,7 +132,8 @@ export class OpenJob {
     const known = new Map(waiter.takesOutcomes === true ? committed.map((outcome) => [outcome.index, outcome]) : []);
     const outcomes = indexes.flatMap((index) => known.get(index) ?? []);
     const isKnown = outcomes.length > 0 && outcomes.length === indexes.length;
-    const status = { ...this.#counts(), ...job.notes(), state: job.state, closed: !takesShards(job.row.spec) };
+    const counts = this.#counts();
+    const status = { ...counts, ...job.notes(counts.unfinished === 0), state: job.state, closed: !takesShards(job.row.spec) };
     const found = { indexes, ...(isKnown && { outcomes }), ...status };
     // The logs of a failed or a long attempt are not in the commit of its outcome.
     if (indexes.length > 0) void args.reports.flush().then(() => waiter.answer(found));

@@ -1,3 +1,4 @@
+import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
@@ -73,6 +74,7 @@ export async function describeJob(objects: Pick<ObjectReader, 'open'>, spec: Job
     outputs,
     env: calls?.by === 'python' ? withoutPythonPath(env) : env,
     limits,
+    autoMemory: adaptsMemory(spec) || undefined,
     resources,
     retries: spec.maxFailures - 1,
     maxParallel,

@@ -1,3 +1,4 @@
+import { specToSend } from '#contract/agent/auto-memory.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { CRON_ZONE } from '#contract/schedules/cron-zone.ts';
 import type { ScheduleDetail, ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
@@ -13,7 +14,7 @@ export function scheduleRoutes({ get, put, post, remove }: Verbs) {
     saveSchedule: (name: string, given: readonly Submission[], { tenant = given[0]?.spec.tenant, ...settings }: ScheduleOptions) => {
       const timeZone =
         settings.timeZone ?? (CRON_ZONE.test(settings.cron) ? undefined : new Intl.DateTimeFormat().resolvedOptions().timeZone);
-      const jobs = given.map(({ id, spec, notify }) => ({ id, spec, notify }));
+      const jobs = given.map(({ id, spec, notify }) => ({ id, spec: specToSend(spec), notify }));
       // An older coordinator sends no warnings.
       const older = [
         'the coordinator is older than this client, so it neither fills in {date} nor sets TZ: upgrade it, and replace the schedule',

@@ -35,6 +35,11 @@ describe('the description of a job with a worker', () => {
     expect({ calls, env }).toEqual({ calls: { by: 'python' }, env: { SEED: '7' } });
   });
 
+  it('says whether the memory is automatic', async () => {
+    const describe = (fields: object) => describeJob(noObjects, specOf({ run: ['true'], ...fields }), noReports);
+    expect([(await describe({})).autoMemory, (await describe({ limits: { memoryMiB: 2048 } })).autoMemory]).toEqual([true, undefined]);
+  });
+
   it('keeps the command and variables of a user’s own worker', async () => {
     const spec = specOf({ run: ['python', '-m', 'serve'], env: { PYTHONPATH: 'lib' } });
     expect(await describeJob(noObjects, spec, noReports)).toMatchObject({ command: spec.run, calls: undefined, env: spec.env });
