@@ -12,7 +12,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'the database accepts writes of any epoch',
     world: 'grid',
-    seed: 13,
+    seed: 12,
     file: 'tests/support/memory-store/tables.ts',
     find: '  if (current !== epoch)\n',
     replace: '  if (current === undefined)\n',
@@ -20,7 +20,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a partition is acquired with an epoch that was already issued',
     world: 'grid',
-    seed: 46,
+    seed: 12,
     file: 'tests/support/memory-store/cluster.ts',
     find: 'const epoch = Math.max(before + 1, clock.wall(), (seen?.get(id) ?? 0) + 1);',
     replace: 'const epoch = before + 1;',
@@ -28,7 +28,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'shards are leased without their locks',
     world: 'grid',
-    seed: 5,
+    seed: 13,
     file: 'tests/support/memory-store/claim.ts',
     find: 'if (isFree) locked.push(shard);',
     replace: 'if (isFree || true) locked.push(shard);',
@@ -36,7 +36,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'two coordinators count the same quota at once',
     world: 'grid',
-    seed: 1081,
+    seed: 28,
     file: 'tests/support/memory-store/claim.ts',
     find: "  await tx.lock('tenant', [...limited].sort(), 'no key update');\n",
     replace: '',
@@ -52,7 +52,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'an agent does not resend the votes that a failover has lost',
     world: 'grid',
-    seed: 28,
+    seed: 10,
     file: 'agent/session/session-commands.ts',
     find: 'return outbox.recall(message.fences);',
     replace: 'return;',
@@ -70,13 +70,13 @@ export const MUTATIONS: readonly KnownMutation[] = [
     world: 'grid',
     seed: 1,
     file: 'store/rules/shard-rules.ts',
-    find: "    if (attempt.state === 'leased') shard.wanted += 1;\n    if (change.state === 'failed')",
-    replace: "    if (change.state === 'failed')",
+    find: '    requestReplacement(workingSet, found);',
+    replace: '',
   },
   {
     name: 'jobs that a failover has reopened are not activated',
     world: 'grid',
-    seed: 135,
+    seed: 54,
     file: 'actors/job/jobs.actor.ts',
     find: 'for (const job of result.value) if (owned.has(job.partition)) wakeListed(job);',
     replace: 'void result.value;',
@@ -100,7 +100,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'an agent obeys commands of lower epochs',
     world: 'grid',
-    seed: 15,
+    seed: 8,
     file: 'agent/session/session-commands.ts',
     find: 'if (!admitted) {',
     replace: 'if (!admitted && command.fence.epoch < 0) {',
@@ -108,7 +108,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a commit does not lock its shards in id order',
     world: 'grid',
-    seed: 1,
+    seed: 4,
     file: 'tests/support/memory-store/commit.ts',
     find: '[...ids].sort((a, b) => a - b)',
     replace: '[...ids].sort((a, b) => b - a)',
@@ -180,7 +180,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'an entity replies before its turn is committed',
     world: 'bank',
-    seed: 1,
+    seed: 14,
     file: 'actors/deployment/changes.ts',
     find: 'this.#pending.callbacks.push(then);',
     replace: 'then();',
@@ -188,7 +188,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a late reply of a leased worker counts for a later call',
     world: 'bank',
-    seed: 1,
+    seed: 2,
     file: 'actors/job/open/worker-calls.ts',
     find: 'attempt.call !== null && message.call === attempt.number',
     replace: 'attempt.call !== null',
@@ -196,7 +196,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
   {
     name: 'a worker continues from a copy of an entity that a lost shard has changed',
     world: 'bank',
-    seed: 1,
+    seed: 13,
     file: 'sdk/deployments/turn-runner.ts',
     find: '(entity === undefined || entity.tag !== tag)',
     replace: 'entity === undefined',
