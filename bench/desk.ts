@@ -83,7 +83,7 @@ async function giveWork(grid: Grid, desktop: Desktop): Promise<string[]> {
   await desktop.command('set', '--bandwidth', '1Mbit');
   const jobs = await Promise.all([
     submit('--workdir', path.join(grid.folder, 'inputs'), '--', 'true'),
-    submit('--no-workdir', '--max-output', '1G', '--', 'head', '-c', '128M', '/dev/urandom'),
+    submit('--no-workdir', '--max-output', '1G', '--', 'head', '-c', '96M', '/dev/urandom'),
     submit('--no-workdir', '--array', `1-${CORES}`, '--', ...SPIN),
   ]);
   void grid.corpgrid('chat', 'model', 'hello');
@@ -156,10 +156,10 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
   try {
     const at = (name: string): string => path.join(grid.folder, name);
     await mkdir(at('inputs'));
-    for (const name of ['inputs/data', 'document']) await writeFile(at(name), randomBytes(96 * MIB), { flush: true });
-    writeTinyLlama(at('model.gguf'), { layers: 400 });
+    for (const name of ['inputs/data', 'document']) await writeFile(at(name), randomBytes(64 * MIB), { flush: true });
+    writeTinyLlama(at('model.gguf'), { layers: 300 });
     await cli(grid, 'models', 'pull', at('model.gguf'), '--name', 'model');
-    const scene = { grid, link, echo: await link.echo(), seconds: quick ? 4 : 12 };
+    const scene = { grid, link, echo: await link.echo(), seconds: quick ? 3 : 12 };
     for (let round = 1; round <= (quick ? 1 : 3); round++) {
       note(`round ${round}`);
       const sides = { agent: await besideAgent(scene, `desk-${round}`), alone: await foreground(scene), nice: await besideNice(scene) };

@@ -33,9 +33,11 @@ interface Operation {
 }
 
 /** In bytes per second. Slow work gets a share of the speed that an upload has reached lately, because a laptop changes its network. */
-const SLOW = { least: 32_000, most: 500_000, share: 0.02, validMs: 1_800_000, disk: 2e6 };
+const SLOW = { least: 32_000, most: 500_000, share: 0.01, validMs: 1_800_000, disk: 2e6 };
 /** A limited transfer moves in pieces of this duration, and may catch up by as much. */
 const PIECE_MS = 100;
+/** Each piece wakes the agent, which is most of its CPU use beside a user. */
+const SLOW_PIECE_MS = 250;
 
 export function shardWords({ job, shard }: { readonly job: string; readonly shard: number }): string {
   return `shard ${shard} of job ${job.slice(0, 8)}`;
@@ -113,7 +115,7 @@ export class BulkWork {
   async take(pace: Pace, channel: Channel, wanted: number, signal: AbortSignal): Promise<number> {
     const limit = channel === 'disk' ? Infinity : this.bandwidth;
     const slow = this.#speedOf(pace) === 'slow' ? this.#slowRate(channel) : Infinity;
-    const bytes = Math.min(wanted, Math.ceil((Math.min(limit, slow) * PIECE_MS) / 1_000));
+    const bytes = Math.min(wanted, Math.ceil(Math.min(limit * PIECE_MS, slow * SLOW_PIECE_MS) / 1_000));
     const waitMs = Math.max(this.#reserve(channel, bytes, limit), this.#reserve(`slow ${channel}`, bytes, slow));
     if (waitMs > 0) await pause({ signal, after: (ms, run) => this.host.scheduler.after(ms, run) }, waitMs);
     return bytes;

@@ -5,25 +5,9 @@ import { BANDWIDTH_MBIT, type LimitsChange, MAX_LIMIT_CORES, MAX_LIMIT_MIB } fro
 import { badFlag, parseMiB } from '#sdk/client/run-flags/units.ts';
 
 /** The flags with which a machine's user and an admin set the same limits. */
-export type LimitOptions = Readonly<
-  Partial<
-    Record<
-      | 'cores'
-      | 'memory'
-      | 'suspendedMemory'
-      | 'paging'
-      | 'disk'
-      | 'hours'
-      | 'ownerAny'
-      | 'exec'
-      | 'stayAwake'
-      | 'bandwidth'
-      | 'metered'
-      | 'modelsInUse',
-      string
-    >
-  >
->;
+export type LimitOptions = Readonly<Partial<Record<Amount | Choice, string>>>;
+type Amount = 'cores' | 'memory' | 'suspendedMemory' | 'disk' | 'bandwidth' | 'hours';
+type Choice = 'paging' | 'ownerAny' | 'exec' | 'stayAwake' | 'metered' | 'modelsInUse';
 
 const NONE = 'none';
 const OR_NONE = `, or ${NONE} to remove the limit`;

@@ -104,6 +104,21 @@ describe.runIf(process.platform === 'linux')('the agent’s own work on a deskto
     await server.stop();
   });
 
+  it('a checkpoint leaves slowly beside the user, and a pause does not lose it', async () => {
+    const script =
+      'cd "$CORPGRID_CHECKPOINT_DIR"; test -s state && exec ionice; head -c 40M /dev/urandom >/tmp/state; mv /tmp/state .; sleep 600';
+    const id = await submit('--no-workdir', '--checkpoint', '5s', '--', 'sh', '-c', script);
+    await transfers('upload full');
+    await desk.user('present');
+    await transfers('upload slow');
+    await desk.command('set', '--bandwidth', 'none');
+    await desk.command('pause');
+    await expect.poll(async () => (await grid.client.shard(id, 0)).attempts[0]?.reason, POLL).toContain('it left a checkpoint');
+    await desk.user('away');
+    await desk.command('resume');
+    expect([await attemptsWhenDone(id), await (await grid.client.output(id, 0)).text()]).toEqual([2, 'idle\n']);
+  });
+
   it('work that the user permits keeps the speed of its result', async () => {
     await desk.user('present');
     await waitUntil('it is in use', async () => (await desk.status()).state === 'in-use');

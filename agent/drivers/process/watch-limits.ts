@@ -82,7 +82,8 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched):
     let rounds = 0;
     return async () => {
       rounds = isPaused?.() === true ? rounds + 1 : 0;
-      return rounds > 1 ? PAUSED_INTERVAL_MS : check();
+      // The agent wakes once for all suspended programs.
+      return rounds > 1 ? PAUSED_INTERVAL_MS - (clock.now() % PAUSED_INTERVAL_MS) : check();
     };
   }
 

@@ -68,7 +68,7 @@ it.each<[string, Vitals, number, number]>([
   ['the least rate when the measurement is old', PRESENT, DAY_MS, 32_000],
 ])('all uploads together keep to %s', async (_name, vitals, ageMs, rate) => {
   const { host, bulk } = desk(vitals);
-  bulk.uploaded(10e6, 1_000);
+  bulk.uploaded(20e6, 1_000);
   await host.advance(ageMs);
   let sent = 0;
   const uploads = Array.from({ length: 4 }, async () => {
