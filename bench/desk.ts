@@ -1,8 +1,8 @@
 import { execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdir, rm, writeFile } from 'node:fs/promises';
-import { availableParallelism } from 'node:os';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { availableParallelism, tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -13,6 +13,7 @@ import { type Desktop, startDesktop } from '#tests/support/desktop.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
+import { allocateBesideJob } from '#tests/support/memory-guest.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded } from './benchmark.ts';
 import type { Delays } from './desk/foreground.main.ts';
@@ -149,6 +150,19 @@ async function besideAgent(scene: Scene, name: string): Promise<Round> {
   return { ...delays, QuietSeconds, CorePercent, PausedBytesPerSecond };
 }
 
+/** The seconds that a suspended job adds to a user's allocation of 80 % of the memory, in a virtual machine with Debian's kernel. */
+async function besideSuspendedJob(): Promise<Partial<Findings>> {
+  const packages = process.env['CORPGRID_TEST_GUEST'];
+  if (packages === undefined) return { absent: { guest: 'CORPGRID_TEST_GUEST is not set; see docs/internals/testing.md' } };
+  const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-guest-'));
+  const { alone, ...beside } = await allocateBesideJob(packages, folder).finally(() => rm(folder, { recursive: true }));
+  const delays = Object.entries(beside).map(([name, { seconds }]) => [`${name}AddedSeconds`, rounded(seconds - alone.seconds)] as const);
+  return {
+    figures: { ...Object.fromEntries(delays), killedPrograms: Object.values(beside).filter(({ survived }) => !survived).length },
+    targets: { ...Object.fromEntries(delays.map(([name]) => [name, { atMost: 2 }])), killedPrograms: { atMost: 0 } },
+  };
+}
+
 async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
   const grid = await startGrid();
   using link = new SharedLink(LINK_BYTES_PER_SECOND);
@@ -169,13 +183,14 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
   } finally {
     await grid.end();
   }
+  const memory = quick ? {} : await besideSuspendedJob();
   const figure = (name: string): number => median(values[name] ?? []);
   const ratiosOf = (side: string) =>
     ['Frame', 'Read', 'RoundTrip'].map(
       (kind) => [`${side}${kind}OfAlone`, rounded(figure(`${side}${kind}P99Ms`) / figure(`alone${kind}P99Ms`))] as const,
     );
   return {
-    figures: Object.fromEntries(Object.keys(values).map((name) => [name, rounded(figure(name))])),
+    figures: { ...Object.fromEntries(Object.keys(values).map((name) => [name, rounded(figure(name))])), ...memory.figures },
     ratios: Object.fromEntries([...ratiosOf('agent'), ...ratiosOf('nice')]),
     targets: {
       agentQuietSeconds: { atMost: 2 },
@@ -184,8 +199,9 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
       // One heartbeat with all vitals in each second.
       agentPausedBytesPerSecond: { atMost: 1_000 },
       ...Object.fromEntries(ratiosOf('agent').map(([name]) => [name, { atMost: 1.1 }])),
+      ...memory.targets,
     },
-    absent: {},
+    absent: memory.absent ?? {},
   };
 }
 
