@@ -9,7 +9,7 @@ export const TYPES = {
   uint16_t: ['WORD'],
   uint32_t: ['DWORD', 'UINT', 'ULONG', 'SECURITY_INFORMATION', 'EXECUTION_STATE'],
   int32_t: ['BOOL', 'HRESULT', 'JOBOBJECTINFOCLASS', 'SE_OBJECT_TYPE', 'ACCESS_MODE', 'TRUSTEE_FORM', 'TRUSTEE_TYPE'],
-  int: ['LONG', 'NTSTATUS', 'SYSTEM_INFORMATION_CLASS', 'POWER_INFORMATION_LEVEL', 'WTS_INFO_CLASS'],
+  int: ['LONG', 'NTSTATUS', 'SYSTEM_INFORMATION_CLASS', 'PROCESSINFOCLASS', 'POWER_INFORMATION_LEVEL', 'WTS_INFO_CLASS'],
   int64_t: ['LARGE_INTEGER'],
   uint64_t: ['ULONGLONG'],
   uintptr_t: ['SIZE_T', 'ULONG_PTR', 'DWORD_PTR'],
@@ -216,6 +216,7 @@ export const FUNCTIONS = {
   },
   ntdll: {
     NtQuerySystemInformation: ['NTSTATUS', 'SYSTEM_INFORMATION_CLASS, PVOID, ULONG, _Out_ ULONG *'],
+    NtSetInformationProcess: ['NTSTATUS', 'HANDLE, PROCESSINFOCLASS, PVOID, ULONG'],
     // Microsoft documents no call that suspends a process. These two have no header, and exist since Windows XP.
     NtSuspendProcess: ['NTSTATUS', 'HANDLE'],
     NtResumeProcess: ['NTSTATUS', 'HANDLE'],
@@ -290,6 +291,7 @@ export const WIN = {
   PROCESS_SUSPEND_RESUME: 0x800,
   JOB_OBJECT_QUERY: 4,
   SystemProcessInformation: 5,
+  ProcessIoPriority: 33,
   NetworkConnectivityCostHintFixed: 2,
   SystemExecutionState: 16,
   ES_DISPLAY_REQUIRED: 2,

@@ -1,10 +1,11 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { ROOT } from '#runtime/programs/locations.js';
 import { readCompiled } from '#runtime/release/package-files.ts';
+import { startGrid } from '#tests/support/grid.ts';
 import { Wine } from '#tests/support/platforms/wine.ts';
 
 /** The Windows code of an agent package under Wine, which has Job Objects and access lists, but no AppContainers, and enforces no limit of a job. */
@@ -92,3 +93,11 @@ it('the table of processes has their load and marks an agent, and the link is no
   expect(results['load']).toEqual({ cores: expect.toSatisfy((cores: number) => cores > 0), hasParent: true, agents: [true] });
   expect(results['metered']).toBe(false);
 });
+
+it('an agent that watches for its user runs although Wine refuses the idle I/O class', async () => {
+  const grid = await startGrid();
+  onTestFinished(() => grid.end());
+  const agent = await wine.startAgent(grid, 'desk', ['--slots', '1']);
+  onTestFinished(() => agent.stop());
+  expect(agent.output()).toContain('the agent uses the disk at normal priority');
+}, 120_000);
