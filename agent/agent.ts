@@ -4,7 +4,7 @@ import { openJobAccess } from '#agent/access/job-access.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
 import { BulkWork } from '#agent/bulk/bulk-work.ts';
-import { FULL_SPEED, resultRule } from '#agent/bulk/speed-rules.ts';
+import { FULL_SPEED, UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { CACHE_FOLDERS, type Caches } from '#agent/bundle/caches.ts';
 import { watchRoom } from '#agent/bundle/disk-room.ts';
@@ -85,7 +85,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const compute = await planCompute(options, found, confining);
     const models = [...own.map((model) => sized(model, compute.usableGpus, options)), ...others];
     const whileInUse = options.whileInUse === true || options.dedicated === true;
-    const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, whileInUse, log });
+    const isUnattended = (): boolean => opened?.isUnattended() === true;
+    const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, whileInUse, isUnattended, log });
     const runner = await openRunner(options, compute, { host, isOverDiskLimit: control.isOverDiskLimit, trialFolder: folder.work });
     const runsStages = options.modelsDiskBytes > 0 && options.llamaServer === undefined;
     const stages = runsStages ? { stock: new StageStore(await listSlices(modelFolder)), start: stageStarter(options, compute) } : undefined;
@@ -154,7 +155,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         upload: (file, put, signal, pace) => uploadFile(file, put, { ...grid.transfer(), signal, pace }),
         bulk,
         onUpdate: (order, report) =>
-          options.updates?.receive(order, report, { ...grid.transfer(), pace: bulk.pace('an update', resultRule()) }),
+          options.updates?.receive(order, report, { ...grid.transfer(), pace: bulk.pace('an update', UPDATE_RULE) }),
         log,
         attempt: attemptActor,
         models: modelsActor,

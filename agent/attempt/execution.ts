@@ -37,6 +37,8 @@ export interface ExecutionArgs {
   readonly seats?: Pick<WorkerSeats, 'take'> | undefined;
   /** Present if the attempt is the lease of a worker. */
   readonly calls?: LeasedCalls | undefined;
+  /** The command has succeeded, and its output files are being packed. */
+  readonly onCollect?: (() => void) | undefined;
 }
 
 /** What an execution gets from its actor. */
@@ -55,11 +57,11 @@ interface Surroundings extends Required<Pick<PreparedAttempt, 'log' | 'started'>
 
 /** Fetches what an attempt needs, waits for its turn and for its worker's seat, and runs it. */
 export async function execute(args: ExecutionArgs, around: Surroundings): Promise<DriverResult> {
-  const { command, bundles, environments } = args;
+  const { command, bundles, environments, onCollect } = args;
   const { job, kind, limits, kernel, gpus, process: order } = command;
   const { files, transfer, log, warn, started } = around;
   const { folder, inputPath, outputPath, failedPath } = files;
-  const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing: around.outgoing };
+  const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing: around.outgoing, onCollect };
 
   async function runInTurn(process?: PreparedProcess): Promise<DriverResult> {
     await around.turn;
@@ -110,6 +112,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
       process: process && (await moduleInWorkdir(process, module, path.join(folder, 'module'))),
       log,
       signal: transfer.signal,
+      bulk: transfer.pace?.bulk,
       started,
     };
     return runWithCheckpoints(request, args, around);

@@ -31,6 +31,7 @@ export interface ProcessPlace {
   readonly transfer: Transfer;
   /** For the outputs. */
   readonly outgoing?: Transfer | undefined;
+  readonly onCollect?: (() => void) | undefined;
 }
 
 /** Fetches the files of a process spec and calls `run` with the driver's request. What it uses stays cached until it has settled. */
@@ -96,13 +97,15 @@ export async function keepWorkerFiles(order: ProcessSpec, place: ProcessPlace, u
 export function preparedProcessOf(
   { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
   layers: readonly Layer[],
-  { outputPath, failedPath, limits, warn, outgoing }: Pick<ProcessPlace, 'outputPath' | 'failedPath' | 'limits' | 'warn' | 'outgoing'>,
+  { outputPath, failedPath, limits, warn, outgoing, onCollect }: Omit<ProcessPlace, 'folder' | 'bundles' | 'environments' | 'transfer'>,
 ): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
   const collect: PreparedProcess['collect'] =
     patterns &&
-    ((files, note, tooLarge, onConverted) =>
-      collectOutputs({ ...files, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted, outgoing }));
+    ((files, note, tooLarge, onConverted) => {
+      onCollect?.();
+      return collectOutputs({ ...files, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted, outgoing });
+    });
   const collectFailed: PreparedProcess['collectFailed'] =
     patterns === undefined || failedPath === undefined
       ? undefined

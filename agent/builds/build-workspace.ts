@@ -140,6 +140,7 @@ export class BuildWorkspace {
       outputPath,
       limits: { ...request.limits, outputMiB: MAX_STDOUT_MIB },
       signal: request.signal,
+      bulk: request.bulk,
       explain: ({ cause }) => (hasEndedItself = cause === 'exit' || cause === 'signal'),
       ...(request.started && { started: request.started }),
       process: {

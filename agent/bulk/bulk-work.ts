@@ -130,7 +130,8 @@ export class BulkWork {
   }
 
   #slowRate(channel: Channel): number {
-    if (channel === 'disk') return SLOW.disk;
+    // A metered link is no reason to spare the disk.
+    if (channel === 'disk') return this.#vitals.owner === 'present' ? SLOW.disk : Infinity;
     const isKnown = this.#vitals.metered !== true && Math.abs(this.host.clock.wall() - this.#measured.at) < SLOW.validMs;
     return Math.min(SLOW.most, Math.max(SLOW.least, isKnown ? SLOW.share * this.#measured.rate : 0));
   }

@@ -1,3 +1,5 @@
+import { type Readable, Transform } from 'node:stream';
+
 import type { Channel, Pace } from './bulk-work.ts';
 import { PageEviction } from './page-cache.ts';
 
@@ -15,6 +17,20 @@ export async function* limited({ pace, signal }: Paced, channel: Channel, source
   for await (const chunk of source) {
     for (let at = 0; at < chunk.length;) yield chunk.subarray(at, (at += await pace.bulk.take(pace, channel, chunk.length - at, signal)));
   }
+}
+
+/** One direction of a job's connection, within the machine's bandwidth. As with `pipe`, the caller handles a failure of `source`. */
+export function limitedStream(paced: Paced, channel: Channel, source: Readable): Readable {
+  const bulk = paced.pace?.bulk;
+  if (bulk === undefined) return source;
+  async function pass(chunk: Uint8Array): Promise<void> {
+    for await (const piece of limited(paced, channel, [chunk])) stream.push(piece);
+  }
+  const stream: Transform = new Transform({
+    transform: (chunk: Uint8Array, _encoding, done) =>
+      bulk.bandwidth === Infinity ? done(null, chunk) : void pass(chunk).then(() => done(), done),
+  });
+  return source.pipe(stream.on('error', () => undefined));
 }
 
 /**

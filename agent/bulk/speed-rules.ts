@@ -16,19 +16,23 @@ export function inputRule({ through, longSuspensions }: Terms): SpeedRule {
 }
 
 /** What an attempt produces never waits. An attempt that is leaving has little time for its last checkpoint. */
-export function outputRule({ through = [] }: Terms, isLeaving = (): boolean => false): SpeedRule {
+export function outputRule({ through = [], longSuspensions }: Terms, isLeaving = (): boolean => false): SpeedRule {
   return (vitals, isWatched) => {
     const isPermitted = through.includes('owner') && !forbidsOwnerAny(vitals.limits) && vitals.paused === undefined;
-    const disturbs = isMeteredOut(vitals) || (isWatched && vitals.owner === 'present' && !isPermitted);
-    return disturbs && !isLeaving() ? 'slow' : 'full';
+    // An older coordinator keeps giving work to a metered machine, and each slow result would time out.
+    const disturbs = (longSuspensions === true && isMeteredOut(vitals)) || (vitals.owner === 'present' && !isPermitted);
+    return isWatched && disturbs && !isLeaving() ? 'slow' : 'full';
   };
 }
 
 /** A finished result is safe in the journal, so it can wait for the end of a pause. */
-export function resultRule(terms: Terms = {}): SpeedRule {
+export function resultRule(terms: Terms = { longSuspensions: true }): SpeedRule {
   const otherwise = outputRule(terms);
   return (vitals, isWatched) => (vitals.paused !== undefined && vitals.outsideHours !== true ? 'waiting' : otherwise(vitals, isWatched));
 }
 
-/** For models and for objects that peers need. Others wait for these, so they are cancelled instead of delayed. */
+/** An update never waits, because one paused machine would block the update of a whole fleet. */
+export const UPDATE_RULE = outputRule({ longSuspensions: true });
+
+/** For models, jobs' connections and objects that peers need. Others wait for these, so they are never delayed. */
 export const FULL_SPEED: SpeedRule = () => 'full';

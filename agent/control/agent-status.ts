@@ -44,7 +44,11 @@ export function isWorking({ shards }: Pick<SessionActivity, 'shards'>, models: r
 }
 
 /** The first state that applies. */
-export function stateOf(activity: SessionActivity, models: readonly LoadedModel[]): Pick<AgentStatus, 'state' | 'reason' | 'until'> {
+export function stateOf(
+  activity: SessionActivity,
+  models: readonly LoadedModel[],
+  isUnattended = false,
+): Pick<AgentStatus, 'state' | 'reason' | 'until'> {
   const { vitals, isConnected, isDraining, isTooHot } = activity;
   const is = (state: AgentState, reason: string, until: number | null = null): ReturnType<typeof stateOf> => ({ state, reason, until });
   const { paused, outsideHours, owner } = vitals;
@@ -58,6 +62,7 @@ export function stateOf(activity: SessionActivity, models: readonly LoadedModel[
   if (isDraining) return is('drained', 'the grid gives it no work, because an admin has drained it or it is being updated');
   if (paused?.until === null) return is('outside-hours', 'the hours of its user and of its pool never overlap');
   if (paused !== undefined) return is('outside-hours', 'it works only within its hours', paused.until);
+  if (owner === 'present' && isUnattended) return is('in-use', 'its user’s programs use half a core or more, and have priority');
   if (owner === 'present') return is('in-use', 'its user is present, and has priority');
   if (owner === 'unknown') return is('in-use', 'the agent cannot tell whether its user is present; `corpgrid doctor` says why');
   if (power === 'battery') return is('paused', 'it runs on battery power');

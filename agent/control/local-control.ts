@@ -42,6 +42,7 @@ export interface LocalControlOptions {
   readonly systemRoot: string | undefined;
   /** The agent does not watch for the machine's user. */
   readonly whileInUse: boolean;
+  readonly isUnattended: () => boolean;
   readonly log: Log;
 }
 
@@ -208,7 +209,7 @@ export class LocalControl {
     const models = this.models.loaded();
     const { limitBytes } = this.caches;
     return {
-      ...stateOf(activity, models),
+      ...stateOf(activity, models, this.#options.isUnattended()),
       ...(limits.isUnreadable && { reason: UNREADABLE_LIMITS }),
       connected: activity.isConnected,
       running: [

@@ -1,3 +1,4 @@
+import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import type { ProxyOptions } from '#agent/network/proxy.ts';
 import type { MachineGpus } from '#agent/sandbox/gpu-access.ts';
 import type { EnvironmentTree, ProcessTree, TreeFiles, TreeOptions, TreeUsage } from '#agent/sandbox/process-tree.ts';
@@ -70,6 +71,8 @@ export interface JobRunner {
 
 /** One attempt. All paths are absolute; the caller owns the files. */
 export interface PreparedAttempt {
+  /** Limits the bandwidth of its connections. */
+  readonly bulk?: BulkWork | undefined;
   /** The id of the job. A driver may keep a sandbox or a runner warm for further attempts of the same job, and for no other job. */
   job?: string | undefined;
   /** The module or the program. Empty if `process.argv` is given. */

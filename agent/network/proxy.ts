@@ -2,6 +2,9 @@ import { createServer, type IncomingMessage, request as httpRequest, type Server
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 
+import type { BulkWork } from '#agent/bulk/bulk-work.ts';
+import { limited, limitedStream, type Paced } from '#agent/bulk/paced.ts';
+import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import { NETWORK_PORT, type SandboxProxy } from '#agent/sandbox/process-tree.ts';
 import { canonicalPattern } from '#contract/jobs/host-pattern.ts';
 import { endToEndHeaders, framingHeaders, relayRequest } from '#runtime/net/relay-request.ts';
@@ -18,6 +21,8 @@ import { connectToUpstream, openTunnel, upstreamHeaders } from '#runtime/net/ups
 export const MAX_CONNECTIONS = 128;
 const MAX_HEADER_BYTES = 16 * 1024;
 const MAX_NOTES = 20;
+/** How long a server may refuse the last bytes of a closed client. */
+const LINGER_MS = 60_000;
 
 export const OWN_ADDRESS = `127.0.0.1:${NETWORK_PORT}`;
 export const PROXY_URL = `http://${OWN_ADDRESS}`;
@@ -37,7 +42,12 @@ export interface ProxyOptions extends NetworkPolicy {
   /** Plain HTTP that the agent serves itself, by `host:port`. `OWN_ADDRESS` is also reached by programs that ignore the proxy's variables. */
   readonly handlers?: ReadonlyMap<string, Handler> | undefined;
   readonly network?: Network | undefined;
+  /** Limits the bandwidth, except that of `handlers`. */
+  readonly bulk?: BulkWork | undefined;
 }
+
+/** `join` connects the client with a server until both are closed. */
+type Work = (signal: AbortSignal, join: (server: Socket) => Promise<void>) => Promise<void>;
 
 class Rejection extends Error {
   readonly status: number;
@@ -52,6 +62,7 @@ const TOO_MANY = `more than ${MAX_CONNECTIONS} connections or requests at once w
 
 export function createProxy(options: ProxyOptions): SandboxProxy {
   const { network = machineNetwork, handlers } = options;
+  const pace = options.bulk?.pace('the connections of a job', FULL_SPEED);
   const noted = new Set<string>();
   let connections = 0;
   let requests = 0;
@@ -63,14 +74,15 @@ export function createProxy(options: ProxyOptions): SandboxProxy {
   }
 
   /** Runs one request, whose signal aborts when it ends or its client leaves. Resolves to what the client must be told, if anything. */
-  async function handle(client: Duplex, target: string, work: (signal: AbortSignal) => Promise<void>): Promise<Rejection | null> {
+  async function handle(client: Duplex, target: string, work: Work): Promise<Rejection | null> {
     const ended = new AbortController();
     const end = (): void => ended.abort();
     client.once('close', end);
     requests += 1;
     try {
       if (requests > MAX_CONNECTIONS) throw new Rejection(503, TOO_MANY);
-      await work(ended.signal);
+      // The last bytes of a closed client may still wait for the bandwidth.
+      await work(ended.signal, (socket) => splice(socket, client.off('close', end), { pace, signal: ended.signal }));
       return null;
     } catch (error) {
       const rejection = error instanceof Rejection ? error : new Rejection(502, `cannot reach ${target}: ${causeOf(error)}`);
@@ -100,22 +112,24 @@ export function createProxy(options: ProxyOptions): SandboxProxy {
 
   /** The program's `connect` has already succeeded, so it learns of a failure by a reset. An orderly end would pass for an empty answer. */
   async function direct(client: Socket, target: string, delivered: () => void): Promise<void> {
-    const rejection = await handle(client, target, async (signal) => {
+    const rejection = await handle(client, target, async (signal, join) => {
       const socket = await openStream(target, signal);
       socket.once('finish', delivered).once('error', () => reset(client));
-      await splice(socket, client);
+      await join(socket);
     });
     if (rejection !== null) reset(client);
   }
 
   async function tunnel({ url = '' }: IncomingMessage, client: Duplex, head: Buffer): Promise<void> {
     const target = targetOf(url);
-    const rejection = await handle(client, target ?? '', async (signal) => {
+    const rejection = await handle(client, target ?? '', async (signal, join) => {
       if (target === null) throw new Rejection(400, 'a CONNECT request was refused: it must name HOST:PORT');
       if (head.length > 0) client.unshift(head);
       // Node's `fetch` tunnels plain HTTP too.
       if (handlers?.has(target) === true) return void server.emit('connection', establish(client, target));
-      await splice(await openStream(target, signal), establish(client, target));
+      const socket = await openStream(target, signal);
+      establish(client, target);
+      await join(socket);
     });
     if (rejection !== null) reject(client, rejection);
   }
@@ -134,7 +148,10 @@ export function createProxy(options: ProxyOptions): SandboxProxy {
       // The checked host replaces the client's header, which could select another site at the same address.
       const headers = { ...endToEndHeaders(incoming), ...framingHeaders(incoming), host: url.host, ...(proxy && upstreamHeaders(proxy)) };
       const path = `${proxy === null ? '' : url.origin}${url.pathname}${url.search}`;
-      await relayRequest(incoming, httpRequest({ method, path, headers, createConnection: () => socket }), response);
+      const [paced, outgoing] = [{ pace, signal }, httpRequest({ method, path, headers, createConnection: () => socket })];
+      await relayRequest(limitedStream(paced, 'upload', incoming), outgoing, response, undefined, (body) =>
+        limited(paced, 'download', body),
+      );
     });
     if (rejection === null) return;
     if (response.headersSent) response.destroy();
@@ -210,8 +227,10 @@ function establish(client: Duplex, target: string): Duplex {
 }
 
 /** Copies both ways, each until its own end, and resolves when both sockets are closed. */
-async function splice(server: Socket, client: Duplex): Promise<void> {
-  client.pipe(server).pipe(client);
+async function splice(server: Socket, client: Duplex, paced: Paced): Promise<void> {
+  client.once('close', () => server.setTimeout(LINGER_MS, () => server.destroy()));
+  limitedStream(paced, 'upload', client).pipe(server);
+  limitedStream(paced, 'download', server).pipe(client);
   const closed = (from: Duplex, other: Duplex): Promise<void> =>
     new Promise((resolve) => {
       const finish = (): void => {

@@ -72,6 +72,8 @@ interface Pending extends LoggedVote {
 }
 
 export const KEEP_MS = 24 * 3_600_000;
+/** The time of a vote that waits for its upload is written again this often. */
+const RENEW_MS = 3_600_000;
 /** The outputs may take half of the disk, and this much on a smaller one. */
 const MAX_BYTES = 8 * 1_073_741_824;
 const MAX_VOTES = 50_000;
@@ -190,10 +192,14 @@ class DiskJournal implements Journal {
   }
 
   async tidy(awaited: readonly string[] = []): Promise<void> {
-    for (const { vote, file } of awaited.flatMap((key) => this.#pending.get(key) ?? []))
-      this.#keep({ vote, at: this.#options.clock.wall() }, file);
+    const now = this.#options.clock.wall();
+    const due = awaited.flatMap((key) => this.#pending.get(key) ?? []).filter(({ at }) => now - at >= RENEW_MS);
+    const marks = due.map(({ vote, file }) => {
+      this.#keep({ vote, at: now }, file);
+      return this.#votes.add({ vote, at: now }).catch((error: unknown) => this.#log.warn({ error }, 'the time of a vote was not written'));
+    });
     // Without this, expired outputs would keep a full disk full.
-    const marks = [this.#evict(null).catch((error: unknown) => this.#log.warn({ error }, 'an expired output was not removed'))];
+    marks.push(this.#evict(null).catch((error: unknown) => this.#log.warn({ error }, 'an expired output was not removed')));
     for (const [key, at] of this.#acknowledged) {
       if (this.#acknowledged.size <= this.#options.maxAcknowledged && !this.#isExpired(at)) break;
       this.#acknowledged.delete(key);

@@ -39,6 +39,8 @@ interface Held {
   ranMs?: number;
   suspendedAt?: number;
   hasCheckpoint?: true;
+  /** Its process has ended. Packing and hashing its result can take minutes beside a user, and a pause must not discard it. */
+  isFinishing?: true;
   process?: RunningProcess;
   /** Of its last suspension. */
   paging?: Paging;
@@ -202,7 +204,9 @@ export class SessionAttempts {
   /** The attempt's process has ended. */
   vacate(fence: Fence): void {
     const held = this.#held.get(fenceText(fence));
-    if (held !== undefined) this.#free(held);
+    if (held === undefined) return;
+    held.isFinishing = true;
+    this.#free(held);
   }
 
   /** The attempt has a result or has failed. Returns false if that does not count: it was stopped before, or must run again. */
@@ -280,18 +284,15 @@ export class SessionAttempts {
 
   /** The fence numbers of the suspended attempts that the coordinator is told of. @param delayed those whose inputs wait */
   suspended(delayed: ReadonlySet<number>): number[] {
-    const kept = this.#queue
-      .running()
-      .filter(
-        ({ command, preemption }) =>
-          command.longSuspensions === true && (preemption?.isSuspended === true || delayed.has(command.fence.seq)),
-      );
+    const kept = this.started().filter(
+      ({ command, preemption }) => command.longSuspensions === true && (preemption?.isSuspended === true || delayed.has(command.fence.seq)),
+    );
     return kept.map(({ command }) => command.fence.seq);
   }
 
   /** Releases the suspended attempts whose memory may not be kept. Memory that the user needs does not wait for a checkpoint. */
   reviewSuspended(): void {
-    const suspended = this.#queue.running().filter(({ preemption }) => preemption?.kept != null);
+    const suspended = this.#queue.running().filter(({ preemption, isFinishing }) => preemption?.kept != null && !isFinishing);
     if (suspended.length === 0) return void (this.#freeBytes = null);
     const [{ capabilities, readLoad }, { vitals }] = [this.#args, this.#parts.heartbeat];
     const machine = { ...capabilities, vitals, freeBytes: readLoad().memoryFreeBytes || null, earlierFreeBytes: this.#freeBytes };
@@ -395,12 +396,13 @@ export class SessionAttempts {
     const onMemory = (bytes: number): void => this.#measured(held, bytes);
     const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
     const isLeaving = (): boolean => held.preemption?.isLeaving === true || this.#parts.drain.closing;
+    const onCollect = (): void => void (held.isFinishing = true);
     const own = { command, isQueued, isLeaving, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease };
     const ref = this.#context.spawn({
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,
       restart: 'temporary',
-      args: { ...this.#args, ...own, owner: this.#owner, signer: this.#signer, seats: this.seats },
+      args: { ...this.#args, ...own, onCollect, owner: this.#owner, signer: this.#signer, seats: this.seats },
     });
     // A crash of the attempt's actor is a failed attempt, never a silent one.
     this.#context.watch(ref, ({ reason }) => {
@@ -410,11 +412,11 @@ export class SessionAttempts {
     return ref;
   }
 
-  #preempt({ preemption, command }: Held): void {
+  #preempt({ preemption, command, isFinishing }: Held): void {
     const { vitals, isTooHot } = this.#parts.heartbeat;
     const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : null;
-    const staysOutsideHours = vitals.outsideHours === true && command.longSuspensions === true;
-    if (vitals.paused !== undefined && !staysOutsideHours) preemption?.leave(this.#pauseReason());
+    const stays = (vitals.outsideHours === true || (isFinishing === true && !this.isStopping)) && command.longSuspensions === true;
+    if (vitals.paused !== undefined && !stays) preemption?.leave(this.#pauseReason());
     else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASED_FOR[cause]);
     else preemption?.update(cause);
   }

@@ -68,13 +68,13 @@ export class SessionResults {
   }
 
   /** @param onMoved called when the attempt's files are no longer needed */
-  add({ vote: bare, output, report }: FinishedAttempt, through: AttemptSpec['through'], onMoved: () => void): void {
+  add({ vote: bare, output, report }: FinishedAttempt, command: AttemptSpec | undefined, onMoved: () => void): void {
     const key = fenceText(bare.fence);
     this.#unwritten.set(key, bare.fence);
     if (report !== undefined) this.#reports.set(key, report.message);
     if (this.#uplink.accepts.voteReports !== true) this.#reportAlone(key);
     const vote = report !== undefined && this.#reports.has(key) ? withReport(bare, report) : bare;
-    if (output !== undefined) this.#rules.set(vote, resultRule({ through }));
+    if (output !== undefined) this.#rules.set(vote, resultRule(command));
     const written = this.#write(vote, output);
     this.#writes.add(written);
     this.#context.pipe(written, (settled) => {

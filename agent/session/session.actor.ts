@@ -141,9 +141,9 @@ export const sessionActor = defineActor({
       finished(result) {
         const { fence, seconds } = result.vote;
         if (attempts.has(fence)) args.contribute?.({ shards: 1, coreSeconds: seconds * attempts.coresOf(fence) });
-        const through = attempts.heldOf(fence)?.command.through;
+        const command = attempts.heldOf(fence)?.command;
         // The lease may have been taken back while the last byte was written. An attempt keeps its files until its output is moved.
-        if (attempts.ended(fence)) results.add(result, through, () => result.output !== undefined && attempts.stopActor(fence));
+        if (attempts.ended(fence)) results.add(result, command, () => result.output !== undefined && attempts.stopActor(fence));
       },
       failed(failure) {
         if (!attempts.ended(failure.fence)) return;

@@ -28,7 +28,7 @@ import { replaceFile } from './durable-file.ts';
 
 export interface LoggedVote {
   readonly vote: VoteMessage;
-  /** Wall clock, ms: when it was first written. */
+  /** Wall clock, ms: when it was written. */
   readonly at: number;
 }
 

@@ -17,6 +17,8 @@ import { isWsl, type WindowsHost } from './wsl.ts';
 export interface OwnerWatch {
   /** Never rejects: what cannot be read is `unknown`, and counts as present. */
   read(): Promise<Owner>;
+  /** The last reading found no active session, so only load can have made it `present`. The grid is not told. */
+  isUnattended(): boolean;
 }
 
 export interface OwnerOptions {
@@ -49,7 +51,8 @@ export function watchOwner(options: OwnerOptions): OwnerWatch {
     return session !== 'unwatched' && (await isBusy()) ? 'present' : session;
   }
   // The MSI's service must empty its pipe at each reading.
-  return { read: holdReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : holdsMs())) };
+  const held = holdReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : holdsMs()));
+  return { read: held, isUnattended: () => session === 'away' };
 }
 
 function sessionReader({ clock, platform, root = '/', ask = run, windows, wsl }: OwnerOptions): () => Promise<Owner> {

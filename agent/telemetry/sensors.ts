@@ -38,6 +38,8 @@ export interface Sensors {
   read(environments: { vitals(): Pick<Vitals, 'environments'> }): Promise<Vitals>;
   /** The free memory is that of the last reading. */
   readonly readLoad: () => { readonly load: number; readonly memoryFreeBytes: number };
+  /** See `OwnerWatch`. */
+  isUnattended(): boolean;
   stop(): void;
 }
 
@@ -82,6 +84,7 @@ export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, lo
       return logged({ ...(await (owner === 'present' ? whilePresent() : held())), ...environments.vitals(), owner });
     },
     readLoad: () => ({ load: busyCores?.() ?? loadavg()[0] ?? 0, memoryFreeBytes }),
+    isUnattended: () => user?.isUnattended() === true,
     stop: () => wsl?.stop(),
   };
 }

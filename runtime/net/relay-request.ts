@@ -24,6 +24,7 @@ export function framingHeaders({ headers }: IncomingMessage): Record<string, str
 /**
  * Streams a request's body to `outgoing`, and the response back as it arrives. A client that disconnects cancels `outgoing`.
  *
+ * @param through passes the response's body on
  * @returns false if `accepts` has declined the response, of which the client then gets nothing
  * @throws if no response has begun
  */
@@ -32,6 +33,7 @@ export async function relayRequest(
   outgoing: ClientRequest,
   response: ServerResponse,
   accepts = (_reply: IncomingMessage): boolean => true,
+  through?: (bytes: AsyncIterable<Uint8Array>) => AsyncIterable<Uint8Array>,
 ): Promise<boolean> {
   response.once('close', () => outgoing.destroy());
   // An error after the response has begun also ends the pipeline below.
@@ -42,6 +44,6 @@ export async function relayRequest(
   const [reply] = (await Promise.race([once(outgoing, 'response'), closed])) as [IncomingMessage];
   if (!accepts(reply)) return false;
   response.writeHead(reply.statusCode ?? 502, endToEndHeaders(reply)).flushHeaders();
-  await pipeline(reply, response).catch(() => undefined);
+  await pipeline(through?.(reply) ?? reply, response).catch(() => undefined);
   return true;
 }

@@ -232,7 +232,7 @@ class PersistentWorker implements KeptWorker {
   }
 
   /** Connections outlive a shard, but the key for the grid's models is that of the current attempt. */
-  #proxy({ process }: PreparedAttempt): SandboxProxy | undefined {
+  #proxy({ process, bulk }: PreparedAttempt): SandboxProxy | undefined {
     const first = process?.network;
     if (first === undefined) return undefined;
     const current = (): typeof first => this.#shard?.request.process?.network ?? first;
@@ -242,6 +242,7 @@ class PersistentWorker implements KeptWorker {
     ]);
     return createProxy({
       ...first,
+      bulk,
       scopeFor: (target) => current().scopeFor(target),
       handlers: new Map(handlers),
       note: (text) => this.#shard?.output.note(text),

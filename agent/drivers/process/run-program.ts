@@ -167,7 +167,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
       started,
       onStaleFolder: () => noteOf(request)(OVERLAY_WARNINGS.staleFolder),
-      proxy: network && createProxy({ ...network, note: (text) => output.note(text) }),
+      proxy: network && createProxy({ ...network, bulk: request.bulk, note: (text) => output.note(text) }),
       output: (stream, bytes) => output.write(stream, bytes),
     });
     suspension.attach(null);

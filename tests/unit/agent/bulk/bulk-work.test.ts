@@ -6,7 +6,7 @@ import { expect, it } from 'vitest';
 
 import { BulkWork } from '#agent/bulk/bulk-work.ts';
 import { limited, onDisk } from '#agent/bulk/paced.ts';
-import { inputRule, outputRule, resultRule } from '#agent/bulk/speed-rules.ts';
+import { inputRule, outputRule, resultRule, UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { listedOf, receive } from '#agent/bundle/fetch-listed.ts';
 import { objectBytes } from '#agent/bundle/fetch-object.ts';
@@ -145,4 +145,15 @@ it('hashing waits for the user, and ends with its attempt', async () => {
   stop.abort(new Error('stopped'));
   await expect(hashed).rejects.toThrow('stopped');
   expect(bulk.describe()).toEqual([]);
+});
+
+it('a metered link slows down neither a server, nor the results for an older coordinator, nor hashing', async () => {
+  const metered: Vitals = { ...AWAY, metered: true };
+  expect([resultRule()(metered, false), resultRule({ through: [] })(metered, true)]).toEqual(['full', 'full']);
+  const { bulk } = desk(metered);
+  expect(await bulk.take(bulk.pace('', resultRule()), 'disk', 1e9, signal)).toBe(1e9);
+});
+
+it('a pause does not block an update', () => {
+  expect([UPDATE_RULE(PAUSED, true), UPDATE_RULE(PAUSED, false)]).toEqual(['slow', 'full']);
 });

@@ -58,3 +58,8 @@ it('answers concurrent requests, ignores files that name no verb, and leaves not
   expect(await asked).toEqual([{ did: 'status' }, { did: 'clean' }]);
   expect(await readdir(path.join(folder, 'requests'))).toEqual(['other.run']);
 });
+
+it('does not call a user present whose programs keep the machine busy', () => {
+  const reason = (isUnattended: boolean): string => stateOf({ ...IDLE, vitals: { ...AWAY, owner: 'present' } }, [], isUnattended).reason;
+  expect([reason(true), reason(false)]).toEqual([expect.stringContaining('programs'), expect.stringContaining('is present')]);
+});

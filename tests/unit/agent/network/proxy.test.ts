@@ -3,9 +3,12 @@ import { createServer as createHttpServer, type IncomingMessage } from 'node:htt
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { buffer, text } from 'node:stream/consumers';
 
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
+import { BulkWork } from '#agent/bulk/bulk-work.ts';
 import { createProxy, type Handler, MAX_CONNECTIONS, OWN_ADDRESS, type ProxyOptions, proxyVariables } from '#agent/network/proxy.ts';
+import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
+import { realHost } from '#runtime/host.ts';
 import type { AddressScope } from '#runtime/net/address-scope.ts';
 import { machineNetwork } from '#runtime/net/route.ts';
 
@@ -46,6 +49,7 @@ async function startProxy(server: Server, hosts: Record<string, AddressScope>, o
         return machineNetwork.connect(['127.0.0.1'], serverPort, signal);
       },
     },
+    bulk: new BulkWork(realHost(), false),
     ...options,
   });
   const port = await listen(createServer({ allowHalfOpen: true }, accept));
@@ -77,6 +81,23 @@ describe('the proxy of a sandbox', () => {
     const received = await buffer(proxy.open().end(`CONNECT API.test.:443 HTTP/1.1\r\n\r\n${payload}`));
     expect(received.equals(Buffer.from(ESTABLISHED + payload))).toBe(true);
     expect(proxy).toMatchObject({ resolved: ['api.test'], connected: ['1.2.3.4:443'], notes: [] });
+  });
+
+  it.each(['tunnel', 'request', 'last words'])('passes each byte through the limit of the bandwidth: %s', async (kind) => {
+    const bulk = new BulkWork(realHost(), false);
+    bulk.update({ ...UNKNOWN_VITALS, limits: [{ bandwidthMbit: 4 }] });
+    const [take, payload] = [vi.spyOn(bulk, 'take'), '~'.repeat(100_000)];
+    // This server ends first, so the client's socket closes while its bytes still wait.
+    const heard = Promise.withResolvers<string>();
+    const listener = createServer({ allowHalfOpen: true }, (socket) => heard.resolve(text(socket.end())));
+    const proxy = await startProxy({ tunnel: echo(), request: mirror() }[kind] ?? listener, { 'api.test:80': 'public' }, { bulk });
+    const reply = await (kind === 'request'
+      ? proxy.ask('PUT http://api.test/', `content-length: ${payload.length}\r\n\r\n${payload}`)
+      : text(proxy.open().end(`CONNECT api.test:80 HTTP/1.1\r\n\r\n${payload}`)));
+    expect((kind === 'last words' ? await heard.promise : reply).replaceAll(/[^~]/g, '').length).toBe(payload.length);
+    const bytes = { upload: 0, download: 0, disk: 0 };
+    for (const [index, [, channel]] of take.mock.calls.entries()) bytes[channel] += await take.mock.results[index]?.value;
+    expect([bytes.upload, bytes.download >= payload.length]).toEqual([payload.length, kind !== 'last words']);
   });
 
   it('forwards plain HTTP with the checked host and without the headers of the connection', async () => {

@@ -285,6 +285,19 @@ describe('a machine that its owner has paused', () => {
     expect([released(reported), await running(session)]).toEqual([[1, 3, 2], 0]);
   });
 
+  it('keeps an attempt whose result is being hashed and reports it as suspended, until the agent stops', async () => {
+    const { session, machine, events, reported, hello, pass } = await openScene();
+    events.onOpen({ resumed: false });
+    for (const seq of [1, 2]) await events.onMessage({ ...run(seq), through: [], longSuspensions: true });
+    session.vacated(fence(1));
+    machine.vitals = paused;
+    await pass(5_100);
+    expect([released(reported), hello().vitals?.suspended]).toEqual([[2], [1]]);
+    await session.handBack(undefined, { timeoutMs: 5_000 });
+    await pass(100);
+    expect(released(reported)).toEqual([2, 1]);
+  });
+
   it('reports the pause at once, also while in use, and logs it', async () => {
     const { machine, events, heartbeats, logged, pass } = await openScene();
     machine.vitals = { ...UNKNOWN_VITALS, owner: 'present' };

@@ -144,6 +144,7 @@ describe('the journal of votes', () => {
       outbox.upload(large.fence, { method: 'PUT', url: '/put', headers: {} });
       now += waitMs;
       await journal.tidy(outbox.uploading());
+      expect(await reopened()).toEqual([1]);
       expire();
     }
     expect([sent, refused]).toEqual([['offer', 'offer', 'offer'], [large]]);

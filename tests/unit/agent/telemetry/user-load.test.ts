@@ -45,6 +45,7 @@ it('sustained load of the user’s programs counts as use, and the agent reports
     expect(others).toEqual({ power: 'unknown', celsius: null, diskFreeBytes: expect.any(Number), gpuUsedBytes: [] });
   }
   expect(owners).toBe('aaaaaappppppa');
+  expect(sensors.isUnattended()).toBe(true);
 });
 
 it('the load of any agent and its work never counts', async () => {
