@@ -8,6 +8,8 @@ import { PYTHON_CLIENT, pythonWith } from './python.ts';
 
 const ROOT = path.dirname(import.meta.dirname);
 const BIN = path.join(ROOT, 'node_modules', '.bin');
+/** TypeScript 7 checks several times as fast. Other tools still need the API of TypeScript 6. */
+const TSC = path.join(ROOT, 'node_modules', 'typescript-native', 'bin', 'tsc');
 const MODULES = 'runtime contract store actors gateway coordinator agent sdk bin ui/src scripts tests bench';
 
 interface Check {
@@ -48,8 +50,8 @@ const PYTHON_FOLDERS = '--config pyproject.toml . ../../bench/functions ../../ex
 const CHECKS: readonly Check[] = [
   { name: 'format', run: () => tool('oxfmt', ['--check', '.']) },
   { name: 'lint', run: () => tool('oxlint', ['--type-aware', '--quiet'], /on [1-9]\d* files/) },
-  { name: 'types', run: () => tool('tsc', ['--noEmit', '-p', 'tsconfig.json']) },
-  { name: 'SDK under Node 20', run: () => tool('tsc', ['-p', 'scripts/package/tsconfig.sdk.json']) },
+  { name: 'types', run: () => execute(TSC, ['--noEmit', '-p', 'tsconfig.json']) },
+  { name: 'SDK under Node 20', run: () => execute(TSC, ['-p', 'scripts/package/tsconfig.sdk.json']) },
   {
     name: 'types of the UI',
     run: () =>
