@@ -48,7 +48,14 @@ it('repeats an upload and a submission that a restart of the coordinator broke o
   async function* open() {
     yield Buffer.from('123');
   }
-  const job = { id: 'job', objects: [{ ref: { sha256: 'a', size: 3 }, open }], parts: [], leftOut: [], close() {} } as unknown as PackedJob;
+  const job = {
+    id: 'job',
+    spec: {},
+    objects: [{ ref: { sha256: 'a', size: 3 }, open }],
+    parts: [],
+    leftOut: [],
+    close() {},
+  } as unknown as PackedJob;
   const shown: number[] = [];
   expect(await submitPacked(createGridClient({ url, key: 'cg_test' }), [job], { onBytes: (done) => shown.push(done) })).toEqual([
     { id: 'job' },

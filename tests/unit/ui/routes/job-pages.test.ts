@@ -72,6 +72,7 @@ describe('a job that is run again', () => {
       ...spec,
       run: ['sh', '-c', 'python3 train.py {file}'],
       limits: { ...spec.limits, memoryMiB: 2_048 },
+      autoMemory: true,
       resources: { gpu: { count: 2, vramMiB: 8_000 } },
       constraints: { ...spec.constraints, pools: ['a'] },
       network: { grid: true, allow: ['example.com:443'] },

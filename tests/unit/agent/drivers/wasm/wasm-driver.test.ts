@@ -197,14 +197,14 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
 
     it('end an endless loop when its time is up', async () => {
       let ring: () => void = () => undefined;
-      let cancelled = 0;
+      let [cancelled, now] = [0, 0];
       const host: DriverHost = {
-        clock: realHost().clock,
+        clock: { now: () => now, wall: () => Date.now() },
         scheduler: {
           ...realHost().scheduler,
           after: (ms, run) => {
-            // The runner's own time limit is infinite.
-            if (ms !== 60_000) return realHost().scheduler.after(ms, run);
+            // The time limit passes in slices of ten seconds.
+            if (ms !== 10_000) return realHost().scheduler.after(ms, run);
             ring = run;
             return { cancel: () => (cancelled += 1) };
           },
@@ -213,7 +213,10 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
       const request = await requestFor(SPINNER);
       const reason = reasonOf(request, createWasmDriver({ host, sandbox }));
       await waitUntil('the module runs', running(request.outputPath));
-      ring();
+      while (now < 60_000) {
+        now += 10_000;
+        ring();
+      }
       expect(await reason).toBe('the program exceeded its time limit of 60 s: raise it with --time or limits.timeoutSeconds');
       expect(cancelled).toBe(1);
     });
