@@ -46,7 +46,10 @@ export class StalledShards {
       if (shard === undefined) continue;
       const verdict = judge({ ...ballot, planned: ballot.votes.length }, this.#rule, this.#trust);
       const isExpecting = ballot.planned > ballot.votes.length;
-      const type = this.#remedyFor(shard, verdict, isExpecting, now);
+      // A device may lose its trust between its lease and its vote. No other is then on its way.
+      const voters = new Set(ballot.votes.map(({ device }) => device));
+      const asksAgain = shard.coreOnly && !isExpecting && this.#trust.hasCoreHere(voters);
+      const type = asksAgain ? 'ask a trusted device' : this.#remedyFor(shard, verdict, isExpecting, now);
       if (type !== null) remedies.push({ type, shard, ballot, verdict });
     }
     return remedies;

@@ -196,8 +196,8 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
     });
 
     it('end an endless loop when its time is up', async () => {
-      let ring: () => void = () => undefined;
-      let [cancelled, now] = [0, 0];
+      const slices = new Set<() => void>();
+      let now = 0;
       const host: DriverHost = {
         clock: { now: () => now, wall: () => Date.now() },
         scheduler: {
@@ -205,8 +205,8 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
           after: (ms, run) => {
             // The time limit passes in slices of ten seconds.
             if (ms !== 10_000) return realHost().scheduler.after(ms, run);
-            ring = run;
-            return { cancel: () => (cancelled += 1) };
+            slices.add(run);
+            return { cancel: () => void slices.delete(run) };
           },
         },
       };
@@ -215,10 +215,10 @@ describe.each(SANDBOXES)('in %s', (_name, sandbox) => {
       await waitUntil('the module runs', running(request.outputPath));
       while (now < 60_000) {
         now += 10_000;
-        ring();
+        for (const ring of Array.from(slices)) if (slices.delete(ring)) ring();
       }
       expect(await reason).toBe('the program exceeded its time limit of 60 s: raise it with --time or limits.timeoutSeconds');
-      expect(cancelled).toBe(1);
+      expect(slices.size).toBe(0);
     });
   });
 
