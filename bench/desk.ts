@@ -1,7 +1,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtempDisposable, rm, writeFile } from 'node:fs/promises';
 import { availableParallelism, tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
@@ -154,8 +154,8 @@ async function besideAgent(scene: Scene, name: string): Promise<Round> {
 async function besideSuspendedJob(): Promise<Partial<Findings>> {
   const packages = process.env['CORPGRID_TEST_GUEST'];
   if (packages === undefined) return { absent: { guest: 'CORPGRID_TEST_GUEST is not set; see docs/internals/testing.md' } };
-  const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-guest-'));
-  const { alone, ...beside } = await allocateBesideJob(packages, folder).finally(() => rm(folder, { recursive: true }));
+  await using folder = await mkdtempDisposable(path.join(tmpdir(), 'corpgrid-guest-'));
+  const { alone, ...beside } = await allocateBesideJob(packages, folder.path);
   const delays = Object.entries(beside).map(([name, { seconds }]) => [`${name}AddedSeconds`, rounded(seconds - alone.seconds)] as const);
   return {
     figures: { ...Object.fromEntries(delays), killedPrograms: Object.values(beside).filter(({ survived }) => !survived).length },
