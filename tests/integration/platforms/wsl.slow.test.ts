@@ -38,7 +38,7 @@ beforeEach(async () => {
 });
 
 it('an agent in WSL sees the user of Windows', { timeout: 120_000 }, async () => {
-  // The clock stands still, so that the load of the real machine is not sampled.
+  // The clock is fixed, so that the load of the real machine is not sampled.
   const clock = { now: () => 0, wall: () => 0 };
   const wsl = watchWindowsHost(realHost().clock, tree.root);
   onTestFinished(() => wsl?.stop());
