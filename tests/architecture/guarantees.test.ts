@@ -8,12 +8,21 @@ import { runningTests } from './running-tests.ts';
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const NAMED_TEST = /^ {2}- `(tests\/[\w./-]+\.(?:test|contract|suite)\.ts) › (.+)`$/;
 
-/** A guarantee is a list item; the items nested in it name its tests. */
-const guarantees = [...readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8').matchAll(/^- (.+)((?:\n +.+)*)/gm)].map(
-  ([, text, nested = '']) => ({ text, tests: nested.split('\n').slice(1) }),
-);
+const [promises = '', citations = ''] = readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8').split('\n## Tests\n');
+
+/** Under "Tests", a list item has the name of a guarantee; the items nested in it name its tests. */
+const guarantees = [...citations.matchAll(/^- (.+)((?:\n +.+)*)/gm)].map(([, text, nested = '']) => ({
+  text,
+  tests: nested.split('\n').slice(1),
+}));
 
 describe('GUARANTEES.md', () => {
+  it('starts each promise with a unique name in bold, and lists the same names under "Tests"', () => {
+    const names = Array.from(promises.matchAll(/^- (?:\*\*(.+?)\.\*\* )?.+/gm), ([line, name]) => name ?? line);
+    expect(guarantees.map(({ text }) => text)).toEqual(names);
+    expect(names).toEqual([...new Set(names)]);
+  });
+
   it('names a test for every guarantee', () => {
     expect(guarantees.filter(({ tests }) => tests.length === 0 || !tests.every((line) => NAMED_TEST.test(line)))).toEqual([]);
     expect(guarantees.length).toBeGreaterThan(70);
