@@ -22,7 +22,8 @@ export type { EnvironmentLock } from '#contract/environments/environment-lock.ts
 export type { ExecRequest } from '#contract/exec/exec.ts';
 export type { ModelSettings } from '#contract/inference/model-settings.ts';
 export type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';
-export type { Receipt, ReceiptVerdict } from '#contract/receipts/receipt.ts';
+export type { Receipt } from '#contract/receipts/receipt.ts';
+export type { ReceiptVerdict } from '#contract/receipts/verify-receipt.ts';
 export type { ScheduleDetail, ScheduleOptions, ScheduleRun, ScheduleSummary } from '#contract/schedules/schedules.ts';
 export {
   formatTranscript,

@@ -1,5 +1,5 @@
 import { PublicKey } from '#contract/primitives.ts';
-import { type ReceiptVerdict, verifyReceipt as verifyShardReceipt } from '#contract/receipts/receipt.ts';
+import { type ReceiptVerdict, verifyReceipt as verifyShardReceipt } from '#contract/receipts/verify-receipt.ts';
 import { isAnswerReceipt, verifyAnswerReceipt } from '#contract/receipts/verify-answer.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';

@@ -1,6 +1,7 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
-import { type JobSpec, maxErrorOf, needsOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { type JobSpec, needsOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { takesShards } from '#contract/jobs/open-job.ts';
 
 import type { JobTally } from './job-tally.ts';

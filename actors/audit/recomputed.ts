@@ -1,5 +1,5 @@
 import { traitsOf } from '#contract/inference/model-settings.ts';
-import type { ModelTask } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { type AnswerStatement, textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 

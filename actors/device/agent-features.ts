@@ -11,15 +11,8 @@ import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
 import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
-import {
-  CONTINUED_PROMPTS,
-  FREE_ARGUMENTS,
-  type GenerationRequest,
-  MANY_TOOLS,
-  type ModelTask,
-  NATIVE_TEMPLATES,
-  SEARCH_TASKS,
-} from '#contract/inference/generation.ts';
+import { CONTINUED_PROMPTS, FREE_ARGUMENTS, type GenerationRequest, MANY_TOOLS, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
+import { type ModelTask, SEARCH_TASKS } from '#contract/inference/model-task.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
@@ -28,7 +21,7 @@ import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
 
 import { isTooLarge } from './split-by-size.ts';
 
-/** The feature of an agent that understands all of contract/inference/generation.ts. */
+/** The feature of an agent that understands all of generation.ts and model-task.ts in contract/inference. */
 export const GENERATION_2 = 'generation-2';
 
 /** The feature of agents that sign their completions and audit those of others. */
@@ -69,7 +62,7 @@ const ADDED_BIASES = 'added-biases';
 /** The feature of agents that reuse a cached prompt only for the same tenant. */
 const TENANT_CACHES = 'tenant-caches';
 
-/** Features for the request fields and tasks of the same names in contract/inference/generation.ts. */
+/** Features for the request fields and tasks of the same names in contract/inference. */
 const REPETITION_PENALTY = 'repetition-penalty';
 const INFILL = 'infill';
 const TOKENIZER = 'tokenizer';

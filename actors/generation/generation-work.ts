@@ -1,6 +1,9 @@
 import { imagesOf, MAX_IMAGE_TOKENS, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
-import { type GenerationFailure, type GenerationRequest, type ModelTask, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation-end.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 
 /** Pure functions of a generation's work: the request of each attempt, limits, charges and retry pauses. Times are in milliseconds. */

@@ -1,4 +1,4 @@
-import type { GenerationFailure } from '#contract/inference/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 
 import type { Attempt } from './attempt.ts';
 import type { GenerationResult } from './generation-sink.ts';

@@ -1,5 +1,6 @@
 import { wasEntered } from '#contract/exec/entered.ts';
-import { isPlainCount, mapShardCount, quorumOf } from '#contract/jobs/job-spec.ts';
+import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { isPlainCount, quorumOf } from '#contract/jobs/spec/trust.ts';
 import type { InheritedShard, JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 

@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
-import { inputOf, isPlainCount, type JobSpec, mapShardCount, needsDistinctOwners, quorumOf } from '#contract/jobs/job-spec.ts';
+import { inputOf, type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
+import { isPlainCount, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { MAX_CACHED_SHARDS } from '#contract/jobs/process-fields.ts';
 import { parametersOf, seesPosition } from '#contract/jobs/shard-command.ts';
 import { pathOf } from '#contract/receipts/vote-batch.ts';

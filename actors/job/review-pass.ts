@@ -1,5 +1,6 @@
 import type { KnownLeaves, QuorumRef, ReviewAnswer } from '#actors/quorum/quorum.protocol.ts';
-import { isPlainCount, mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
+import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
+import { isPlainCount } from '#contract/jobs/spec/trust.ts';
 import { GrowingTree } from '#contract/receipts/merkle.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import type { Objects } from '#runtime/objects/objects.ts';

@@ -1,7 +1,8 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { FILE_TIMES } from '#contract/jobs/file-times.ts';
-import { type JobSpec, maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import type { Store } from '#store/store.ts';
 
 /** A device that has been away for longer is taken as retired. */

@@ -1,7 +1,8 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { OutputOffer } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import { comparatorOf, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { shardCount } from '#contract/jobs/job-spec.ts';
+import { comparatorOf, maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { jobScopeOf } from '#contract/pools/job-scope.ts';
 import { fenceText, MIB } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';

@@ -1,4 +1,5 @@
-import { comparatorOf, mapShardCount, maxErrorOf } from '#contract/jobs/job-spec.ts';
+import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { comparatorOf, maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import type { VoteRow } from '#store/rows.ts';
 
 import type { OpenShard } from './open-shards.ts';

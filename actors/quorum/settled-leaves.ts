@@ -1,4 +1,5 @@
-import { isPlainCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { isPlainCount } from '#contract/jobs/spec/trust.ts';
 import { type GrowingTree, merkleRoot } from '#contract/receipts/merkle.ts';
 import { leafHashOf, leafOf } from '#contract/receipts/receipt.ts';
 import { pathOf } from '#contract/receipts/vote-batch.ts';

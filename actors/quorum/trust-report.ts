@@ -1,6 +1,6 @@
 import { isInScope } from '#contract/api/access.ts';
 import { MAX_TRUST_ROWS, TRUST_JOBS, type TrustReport } from '#contract/api/trust-report.ts';
-import { comparatorOf } from '#contract/jobs/job-spec.ts';
+import { comparatorOf } from '#contract/jobs/spec/trust.ts';
 import { AuditFinding } from '#contract/receipts/answer-receipt.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';

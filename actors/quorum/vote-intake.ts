@@ -1,5 +1,5 @@
 import type { IncomingVotes } from '#actors/job/jobs.protocol.ts';
-import { needsDistinctOwners } from '#contract/jobs/job-spec.ts';
+import { needsDistinctOwners } from '#contract/jobs/spec/trust.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
 
 import type { Measured } from './outputs.ts';

@@ -1,7 +1,7 @@
 import type { CheckpointEvent } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { CheckpointMessage } from '#contract/agent/agent-link.ts';
-import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
+import { maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';
 import { type Fence, fenceText, type ObjectRef, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import type { JobRow } from '#store/rows.ts';

@@ -7,7 +7,7 @@ import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
 import { transferAllowanceMs } from '#contract/data/job-sizes.ts';
 import type { Context, Timer } from '#runtime/actor/actor.ts';
 import { OVERTAKEN } from '#store/history.ts';
-import { quorumOf } from '#contract/jobs/job-spec.ts';
+import { quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import type { EndArgs } from './end-committer.ts';
 import type { LiveAttempts } from './live-attempts.ts';

@@ -20,7 +20,7 @@ import type { EnvironmentCache } from '#agent/environments/environment-cache.ts'
 import type { Holdings } from '#agent/erasure/holdings.ts';
 import { workerOwnerOf, type WorkerSeats } from '#agent/session/worker-seats.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
+import { maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';
 import type { Body } from '#contract/primitives.ts';
 
 import type { AttemptFiles } from './attempt-files.ts';

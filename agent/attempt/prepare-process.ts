@@ -10,7 +10,7 @@ import type { EnvironmentCache } from '#agent/environments/environment-cache.ts'
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { EnvironmentOrder } from '#contract/environments/built-environment.ts';
-import type { Limits } from '#contract/jobs/job-spec.ts';
+import type { Limits } from '#contract/jobs/spec/limits.ts';
 import { MIB } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';

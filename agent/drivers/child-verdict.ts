@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import type { ShardFailure } from '#contract/jobs/failure.ts';
-import type { Limits } from '#contract/jobs/job-spec.ts';
+import type { Limits } from '#contract/jobs/spec/limits.ts';
 import { parseJson } from '#contract/json-value.ts';
 
 import { exceeded } from './limit-reasons.ts';

@@ -9,7 +9,7 @@ import type { LogStream, ShardWarning } from '#contract/agent/attempt-report.ts'
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { KernelLaunch } from '#contract/jobs/kernels/gpu-kernel.ts';
-import type { Limits } from '#contract/jobs/job-spec.ts';
+import type { Limits } from '#contract/jobs/spec/limits.ts';
 import type { CheckpointSignal } from '#contract/jobs/process-fields.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Host } from '#runtime/actor/host.ts';

@@ -1,5 +1,5 @@
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
-import { Limits } from '#contract/jobs/job-spec.ts';
+import { Limits } from '#contract/jobs/spec/limits.ts';
 
 /** The reasons for exceeded limits. Each names the limit, its value, and both ways to raise it. */
 

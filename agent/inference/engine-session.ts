@@ -1,4 +1,4 @@
-import type { GenerationFailure } from '#contract/inference/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 

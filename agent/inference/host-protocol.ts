@@ -2,14 +2,9 @@ import { z } from 'zod';
 
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { DraftCounts } from '#contract/inference/drafts.ts';
-import {
-  GenerationEndingMessage,
-  GenerationFailure,
-  type GenerationRequest,
-  type ModelTask,
-  TokenLogprob,
-  ValuesMessage,
-} from '#contract/inference/generation.ts';
+import { GenerationEndingMessage, GenerationFailure } from '#contract/inference/generation-end.ts';
+import { type GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+import { type ModelTask, ValuesMessage } from '#contract/inference/model-task.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { AnswerStatement } from '#contract/receipts/answer-receipt.ts';
 import { messageOf } from '#runtime/errors.ts';
@@ -59,7 +54,7 @@ export interface ComputeCommand {
   readonly tenant?: string | undefined;
 }
 
-/** A batch of a task's results; see contract/inference/generation.ts. `from` is the index of the first result. */
+/** A batch of a task's results; see contract/inference/model-task.ts. `from` is the index of the first result. */
 export const TaskValues = ValuesMessage.omit({ type: true, generation: true });
 export type TaskValues = z.infer<typeof TaskValues>;
 

@@ -1,4 +1,4 @@
-import type { SamplingOptions } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 
 /**
  * The tokens that penalties apply to at the next position of a completion. With a repetition penalty, as in llama.cpp, these are the last

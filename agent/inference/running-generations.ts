@@ -1,5 +1,6 @@
 import type { DraftCounts } from '#contract/inference/drafts.ts';
-import { type GenerationFailure, isRetryable, type TokenLogprob } from '#contract/inference/generation.ts';
+import { type GenerationFailure, isRetryable } from '#contract/inference/generation-end.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
 
 import { type AnswerProof, type Ending, type GenerationEnd, shortReason, type TaskValues } from './host-protocol.ts';
 

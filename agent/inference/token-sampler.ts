@@ -1,4 +1,4 @@
-import { positionSeed, type SamplingOptions } from '#contract/inference/generation.ts';
+import { positionSeed, type SamplingOptions } from '#contract/inference/sampling.ts';
 
 /**
  * Samples from a full distribution in the engine's order: bias and penalties, top-k, top-p, min-p, temperature, draw. It is used only when

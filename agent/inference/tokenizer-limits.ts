@@ -1,4 +1,5 @@
-import { MAX_TEXT_LENGTH, MAX_TOKENIZED } from '#contract/inference/generation.ts';
+import { MAX_TOKENIZED } from '#contract/inference/model-task.ts';
+import { MAX_TEXT_LENGTH } from '#contract/inference/token-fields.ts';
 
 export const TOO_MANY_TOKENS = `the text has more than ${MAX_TOKENIZED} tokens; send it in parts`;
 

@@ -3,7 +3,8 @@ import type { z } from 'zod';
 import type { StageCommand } from '#contract/agent/stage-link.ts';
 import type { LoadPlan } from '#contract/inference/model-settings.ts';
 import type { ModelDelivery } from '#contract/agent/agent-link.ts';
-import type { GenerateMessage, GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { GenerateMessage, GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 

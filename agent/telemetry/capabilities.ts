@@ -27,8 +27,8 @@ import {
   MANY_TOOLS,
   NATIVE_TEMPLATES,
   PROMPT_REPORTS,
-  SEARCH_TASKS,
 } from '#contract/inference/generation.ts';
+import { SEARCH_TASKS } from '#contract/inference/model-task.ts';
 import { CMD_QUOTES } from '#contract/jobs/cmd-line.ts';
 import { FILE_TIMES } from '#contract/jobs/file-times.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';

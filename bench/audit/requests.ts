@@ -1,4 +1,5 @@
-import type { ChatMessage, GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
+import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 
 const TOPICS = [
   'the moon',

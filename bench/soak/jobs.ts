@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 
 import type { ShardDetail } from '#contract/api/live.ts';
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { isOver } from '#sdk/client/follow-job.ts';

@@ -1,4 +1,4 @@
-import type { Trust } from '#contract/jobs/job-spec.ts';
+import type { Trust } from '#contract/jobs/spec/trust.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { officeGrid } from '#tests/support/office-grid.ts';
 

@@ -1,5 +1,5 @@
 import type { JobNetwork } from '../jobs/job-access.ts';
-import type { Limits } from '../jobs/job-spec.ts';
+import type { Limits } from '../jobs/spec/limits.ts';
 import type { Run } from '../jobs/process-fields.ts';
 import type { Resources } from '../jobs/requirements.ts';
 import type { NoticeTarget } from './notices.ts';

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { PrefixUrl } from '../data/buckets.ts';
 import { FileTimesRef } from '../jobs/file-times.ts';
-import { Limits } from '../jobs/job-spec.ts';
+import { Limits } from '../jobs/spec/limits.ts';
 import { Bundle, MAX_BUNDLES, type Run } from '../jobs/process-fields.ts';
 import { Resources } from '../jobs/requirements.ts';
 import { ShardTable } from '../jobs/shard-table.ts';

@@ -1,4 +1,5 @@
-import { type JobSpec, maxErrorOf, quorumOf } from '../jobs/job-spec.ts';
+import type { JobSpec } from '../jobs/job-spec.ts';
+import { maxErrorOf, quorumOf } from '../jobs/spec/trust.ts';
 
 /** An attempt in whose sandbox a user has run a command. `attempt` is the sequence number of its fence. */
 export type EnteredAttempt = Readonly<Record<'shard' | 'attempt', number>>;

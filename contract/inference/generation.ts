@@ -1,10 +1,9 @@
 import { z } from 'zod';
 
-import { Bytes, Sha256 } from '../primitives.ts';
-import { AnswerStatement, SignedAnswer } from '../receipts/answer-receipt.ts';
-import { DraftCounts } from './drafts.ts';
-import { KvCache } from './model-settings.ts';
+import { Bytes } from '../primitives.ts';
 import { ChatImage, MAX_IMAGES } from './chat-image.ts';
+import { SamplingOptions } from './sampling.ts';
+import { Count, Prompt, Text, Token, TokenList } from './token-fields.ts';
 
 /**
  * The messages with which a coordinator runs a model on an agent.
@@ -16,90 +15,12 @@ import { ChatImage, MAX_IMAGES } from './chat-image.ts';
 
 export const GenerationId = z.uuid();
 
-const Count = z.number().int().nonnegative();
-const Token = Count.max(0x7fff_ffff);
-/**
- * Checked without a schema, because token lists are most of what agents send, and a schema per number costs more than the rest of a
- * message.
- */
-const tokenList = (least: number, max: number) => z.custom<number[]>((value) => isTokenList(value, least, max), 'expected token ids');
-/** The most tokens in one message. */
-const MAX_TOKENS = 10_000;
-const TokenList = tokenList(0, MAX_TOKENS);
-const Prompt = tokenList(1, 1_000_000);
-export const MAX_TEXT_LENGTH = 1_000_000;
-const Text = z.string().max(MAX_TEXT_LENGTH);
-function isTokenList(value: unknown, least: number, max: number): boolean {
-  return Array.isArray(value) && value.length >= least && value.length <= max && value.every(isToken);
-}
-function isToken(value: unknown): boolean {
-  return typeof value === 'number' && Number.isInteger(value) && value >= 0 && value <= 0x7fff_ffff;
-}
-
 /** The maximum length of a JSON Schema, in characters. */
 export const MAX_SCHEMA = 200_000;
 const Schema = z.string().max(MAX_SCHEMA);
 /** A larger grammar takes longer to compile than the completion takes. Each tool of a request adds two or three thousand characters. */
 export const MAX_GRAMMAR = 500_000;
 const Grammar = z.string().max(MAX_GRAMMAR);
-
-/** The `maxTokens` of a completion that runs until the model stops or the context is full. */
-export const NO_TOKEN_LIMIT = 1_000_000;
-
-/** Code completion clients send about a dozen stop strings. */
-export const MAX_STOPS = 32;
-
-/** The default window of a repetition penalty in tokens, as in llama.cpp. */
-export const REPETITION_WINDOW = 64;
-
-export const SamplingOptions = z.strictObject({
-  /** Counts the tokens of the whole completion, including those of `resume`. */
-  maxTokens: z.number().int().min(1).max(NO_TOKEN_LIMIT),
-  /** 0: always the likeliest token. */
-  temperature: z.number().min(0).max(2),
-  topP: z.number().gt(0).max(1),
-  seed: z.number().int().min(0).max(0xffff_ffff),
-  /** More than four are only for agents with the feature `many-stops`. */
-  stop: z.array(z.string().min(1).max(200)).max(MAX_STOPS),
-  /**
-   * The text ends with the stop string that ended it, so that the reader can tell which one did. Only for agents with the feature
-   * `included-stops`.
-   */
-  includeStop: z.boolean().optional(),
-  /** 0 or left out: all tokens. */
-  topK: Count.max(1_000_000).optional(),
-  minP: z.number().min(0).max(1).optional(),
-  /** OpenAI's penalties: subtracted from a token's logit for each occurrence in the completion (not the prompt), or once. */
-  frequencyPenalty: z.number().min(-2).max(2).optional(),
-  presencePenalty: z.number().min(-2).max(2).optional(),
-  /**
-   * llama.cpp's repetition penalty: the logit of each token among the last `window` of prompt and completion is divided by `penalty`, or
-   * multiplied if it is negative. The frequency and presence penalties then count in that window too. Only for agents with the feature
-   * `repetition-penalty`.
-   */
-  repetition: z.strictObject({ penalty: z.number().min(0.01).max(100), window: Count.min(1).max(NO_TOKEN_LIMIT) }).optional(),
-  /**
-   * Added to the logits first. -100 bans a token unless a grammar allows no other, and 100 almost forces it. Agents without the feature
-   * `added-biases` ignore a bias on an end token, and treat -100 as minus infinity.
-   */
-  logitBias: z
-    .array(z.strictObject({ token: Token, bias: z.number().min(-100).max(100) }))
-    .max(1024)
-    .optional(),
-  /** The number of alternatives to report with each token (0: only the token itself). Absent: no log-probabilities. */
-  logprobs: Count.max(20).optional(),
-  /**
-   * The token at position p is sampled with `positionSeed(seed, p)` alone, so that a completion that moves to another device samples the
-   * same tokens. Absent: one seed for the whole run.
-   */
-  seedPerPosition: z.boolean().optional(),
-  /**
-   * Skips sorting the candidates, which can dominate the sampling time, unless `topK` or `topP` needs it; the sampler then walks them by
-   * token id. Absent, or with `logprobs`: most likely first. Only for agents with the feature `unsorted-draws`.
-   */
-  unsortedDraws: z.boolean().optional(),
-});
-export type SamplingOptions = z.infer<typeof SamplingOptions>;
 
 /** Names of more than 64 characters are only for agents with the feature `long-tool-names`. */
 export const MAX_TOOL_NAME = 200;
@@ -238,7 +159,7 @@ export const MAX_NOTE = 100_000;
  * The tenant of the prompt. Its cache is reused only for that tenant, because the cached token count and the response time would let
  * another tenant confirm a guessed prompt. Only for agents with the feature `tenant-caches`.
  */
-const PromptTenant = z.string().max(200).optional();
+export const PromptTenant = z.string().max(200).optional();
 
 /** The feature of agents that understand `reportsPrompt`. */
 export const PROMPT_REPORTS = 'prompt-reports';
@@ -279,89 +200,6 @@ export const ReattachedMessage = z.strictObject({
   note: z.string().max(MAX_NOTE),
 });
 
-const Input = z.union([Text, Prompt]);
-
-/** The maximum number of tokens that a `tokenize` task returns. They fit into one message. */
-export const MAX_TOKENIZED = 500_000;
-
-/** Only for agents with the feature `tokenizer`. Each has one value. */
-const TokenizerTask = z.discriminatedUnion('kind', [
-  /** `addSpecial` adds the begin and end tokens that the model expects around a text. */
-  z.strictObject({ kind: z.literal('tokenize'), text: Text, controlTokens: z.boolean(), addSpecial: z.boolean() }),
-  z.strictObject({ kind: z.literal('detokenize'), tokens: tokenList(0, MAX_TOKENIZED) }),
-]);
-export type TokenizerTask = z.infer<typeof TokenizerTask>;
-
-/** The feature of agents that understand `truncation`, empty inputs of an embedding task, and the task `score-prompt`. */
-export const SEARCH_TASKS = 'search-tasks';
-
-/** Inputs that exceed the context or these limits, in tokens, are truncated instead of refused. */
-export const Truncation = z.strictObject({
-  /** Where tokens are removed. Those that the model expects around a text stay. */
-  side: z.enum(['start', 'end']),
-  /** For all tokens of one input, or of the query together with one document. */
-  maxTokens: Count.min(1).optional(),
-  maxQueryTokens: Count.min(1).optional(),
-  maxDocumentTokens: Count.min(1).optional(),
-});
-export type Truncation = z.infer<typeof Truncation>;
-
-/** Work on a model that returns values instead of a completion. The values arrive in input order, followed by the end message. */
-export const ModelTask = z.discriminatedUnion('kind', [
-  /** One vector for each input, of unit length unless the model file says otherwise. */
-  z.strictObject({ kind: z.literal('embedding'), inputs: z.array(Input).min(1).max(2048), truncation: Truncation.optional() }),
-  ...TokenizerTask.options,
-  /** The tokens of the prompt that the request would get, even if they exceed the context. Only for agents with the feature `tokenizer`. */
-  z.strictObject({ kind: z.literal('tokenize-prompt'), request: GenerationRequest.omit({ resume: true }) }),
-  /** One score for each document, higher is better. */
-  z.strictObject({ kind: z.literal('rerank'), query: Text, documents: z.array(Text).min(1).max(2048), truncation: Truncation.optional() }),
-  /** The likelihood of each token of a prompt, with this many alternatives. The first token has no likelihood, and is reported with 0. */
-  z.strictObject({
-    kind: z.literal('score-prompt'),
-    prompt: Input,
-    controlTokens: z.boolean(),
-    alternatives: Count.max(20),
-    /** Adds one value: the likelihood of the likeliest end token after the prompt. */
-    withEnd: z.boolean(),
-  }),
-  /** Teacher-forced: one prefill over prompt and `tokens`; for each token its log-probability and its gap to the likeliest one. */
-  z.strictObject({
-    kind: z.literal('score'),
-    messages: z.array(ChatMessage).min(1).max(10_000).optional(),
-    prompt: Input.optional(),
-    toolUse: ToolUse.optional(),
-    tokens: z.array(Token).min(1).max(1_000_000),
-  }),
-  /**
-   * Checks that a completion is the model's own, with one prefill over prompt and completion and a replay of the sampler at each position.
-   * Each gap says, in logits, how far another machine's arithmetic would have to differ to yield that token. One more gap is for the end,
-   * and one for the distance between the signed `likelihoods` and the auditor's. Only for agents with the feature `receipts` or
-   * `receipts-2`.
-   */
-  z.strictObject({
-    kind: z.literal('audit'),
-    request: GenerationRequest.omit({ resume: true, priority: true, deterministic: true }),
-    tokens: z.array(Token).max(1_000_000),
-    outcome: z.enum(['stop', 'length']),
-    likelihoods: AnswerStatement.shape.likelihoods,
-    /** Asks for hashes of the decoded text, split at this position. Only for agents with the feature `text-audits`. */
-    textFrom: Count.optional(),
-    /** The author's KV cache type, if not `f16`. A replica of another type refuses. Only for agents with the feature `load-plans`. */
-    kvCache: KvCache.optional(),
-    /** The author's `EngineTraits.hasNewAttention`. A replica with that trait refuses a task without it. Only for agents with the feature `load-plans`. */
-    hasNewAttention: z.literal(true).optional(),
-  }),
-]);
-export type ModelTask = z.infer<typeof ModelTask>;
-
-export const ComputeMessage = z.strictObject({
-  type: z.literal('compute'),
-  generation: GenerationId,
-  model: z.string().min(1).max(120),
-  task: ModelTask,
-  tenant: PromptTenant,
-});
-
 const Likelihood = { token: Token, logprob: z.number().max(0), bytes: Bytes.refine((bytes) => bytes.length <= 1024, 'too long') };
 
 /** How likely a token was, before temperature and the rest of sampling. `bytes` is its text, which may be a part of a character. */
@@ -383,114 +221,3 @@ export const TokensMessage = z.strictObject({
   /** The length of the prompt, in a keep-alive before the first tokens. Not every engine knows it by then. */
   promptTokens: Count.optional(),
 });
-
-/** Results of a task; `from` is the index of the first. A message without results is a keep-alive. */
-export const ValuesMessage = z.strictObject({
-  type: z.literal('values'),
-  generation: GenerationId,
-  from: Count,
-  /** For an `embedding` task: the vectors, as little-endian float32. */
-  vectors: z.array(Bytes).max(2048).optional(),
-  /** For a `rerank` task: the score of each document. */
-  scores: z.array(z.number()).max(2048).optional(),
-  /** For a `tokenize` or `tokenize-prompt` task. */
-  tokens: tokenList(0, MAX_TOKENIZED).optional(),
-  /** For a `detokenize` task. */
-  text: Text.optional(),
-  /** For a `score` task: the log-probability of each token. */
-  logprobs: z.array(z.number()).max(100_000).optional(),
-  /** For a `score` task: the highest logit at each position minus the logit of the token there. */
-  gaps: z.array(z.number()).max(100_000).optional(),
-  /** For a `score-prompt` task. */
-  likelihoods: z.array(TokenLogprob).max(10_000).optional(),
-  /** For an `audit` task: the hash of the prompt's tokens, as the auditor tokenizes it. */
-  prompt: Sha256.optional(),
-  /** For an `audit` task: the hashes of the auditor's decoded text, before `textFrom` and from there on. */
-  texts: z.tuple([Sha256, Sha256]).optional(),
-});
-
-/**
- * Why a generation failed.
- *
- * The request would fail on any device:
- * - `CONTEXT_LENGTH`: it does not fit the context
- * - `PROMPT`: the chat template refuses the messages
- * - `GRAMMAR`: the grammar cannot be compiled
- * - `UNSUPPORTED`: the engine does not support a field
- * - `CONTENT_FILTER`: an upstream refuses the content
- *
- * A retry may succeed:
- * - `ENGINE`: the engine failed
- * - `BUSY`: too many requests are queued (see `retryAfterMs`)
- * - `NOT_READY`, `UNLOADED`: the model is not loaded, or was unloaded meanwhile
- * - `OUT_OF_MEMORY`: the model exceeded its memory limit
- * - `HOST_LOST`, `HOST_SILENT`: the model's process exited, or stopped responding
- * - `UPSTREAM`: an upstream ended its response early
- * - `DEVICE_LOST`: the coordinator lost the device
- */
-export const GenerationFailure = z.enum([
-  'CONTEXT_LENGTH', 'PROMPT', 'GRAMMAR', 'UNSUPPORTED', 'CONTENT_FILTER',
-  'ENGINE', 'BUSY', 'NOT_READY', 'UNLOADED', 'OUT_OF_MEMORY', 'HOST_LOST', 'HOST_SILENT', 'UPSTREAM', 'DEVICE_LOST',
-]); // prettier-ignore
-export type GenerationFailure = z.infer<typeof GenerationFailure>;
-
-const PERMANENT_FAILURES: ReadonlySet<GenerationFailure> = new Set([
-  'CONTEXT_LENGTH',
-  'PROMPT',
-  'GRAMMAR',
-  'UNSUPPORTED',
-  'CONTENT_FILTER',
-]);
-
-/** Whether the same generation may succeed when it is tried again, there or on another device. */
-export function isRetryable(code: GenerationFailure): boolean {
-  return !PERMANENT_FAILURES.has(code);
-}
-
-/** The bound is a task of 2,048 texts that each fill the largest context. */
-const UsedTokens = Count.max(0x8000_0000);
-
-/** The completion is whole. The engine now computes its likelihoods, and `generationEnded` follows with the statement. */
-export const GenerationEndingMessage = z.strictObject({
-  type: z.literal('generationEnding'),
-  generation: GenerationId,
-  outcome: z.enum(['stop', 'length']),
-  promptTokens: UsedTokens,
-  completionTokens: UsedTokens,
-  cachedTokens: UsedTokens,
-  drafts: DraftCounts.optional(),
-});
-
-/** The last message of a generation or task, sent exactly once. Its counts cover the whole completion. */
-export const GenerationEndedMessage = z.strictObject({
-  type: z.literal('generationEnded'),
-  generation: GenerationId,
-  outcome: z.enum(['stop', 'length', 'cancelled', 'failed']),
-  promptTokens: UsedTokens,
-  completionTokens: UsedTokens,
-  /** How many of `promptTokens` came from the prompt cache. */
-  cachedTokens: UsedTokens.optional(),
-  /** Present if this device verified drafts, unless the session that permitted them has ended. */
-  drafts: DraftCounts.optional(),
-  /** Set if the outcome is `failed`. */
-  code: GenerationFailure.optional(),
-  reason: z.string().max(2000).optional(),
-  /** With `BUSY`: milliseconds. */
-  retryAfterMs: Count.optional(),
-  retryable: z.boolean(),
-  /** Present if a receipt was requested, the completion ended normally, and the engine reports what it computed. */
-  receipt: SignedAnswer.optional(),
-});
-
-/**
- * The seed of one position. splitmix32 mixes both inputs, so that neighbouring positions and seeds are uncorrelated.
- *
- * @param seed 0 to 2^32 - 1
- * @param position the token's position in the completion
- */
-export function positionSeed(seed: number, position: number): number {
-  let z = (Math.imul(seed, 0x9e37_79b9) + Math.imul(position + 1, 0x85eb_ca6b)) | 0;
-  z = Math.imul(z ^ (z >>> 16), 0x21f0_aaad);
-  z = Math.imul(z ^ (z >>> 15), 0x735a_2d97);
-  return (z ^ (z >>> 15)) >>> 0;
-}

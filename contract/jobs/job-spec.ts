@@ -5,22 +5,18 @@ import { JobBuckets } from '../data/buckets.ts';
 import { BuiltEnvironment } from '../environments/built-environment.ts';
 import { type BuildOrder, EnvironmentRequest } from '../environments/environment-request.ts';
 import { type EnvironmentBuild, type EnvironmentForm, fitsPlatforms } from '../environments/job-platforms.ts';
-import { JobId, Label, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef, SINGLE_UPLOAD_LIMIT } from '../primitives.ts';
+import { JobId, Label, MAX_SHARDS, ObjectRef } from '../primitives.ts';
 import { findUnstorableText } from '../unstorable-text.ts';
-import { Comparator } from './comparator.ts';
 import { FileTimesRef } from './file-times.ts';
-import { KernelLaunch, KernelSettings } from './kernels/gpu-kernel.ts';
 import { indexCount } from './index-ranges.ts';
 import { ACCESS_FIELDS, hasEffects, withEffectDefaults } from './job-access.ts';
-import { awaitedSources, awaitedUrls, bucketsProblem, type Received } from './job-sources.ts';
-import { checkKernelJob, type KernelFields, type Refuse } from './kernels/kernel-rules.ts';
-import { ClassBy } from './machine-class.ts';
+import { awaitedSources, bucketsProblem, type Received } from './job-sources.ts';
+import { KernelLaunch, KernelSettings } from './kernels/gpu-kernel.ts';
 import { checkWhen, MAX_NEEDS, When } from './needs.ts';
 import { fitsOpen, OpenSettings, withOpenDefaults } from './open-job.ts';
 import { combinationOf, gridSize, longestValues } from './parameter-grid.ts';
 import {
   Bundle,
-  CheckpointSignal,
   Env,
   MAX_BUNDLES,
   MAX_CACHED_SHARDS,
@@ -32,64 +28,18 @@ import {
 } from './process-fields.ts';
 import { Constraints, Resources, RunnableKind } from './requirements.ts';
 import { Shards } from './shard-sources.ts';
+import { fitsKind, needsProcessTree, writesInputFiles } from './spec/kind-rules.ts';
+import { CheckpointRule, DeadlineSeconds, Limits, Retry } from './spec/limits.ts';
+import { quorumOf, Trust } from './spec/trust.ts';
 import { View } from './view.ts';
-import { fitsWorker, type WorkerFields, WorkerSettings } from './worker.ts';
+import { WorkerSettings } from './worker.ts';
 
 /**
  * A job as it is submitted and stored: every file is already an object in the store. Users write a job file (`job-file.ts`) or a
  * `corpgrid run` command, which the client packs into this. `shard-command.ts` fills in the placeholders.
  */
 
-/** The limits that agents without the process-tree sandbox accept. */
-const RELEASED_LIMITS = { timeoutSeconds: 24 * 3600, outputMiB: 1024 };
-
 const Argument = z.string().max(4096);
-
-export const Limits = z.strictObject({
-  /** The linear memory of a module, or the memory of all processes of a program. */
-  memoryMiB: z.number().int().min(1).max(1_048_576).default(256),
-  /** Wall time of one attempt. An attempt that exceeds it fails. */
-  timeoutSeconds: z
-    .number()
-    .int()
-    .min(1)
-    .max(14 * 86_400)
-    .default(300),
-  outputMiB: z
-    .number()
-    .int()
-    .min(1)
-    .max(OBJECT_LIMIT / MIB)
-    .default(64),
-  /** Processes and threads of a program together. */
-  processes: z.number().int().min(1).max(32_768).optional(),
-  /** The total size that a program may write to its working directory and /tmp. */
-  scratchMiB: z.number().int().min(1).max(16_777_216).optional(),
-});
-export type Limits = z.infer<typeof Limits>;
-
-/** The backoff before a failed shard is retried. It doubles with each failure, up to the maximum. */
-export const Retry = z.strictObject({
-  pauseSeconds: z.number().min(0).max(3_600).default(1),
-  maxPauseSeconds: z.number().min(0).max(86_400).default(300),
-});
-export type Retry = z.infer<typeof Retry>;
-
-/** How often the state of a shard is saved, so that a lost attempt need not start again. `signal` asks a program to write its state. */
-export const CheckpointRule = z.strictObject({
-  everySeconds: z.number().min(1).max(86_400).default(30),
-  signal: CheckpointSignal.optional(),
-});
-export type CheckpointRule = z.infer<typeof CheckpointRule>;
-
-/** The largest checkpoint that the coordinator accepts from a job with these limits. */
-export function maxCheckpointBytes({ memoryMiB, outputMiB }: Pick<Limits, 'memoryMiB' | 'outputMiB'>): number {
-  return (2 * memoryMiB + outputMiB + 1) * MIB;
-}
-
-/** Longest time to a deadline: two weeks. */
-const MAX_DEADLINE_SECONDS = 14 * 86_400;
-export const DeadlineSeconds = z.number().int().min(1).max(MAX_DEADLINE_SECONDS);
 
 /**
  * One more shard that runs when every map shard is provisionally accepted. Its standard input is all their outputs in
@@ -101,123 +51,6 @@ export const Merge = z.strictObject({
   /** The launch of a kernel job's merge shard. Its module has the languages of the job's. */
   kernel: KernelSettings.optional(),
 });
-
-/**
- * When a shard's result is accepted.
- * - `maxError`: the highest allowed probability that an accepted result is wrong, estimated from the reputation of the devices that
- * computed it. A shard runs as often as that requires, which is once on a device with enough reputation.
- * - `quorum`: the number of equal votes from different devices, regardless of their reputation.
- * - `comparator`: decides whether two outputs are equivalent. By default their bytes are compared.
- * - `homogeneous`: all attempts of a shard run on machines of one class, which round in the same way.
- */
-const SAME = { comparator: Comparator.optional(), homogeneous: ClassBy.optional() };
-export const Trust = z.union([
-  z.strictObject({ maxError: z.number().min(1e-5).max(0.5), ...SAME }),
-  z.strictObject({ quorum: z.number().int().min(1).max(9), ...SAME }),
-]);
-export type Trust = z.infer<typeof Trust>;
-
-/** The limit of WebAssembly: 65,536 pages. */
-const MAX_MODULE_MIB = 4096;
-
-/** The rules that only one kind of job has. */
-const KIND_CHECKS: Readonly<Record<RunnableKind, readonly ((fields: KindFields, refuse: Refuse) => void)[]>> = {
-  wasm: [fitsWasmMemory, hasNoKernel, hasNoProcessFields],
-  process: [hasNoKernel, fitsProcess, fitsWorker, fitsFrames],
-  kernel: [fitsKernel, hasNoProcessFields],
-};
-
-/** Adds an issue for each field that the job's kind does not support. */
-export function fitsKind(fields: KindFields, context: z.RefinementCtx): void {
-  for (const check of KIND_CHECKS[fields.kind]) check(fields, (path, message) => context.addIssue({ code: 'custom', path, message }));
-}
-
-function fitsWasmMemory({ limits }: KindFields, refuse: Refuse): void {
-  if (limits.memoryMiB > MAX_MODULE_MIB) refuse(['limits', 'memoryMiB'], `a WebAssembly module has at most ${MAX_MODULE_MIB}`);
-}
-
-const PROCESS_FIELDS = [
-  'environment',
-  'builtEnvironment',
-  'run',
-  'env',
-  'stdin',
-  'outputs',
-  'okExitCodes',
-  'bundles',
-  'fileTimes',
-  'workdir',
-  'inputs',
-  'from',
-  'network',
-  'mounts',
-  'secrets',
-  'worker',
-] as const;
-
-/** The paths of the settings that only the process-tree sandbox supports. */
-function processSettingsOf(fields: KindFields): string[][] {
-  const { limits, checkpoint, buckets } = fields;
-  return [
-    ...PROCESS_FIELDS.filter((name) => fields[name] !== undefined).map((name) => [name]),
-    ...(['processes', 'scratchMiB'] as const).filter((name) => limits[name] !== undefined).map((name) => ['limits', name]),
-    ...(awaitedUrls({ buckets }).length === 0 ? [] : [['buckets']]),
-    ...(checkpoint?.signal === undefined ? [] : [['checkpoint', 'signal']]),
-  ];
-}
-
-function raisedLimitsOf(limits: Limits): (keyof typeof RELEASED_LIMITS)[] {
-  return (['timeoutSeconds', 'outputMiB'] as const).filter((name) => limits[name] > RELEASED_LIMITS[name]);
-}
-
-function hasNoProcessFields(fields: KindFields, refuse: Refuse): void {
-  if (fields.module === undefined && fields.run === undefined) refuse(['module'], MISSING_MODULE);
-  for (const path of processSettingsOf(fields)) refuse(path, 'only `kind: process` supports this: change the kind, or leave it out');
-  for (const name of raisedLimitsOf(fields.limits)) refuse(['limits', name], `expected at most ${RELEASED_LIMITS[name]}`);
-}
-
-const MISSING_MODULE = 'is missing: name the file to run, or give a command in `run`';
-
-function fitsProcess({ module, run, args, merge, outputs, stdin, from }: KindFields, refuse: Refuse): void {
-  if (stdin !== undefined && run === undefined) refuse(['stdin'], 'belongs to `run`: give a module its input with `shards`');
-  if (run === undefined && module === undefined) refuse(['module'], MISSING_MODULE);
-  if (run !== undefined && module !== undefined) refuse(['run'], '`run` replaces `module`: leave one of the two out');
-  if (run !== undefined && args.length > 0) refuse(['args'], '`args` belongs to `module`: write the arguments in `run`');
-  if (merge !== undefined && (run !== undefined || outputs !== undefined)) {
-    refuse(['merge'], 'cannot be combined with `run` or `outputs`: use a second job with `from: [this job]`');
-  } else if (merge !== undefined && from !== undefined) refuse(['merge'], 'cannot be combined with `from`: merge in a further job');
-}
-
-/** The input of a merge and the reply of a worker give an output's length in 32 bits. */
-function fitsFrames({ limits, merge, worker }: KindFields, refuse: Refuse): void {
-  const field = merge === undefined ? worker !== undefined && 'worker' : 'merge';
-  if (field === false || limits.outputMiB * MIB <= SINGLE_UPLOAD_LIMIT) return;
-  refuse(
-    ['limits', 'outputMiB'],
-    `expected at most ${SINGLE_UPLOAD_LIMIT / MIB} with \`${field}\`: write larger results to files in \`outputs\``,
-  );
-}
-
-function hasNoKernel({ kernel, merge }: KindFields, refuse: Refuse): void {
-  const message = 'requires `kind: kernel`: set that kind, or leave it out';
-  if (kernel !== undefined) refuse(['kernel'], message);
-  if (merge?.kernel !== undefined) refuse(['merge', 'kernel'], message);
-}
-
-function fitsKernel(fields: KindFields, refuse: Refuse): void {
-  checkKernelJob(fields, fields.checkpoint === undefined ? null : maxCheckpointBytes(fields.limits), refuse);
-}
-
-interface KindFields
-  extends
-    KernelFields,
-    Pick<WorkerFields, 'cache' | 'quorum'>,
-    Readonly<Partial<Record<(typeof PROCESS_FIELDS)[number] | 'module', unknown>>> {
-  readonly kind: RunnableKind;
-  readonly limits: Limits;
-  readonly checkpoint?: CheckpointRule | undefined;
-  readonly buckets?: JobBuckets | undefined;
-}
 
 const Fields = z.strictObject({
   version: z.literal(1, 'expected 1, the only version of job specs'),
@@ -383,19 +216,6 @@ function fillsStandardInput(spec: Pick<JobSpec, 'shards'>): boolean {
   return !writesInputFiles(spec) && ('inputs' in shards || 'outputsOf' in shards || ('table' in shards && shards.table.packs.length > 0));
 }
 
-function writesInputFiles({ shards }: Pick<JobSpec, 'shards'>): boolean {
-  return ('table' in shards && shards.table.placeFiles === true) || ('inputs' in shards && shards.extract === true);
-}
-
-/** Whether only agents with the process-tree sandbox can run the job. */
-export function needsProcessTree(spec: KindFields & Pick<JobSpec, 'shards'>): boolean {
-  if (spec.kind !== 'process') return false;
-  // A program may read an index or a column from its variable, which an older agent does not set.
-  const hasVariables = 'array' in spec.shards || ('table' in spec.shards && spec.shards.table.columns.length > 0);
-  if (hasVariables || spec.checkpoint !== undefined || writesInputFiles(spec)) return true;
-  return processSettingsOf(spec).length + raisedLimitsOf(spec.limits).length > 0;
-}
-
 /** Whether the other shards keep running after one has failed. */
 export function continuesOnFailure({ onFailure, run }: Pick<JobSpec, 'onFailure' | 'run'>): boolean {
   return onFailure === undefined ? run !== undefined : onFailure === 'continue';
@@ -404,38 +224,6 @@ export function continuesOnFailure({ onFailure, run }: Pick<JobSpec, 'onFailure'
 /** A spec with an id that the client chose, which makes submitting idempotent. `notify` is beside the spec, which devices and receipts see. */
 export const Submission = z.strictObject({ id: JobId, spec: JobSpec, notify: Notify.optional() });
 export type Submission = z.infer<typeof Submission>;
-
-/** The comparator of the job's outputs, including the merge shard's, or null if bytes are compared. */
-export function comparatorOf({ trust }: Pick<JobSpec, 'trust'>): Comparator | null {
-  const { comparator } = trust ?? {};
-  return comparator === undefined || comparator.type === 'bytes' ? null : comparator;
-}
-
-/** The property that all machines of one shard must share, or null if any machine may verify another. */
-export function classByOf({ trust }: Pick<JobSpec, 'trust'>): ClassBy | null {
-  return trust?.homogeneous ?? null;
-}
-
-/** Whether a fixed quorum must consist of different owners. Under `maxError`, reputation already counts an owner once. */
-export function needsDistinctOwners(spec: JobSpec): boolean {
-  return spec.constraints?.distinctOwners === true && maxErrorOf(spec) === null;
-}
-
-/** The job's `maxError`, or null if it uses a fixed quorum. */
-export function maxErrorOf({ trust }: JobSpec): number | null {
-  return trust !== undefined && 'maxError' in trust ? trust.maxError : null;
-}
-
-/** Whether the job only counts byte-identical votes, without reputation, a comparator or machine classes. */
-export function isPlainCount(spec: JobSpec): boolean {
-  return maxErrorOf(spec) === null && comparatorOf(spec) === null && classByOf(spec) === null;
-}
-
-/** The fewest votes that accept a shard, and thus its initial attempts. Under `maxError` it is 1, and reputation may ask for more. */
-export function quorumOf({ quorum, trust }: Pick<JobSpec, 'quorum' | 'trust'>): number {
-  if (trust === undefined) return quorum;
-  return 'maxError' in trust ? 1 : trust.quorum;
-}
 
 /** A job with `each` counts as one shard until it has the files of its sources, and an open job as none until it is closed. */
 export function mapShardCount({ shards }: Pick<JobSpec, 'shards'>): number {

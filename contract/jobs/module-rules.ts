@@ -1,5 +1,5 @@
 import { MAX_MODULE_BYTES, validateModule } from '../wasm/wasm-module.ts';
-import type { Limits } from './job-spec.ts';
+import type { Limits } from './spec/limits.ts';
 import { KernelLanguage, MAX_KERNEL_BYTES, readSources } from './kernels/kernel-sources.ts';
 import { MAX_PROGRAM_BYTES, PROGRAM_HEAD_BYTES, type ProgramArch, readProgram } from './native-program.ts';
 import type { RunnableKind } from './requirements.ts';

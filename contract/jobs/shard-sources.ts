@@ -33,3 +33,4 @@ export const Shards = z.union(
   ],
   { error: 'expected `count`, `inputs`, `array`, `table`, `grid`, `each` or `outputsOf`' },
 );
+export type Shards = z.infer<typeof Shards>;

@@ -1,7 +1,7 @@
 import { toHex } from '../hex.ts';
 import { layersText } from '../inference/split-plan.ts';
 import { AnswerReceipt, answerBytes, answerManifestBytes, textDigestOf } from './answer-receipt.ts';
-import type { ReceiptChecks, ReceiptVerdict } from './receipt.ts';
+import type { ReceiptChecks, ReceiptVerdict } from './verify-receipt.ts';
 
 /** What the verifier has besides the receipt. */
 export interface AnswerInHand {

@@ -1,6 +1,7 @@
 import type { TaskValues } from '#actors/generation/generation-sink.ts';
 import { hasImages, type ImageInput } from '#contract/inference/chat-image.ts';
-import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { HttpReply } from './dialect.ts';

@@ -4,7 +4,8 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
-import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contract/inference/generation.ts';
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+import { positionSeed } from '#contract/inference/sampling.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';

@@ -1,4 +1,4 @@
-import { REPETITION_WINDOW, type SamplingOptions } from '#contract/inference/generation.ts';
+import { REPETITION_WINDOW, type SamplingOptions } from '#contract/inference/sampling.ts';
 import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
 
 /** The names of each value in a request. They are the same in all dialects that have the value. */

@@ -1,4 +1,5 @@
-import type { GenerationRequest, ModelTask, TokenLogprob } from '#contract/inference/generation.ts';
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import type { PromptScoring } from './dialect.ts';

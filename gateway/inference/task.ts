@@ -1,5 +1,6 @@
 import type { TaskValues } from '#actors/generation/generation-sink.ts';
-import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 
 import type { HttpReply } from './dialect.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';

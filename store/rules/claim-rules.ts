@@ -1,4 +1,5 @@
-import { classByOf, maxErrorOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { classByOf, maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import type { AttemptState } from '#contract/jobs/job-states.ts';
 
 import type { Quotas } from './quota.ts';

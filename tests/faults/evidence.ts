@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
 
 import type { ShardDetail } from '#contract/api/live.ts';
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { untilOver, type Painted } from '#tests/support/fault-job.ts';

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 
 import type { FinishedShard, NewShard } from '#contract/api/open-jobs.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { connect } from '#sdk/index.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import type { Trust } from '#contract/jobs/job-spec.ts';
+import type { Trust } from '#contract/jobs/spec/trust.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';
 

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
 
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { withSystem } from '#tests/support/actors.ts';

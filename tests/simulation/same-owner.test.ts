@@ -2,7 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
-import { type Receipt, verifyReceipt } from '#contract/receipts/receipt.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { SAME_OWNER_WARNING } from '#contract/receipts/notes.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';

@@ -4,7 +4,7 @@ import { REFUSALS_KEPT } from '#actors/quorum/refusal-quota.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { type KeyList, keyListBytes } from '#contract/receipts/former-keys.ts';
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { withSystem, type Stage } from '#tests/support/actors.ts';

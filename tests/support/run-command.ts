@@ -2,7 +2,7 @@ import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, sy
 import path from 'node:path';
 
 import type { Driver, PreparedAttempt, DriverResult, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
-import type { Limits } from '#contract/jobs/job-spec.ts';
+import type { Limits } from '#contract/jobs/spec/limits.ts';
 import { type Entry, sortEntries } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 

@@ -1,7 +1,7 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
-import type { GenerationFailure } from '#contract/inference/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 import type { WorkScope } from '#contract/pools/pool-rules.ts';
 
 import { NOT_ALLOWED } from '../device-gate.ts';

@@ -1,4 +1,5 @@
-import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 
 import type { Work } from '../generation-work.ts';
 

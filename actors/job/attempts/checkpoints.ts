@@ -1,5 +1,5 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { CheckpointRow } from '#store/objects.ts';

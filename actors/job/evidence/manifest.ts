@@ -1,5 +1,6 @@
 import { toHex } from '#contract/hex.ts';
-import { classByOf, comparatorOf, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { shardCount } from '#contract/jobs/job-spec.ts';
+import { classByOf, comparatorOf, maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { environmentsOf } from '#contract/jobs/job-systems.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
 import { environmentHashOf } from '#contract/receipts/environment-notes.ts';

@@ -1,7 +1,8 @@
 import { readOutputs } from '#actors/quorum/read-outputs.ts';
 import type { Services } from '#actors/services.ts';
 import { groupsOf } from '#contract/jobs/comparator.ts';
-import { comparatorOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { shardCount } from '#contract/jobs/job-spec.ts';
+import { comparatorOf } from '#contract/jobs/spec/trust.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
 import type { JobRow, ShardRange, ShardRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';

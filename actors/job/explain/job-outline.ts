@@ -1,4 +1,5 @@
-import { mapShardCount, maxErrorOf, needsOf } from '#contract/jobs/job-spec.ts';
+import { mapShardCount, needsOf } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import { scopeOfJob, type WorkScope } from '#contract/pools/pool-rules.ts';
 import { programOf } from '#store/program.ts';
 import type { JobRow } from '#store/rows.ts';

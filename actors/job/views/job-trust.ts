@@ -1,7 +1,8 @@
 import type { AppTrust, TrustRegistry } from '#actors/quorum/trust-registry.ts';
 import { accessNeedsOf } from '#contract/agent/access-order.ts';
 import { awaitedSources, awaitedUrls } from '#contract/jobs/job-sources.ts';
-import { type JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { needsProcessTree } from '#contract/jobs/spec/kind-rules.ts';
 import { environmentsOf, systemsOf } from '#contract/jobs/job-systems.ts';
 import { kernelNeedsOf } from '#contract/jobs/kernels/kernel-needs.ts';
 import { jobScopeOf } from '#contract/pools/job-scope.ts';

@@ -1,5 +1,5 @@
 import type { ShardDetail } from '#contract/api/live.ts';
-import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { JobRow } from '#store/rows.ts';

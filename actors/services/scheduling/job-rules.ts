@@ -1,6 +1,7 @@
 import { MAX_SUSPENSION_MS } from '#contract/agent/agent-link.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
-import { type JobSpec, maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import { MINUTE_MS } from './estimates.ts';
 

@@ -1,5 +1,6 @@
 import { DEFAULT_RUN_MIB, hasAutoMemory } from '#contract/agent/auto-memory.ts';
-import { type JobSpec, quorumOf } from '#contract/jobs/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import { allowsRepetition, isVerified } from './job-rules.ts';
 

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { type Limits, maxCheckpointBytes } from '#contract/jobs/job-spec.ts';
+import { type Limits, maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import { extractFileSet } from '#runtime/files/extract-file-set.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';

@@ -1,4 +1,4 @@
-import type { Limits } from '#contract/jobs/job-spec.ts';
+import type { Limits } from '#contract/jobs/spec/limits.ts';
 
 /** Threads count too, and many libraries start one for each core of the machine. */
 const DEFAULT_PROCESSES = 4096;

@@ -1,7 +1,7 @@
 import type { ChildProcess } from 'node:child_process';
 
 import type { ConfinedProgram } from '#agent/sandbox/sandbox.ts';
-import type { Limits } from '#contract/jobs/job-spec.ts';
+import type { Limits } from '#contract/jobs/spec/limits.ts';
 
 import type { Place } from '../driver.ts';
 import { type Ended, runConfined } from '../run-confined.ts';

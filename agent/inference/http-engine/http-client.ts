@@ -1,7 +1,7 @@
 import { createParser } from 'eventsource-parser';
 import { z } from 'zod';
 
-import type { GenerationFailure } from '#contract/inference/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 import { parseJson } from '#contract/json-value.ts';
 
 /** The maximum number of characters in one event or in a non-streamed response. */

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import type { TaskValues } from '#agent/inference/host-protocol.ts';
 import { unitVector } from '#agent/inference/unit-vector.ts';
-import type { ModelTask, Truncation } from '#contract/inference/generation.ts';
+import type { ModelTask, Truncation } from '#contract/inference/model-task.ts';
 
 import { type HttpClient, ServedError } from './http-client.ts';
 

@@ -1,6 +1,6 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { ModelTask } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { relevanceOf } from '#contract/inference/relevance.ts';
 
 import { shortReason, type TaskValues } from '../host-protocol.ts';

@@ -1,4 +1,4 @@
-import type { GenerationFailure } from '#contract/inference/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 
 /** The failure of a generation or task, with its contract code. */
 export class Failure extends Error {

@@ -1,6 +1,7 @@
 import type { LlamaModel } from 'node-llama-cpp';
 
-import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';

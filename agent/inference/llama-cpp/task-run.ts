@@ -1,6 +1,6 @@
 import type { Token } from 'node-llama-cpp';
 
-import { MAX_TOKENIZED, type ModelTask } from '#contract/inference/generation.ts';
+import { MAX_TOKENIZED, type ModelTask } from '#contract/inference/model-task.ts';
 
 import type { GenerationEnd } from '../host-protocol.ts';
 import type { Distribution } from '../token-sampler.ts';

@@ -1,6 +1,7 @@
 import type { Token } from 'node-llama-cpp';
 
-import { positionSeed, type SamplingOptions, type TokenLogprob } from '#contract/inference/generation.ts';
+import type { TokenLogprob } from '#contract/inference/generation.ts';
+import { positionSeed, type SamplingOptions } from '#contract/inference/sampling.ts';
 
 import type { PenaltyHistory } from '../penalty-history.ts';
 import { type Distribution, isPenalised, logitChanges, sampleToken } from '../token-sampler.ts';

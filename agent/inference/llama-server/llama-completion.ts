@@ -3,7 +3,8 @@ import { z } from 'zod';
 import type { Vocabulary } from '#agent/inference/chat/control-names.ts';
 import { ModelChat } from '#agent/inference/chat/model-chat.ts';
 import { reasoningFormOf } from '#agent/inference/reasoning.ts';
-import { type GenerationRequest, positionSeed, type TokenLogprob } from '#contract/inference/generation.ts';
+import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+import { positionSeed } from '#contract/inference/sampling.ts';
 
 import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import type { TokenizerTask } from '#contract/inference/generation.ts';
+import type { TokenizerTask } from '#contract/inference/model-task.ts';
 
 import type { TaskValues } from '../host-protocol.ts';
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';

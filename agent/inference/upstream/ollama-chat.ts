@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
-import { type ChatMessage, type GenerationRequest, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
 import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';

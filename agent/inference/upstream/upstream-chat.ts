@@ -1,4 +1,5 @@
-import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { REASONING_CLOSE, REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';

@@ -1,12 +1,7 @@
 import { thinkingParameters } from '#agent/inference/reasoning.ts';
 import { type ChatImage, type ImageType, imagesOf } from '#contract/inference/chat-image.ts';
-import {
-  type ChatMessage,
-  type GenerationRequest,
-  NO_TOKEN_LIMIT,
-  type SamplingOptions,
-  type ToolUse,
-} from '#contract/inference/generation.ts';
+import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import { NO_TOKEN_LIMIT, type SamplingOptions } from '#contract/inference/sampling.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
 

@@ -1,13 +1,9 @@
 import { z } from 'zod';
 
 import { ExecReplyMessage } from '../../exec/exec.ts';
-import {
-  GenerationEndedMessage,
-  GenerationEndingMessage,
-  ReattachedMessage,
-  TokensMessage,
-  ValuesMessage,
-} from '../../inference/generation.ts';
+import { GenerationEndedMessage, GenerationEndingMessage } from '../../inference/generation-end.ts';
+import { ReattachedMessage, TokensMessage } from '../../inference/generation.ts';
+import { ValuesMessage } from '../../inference/model-task.ts';
 import { Bytes, Fence, JobId, Label, ObjectRef, Signature } from '../../primitives.ts';
 import { MAX_VOTE_BATCH, VoteBatch } from '../../receipts/vote-batch.ts';
 import { UpdateStateMessage } from '../agent-update.ts';

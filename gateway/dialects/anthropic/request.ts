@@ -1,7 +1,8 @@
 import { z } from 'zod';
 
 import type { ImageInput } from '#contract/inference/chat-image.ts';
-import type { GenerationRequest, SamplingOptions, Thinking, ToolChoice } from '#contract/inference/generation.ts';
+import type { GenerationRequest, Thinking, ToolChoice } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import type { Reading } from '#gateway/inference/request/attachments.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 import {

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { MAX_STOPS } from '#contract/inference/generation.ts';
+import { MAX_STOPS } from '#contract/inference/sampling.ts';
 import {
   CallId,
   JsonSchema,

@@ -1,4 +1,5 @@
-import { type ChatMessage, MAX_TEXT_LENGTH } from '#contract/inference/generation.ts';
+import type { ChatMessage } from '#contract/inference/generation.ts';
+import { MAX_TEXT_LENGTH } from '#contract/inference/token-fields.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 
 /**

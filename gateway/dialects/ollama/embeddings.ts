@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { ModelTask } from '#contract/inference/generation.ts';
+import { ModelTask } from '#contract/inference/model-task.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { HttpReply } from '#gateway/inference/dialect.ts';
 import { followedBy, readyWhole, type Whole } from '#gateway/inference/http-reply.ts';

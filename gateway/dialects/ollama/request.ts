@@ -1,4 +1,5 @@
-import { type GenerationRequest, NO_TOKEN_LIMIT, type SamplingOptions } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { NO_TOKEN_LIMIT, type SamplingOptions } from '#contract/inference/sampling.ts';
 import type { RequestDefaults } from '#gateway/inference/dialect.ts';
 import { withAttachments } from '#gateway/inference/request/attachments.ts';
 import { refuse, unsupportedParameter } from '#gateway/inference/request/bad-request.ts';

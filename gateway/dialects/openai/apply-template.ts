@@ -1,4 +1,4 @@
-import type { ModelTask } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { followedBy, type Whole } from '#gateway/inference/http-reply.ts';
 import type { Call, InferenceContext } from '#gateway/inference/intake.ts';
 import { admitConversation, startTokenizer, type TokenizerWork } from '#gateway/inference/prompt-tokens.ts';

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { ModelTask, type Truncation } from '#contract/inference/generation.ts';
+import { ModelTask, type Truncation } from '#contract/inference/model-task.ts';
 import { checkFinal } from '#gateway/inference/request/final-check.ts';
 import { ModelName, optional, Text } from '#gateway/inference/request/schema-parts.ts';
 import type { Tier } from '#gateway/inference/tier.ts';

@@ -1,7 +1,8 @@
 import { z } from 'zod';
 
 import type { ImageInput } from '#contract/inference/chat-image.ts';
-import { type ChatMessage, type GenerationRequest, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import type { Completion } from '#gateway/inference/dialect.ts';
 import { type DraftMessage, type Part, type Reading, withAttachments } from '#gateway/inference/request/attachments.ts';
 import { BadChatRequest } from '#gateway/inference/request/bad-request.ts';

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import type { ImageInput } from '#contract/inference/chat-image.ts';
-import { MAX_TOKENIZED, ModelTask } from '#contract/inference/generation.ts';
+import { MAX_TOKENIZED, ModelTask } from '#contract/inference/model-task.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import type { Call, InferenceContext } from '#gateway/inference/intake.ts';
 import { admitConversation, promptWork, startTokenizer, type TokenizerWork } from '#gateway/inference/prompt-tokens.ts';

@@ -1,7 +1,8 @@
 import { z } from 'zod';
 
-import type { SamplingOptions } from '#contract/inference/generation.ts';
-import { MAX_TOOL_NAME, MAX_STOPS, NO_TOKEN_LIMIT, REPETITION_WINDOW } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
+import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
+import { MAX_STOPS, NO_TOKEN_LIMIT, REPETITION_WINDOW } from '#contract/inference/sampling.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { refuse } from './bad-request.ts';

@@ -3,7 +3,8 @@ import { readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
 import { isClientRecord, RECORDS, type SavedFile, shardName } from '#contract/jobs/results-layout.ts';
-import { Receipt, type ReceiptCheck } from '#contract/receipts/receipt.ts';
+import { Receipt } from '#contract/receipts/receipt.ts';
+import type { ReceiptCheck } from '#contract/receipts/verify-receipt.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
 import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';

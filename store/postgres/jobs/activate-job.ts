@@ -1,6 +1,6 @@
 import { sql } from 'kysely';
 
-import { quorumOf } from '#contract/jobs/job-spec.ts';
+import { quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import { partitionOf } from '../../rules/partition.ts';
 import { STARTED_SHARD_STATES, OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../../rules/shard-rules.ts';

@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import { classByOf, mapShardCount, maxErrorOf, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
+import { classByOf, maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import { takesAnyMachine } from '../../rules/claim-rules.ts';
 import { requireJobs, requiredJobsOf } from '../../rules/needed-jobs.ts';

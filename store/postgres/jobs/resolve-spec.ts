@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
-import { type JobSpec, maxErrorOf } from '#contract/jobs/job-spec.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import { keepingClosed } from '#contract/jobs/open-job.ts';
 
 import { partitionOf } from '../../rules/partition.ts';

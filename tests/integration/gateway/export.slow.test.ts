@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';

@@ -7,7 +7,8 @@ import type { InferenceHostOptions, ModelState } from '#agent/inference/host-opt
 import type { GenerationHandle } from '#agent/inference/engine-session.ts';
 import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
-import type { ChatMessage, SamplingOptions } from '#contract/inference/generation.ts';
+import type { ChatMessage } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { realHost } from '#runtime/host.ts';
 import { type TinyLlamaOptions, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { logRecord, type LogRecord } from '#tests/support/log-record.ts';

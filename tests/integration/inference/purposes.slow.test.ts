@@ -6,7 +6,8 @@ import { describe, expect, it } from 'vitest';
 import type { TaskValues } from '#agent/inference/host-protocol.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
-import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { BERT_CONTEXT, BERT_WIDTH, type TinyBertOptions, writeTinyBert } from '#tests/support/gguf/tiny-bert.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

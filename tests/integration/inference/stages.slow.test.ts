@@ -2,7 +2,8 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { TOKEN_OVERHEAD_BYTES } from '#contract/inference/stage-frame.ts';
 import { WIDTH, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { pidOf } from '#tests/support/process-list.ts';

@@ -5,7 +5,8 @@ import { describe, expect, it } from 'vitest';
 import type { TaskValues } from '#agent/inference/host-protocol.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
-import type { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { pidOf } from '#tests/support/process-list.ts';
 
 import { type ModelOnTrial, modelOnTrial, sampling } from './model-on-trial.ts';

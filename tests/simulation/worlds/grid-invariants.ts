@@ -1,5 +1,5 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { maxErrorOf, quorumOf } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { System } from '#runtime/actor/system.ts';
 import { RECLAIMED } from '#store/history.ts';

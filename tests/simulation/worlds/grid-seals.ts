@@ -1,8 +1,10 @@
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
-import { maxErrorOf, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 import { fenceText } from '#contract/primitives.ts';
-import { verifyReceipt, type Receipt } from '#contract/receipts/receipt.ts';
+import type { Receipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import type { MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';

@@ -1,5 +1,5 @@
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
-import { maxErrorOf } from '#contract/jobs/job-spec.ts';
+import { maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';

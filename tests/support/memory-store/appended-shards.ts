@@ -1,5 +1,5 @@
 import { MAX_INLINE_STDERR_BYTES } from '#contract/api/open-jobs.ts';
-import { quorumOf } from '#contract/jobs/job-spec.ts';
+import { quorumOf } from '#contract/jobs/spec/trust.ts';
 import { takesShards } from '#contract/jobs/open-job.ts';
 
 import { StaleEpoch } from '#store/store.ts';

@@ -1,4 +1,5 @@
-import { classByOf, mapShardCount, maxErrorOf } from '#contract/jobs/job-spec.ts';
+import { mapShardCount } from '#contract/jobs/job-spec.ts';
+import { classByOf, maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 import { fenceText } from '#contract/primitives.ts';
 

@@ -1,4 +1,5 @@
-import { mapShardCount, quorumOf, shardCount } from '#contract/jobs/job-spec.ts';
+import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
+import { quorumOf } from '#contract/jobs/spec/trust.ts';
 import { SHARD_STATES, type JobState } from '#contract/jobs/job-states.ts';
 import { keepingClosed } from '#contract/jobs/open-job.ts';
 import { isPrivateJob } from '#contract/jobs/private-job.ts';

@@ -3,7 +3,8 @@ import { sha256 } from '@noble/hashes/sha2.js';
 import { toHex } from '#contract/hex.ts';
 import { AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
 import type { SignedKeyList } from '#contract/receipts/former-keys.ts';
-import { Receipt, type ReceiptChecks, type ReceiptVerdict, verifyReceipt } from '#contract/receipts/receipt.ts';
+import { Receipt } from '#contract/receipts/receipt.ts';
+import { type ReceiptChecks, type ReceiptVerdict, verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { isAnswerReceipt, verifyAnswerReceipt } from '#contract/receipts/verify-answer.ts';
 import { verifyPure } from '#runtime/identity/verify-pure.ts';
 

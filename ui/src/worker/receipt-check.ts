@@ -1,7 +1,8 @@
 import { sha256 } from '@noble/hashes/sha2.js';
 
 import type { Fence } from '#contract/primitives.ts';
-import { Receipt, verifyReceipt } from '#contract/receipts/receipt.ts';
+import { Receipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { verifyPure } from '#runtime/identity/verify-pure.ts';
 
 /** The shard that the page shows. A valid receipt of another shard or output does not prove it. */

@@ -1,6 +1,8 @@
 import type { Token } from 'node-llama-cpp';
 
-import { type GenerationRequest, type ModelTask, positionSeed } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
+import { positionSeed } from '#contract/inference/sampling.ts';
 
 import { PenaltyHistory } from '../../penalty-history.ts';
 import { type Distribution, uniform } from '../../token-sampler.ts';

@@ -1,6 +1,7 @@
 import type { Token } from 'node-llama-cpp';
 
-import { type GenerationRequest, positionSeed, type SamplingOptions } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { positionSeed, type SamplingOptions } from '#contract/inference/sampling.ts';
 import { textDigestOf, tokensDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 

@@ -1,7 +1,7 @@
 import { type LlamaModel, LlamaVocabularyType, type Token } from 'node-llama-cpp';
 
 import type { EncoderSettings } from '#contract/gguf/gguf-encoder.ts';
-import type { Truncation } from '#contract/inference/generation.ts';
+import type { Truncation } from '#contract/inference/model-task.ts';
 
 import { controlSplitter } from './control-splitter.ts';
 import { Failure } from '../failure.ts';

@@ -1,4 +1,4 @@
-import { MAX_TOKENIZED, type TokenizerTask } from '#contract/inference/generation.ts';
+import { MAX_TOKENIZED, type TokenizerTask } from '#contract/inference/model-task.ts';
 
 import type { TaskValues } from '../../host-protocol.ts';
 import { sizeProblem, TOO_MANY_TOKENS } from '../../tokenizer-limits.ts';

@@ -1,7 +1,7 @@
 import type { LlamaModel, Token } from 'node-llama-cpp';
 import { z } from 'zod';
 
-import type { Truncation } from '#contract/inference/generation.ts';
+import type { Truncation } from '#contract/inference/model-task.ts';
 
 import { Failure } from '../failure.ts';
 import { bytesOfPiece } from './token-bytes.ts';

@@ -1,5 +1,5 @@
 import { parseWhole } from '#bin/commands/settings.ts';
-import { NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /** A setting of `corpgrid chat`: the flag `--NAME` and the command `/set NAME`. */

@@ -1,7 +1,7 @@
 import { fstatSync } from 'node:fs';
 
 import { note } from '#bin/terminal/print.ts';
-import { MAX_TEXT_LENGTH } from '#contract/inference/generation.ts';
+import { MAX_TEXT_LENGTH } from '#contract/inference/token-fields.ts';
 import { GridError } from '#runtime/errors.ts';
 
 const NOTE_AFTER_MS = 3_000;

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 
 import type { LoadedModel } from '#agent/inference/llama-cpp/loaded-model.ts';
 import type { Draft } from '#agent/inference/llama-cpp/sequence.ts';
-import type { SamplingOptions } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 
 import { sampling } from '../model-on-trial.ts';

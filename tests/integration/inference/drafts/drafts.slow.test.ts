@@ -2,7 +2,8 @@ import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
 import { ForcedText } from '#agent/inference/llama-cpp/drafts/forced-text.ts';
-import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { writeSplitModel } from '#tests/support/gguf/split-models.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { spell } from '#tests/support/gguf/tiny-vocabulary.ts';

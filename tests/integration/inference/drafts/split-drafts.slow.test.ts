@@ -2,7 +2,8 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import type { GenerationRequest, SamplingOptions } from '#contract/inference/generation.ts';
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { writeSplitModel } from '#tests/support/gguf/split-models.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

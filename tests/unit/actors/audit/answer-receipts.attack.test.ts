@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { mismatchOf, isSignedBy, type SeenAnswer } from '#actors/audit/answer-check.ts';
 import { createAnswerSigner } from '#agent/models/answer-signer.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
-import { GenerationEndedMessage } from '#contract/inference/generation.ts';
+import { GenerationEndedMessage } from '#contract/inference/generation-end.ts';
 import { verifyAnswerReceipt } from '#contract/receipts/verify-answer.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { AnswersProtocol, type FinishedAnswer } from '#actors/audit/answers.protocol.ts';
-import type { ModelTask } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { withSystem } from '#tests/support/actors.ts';

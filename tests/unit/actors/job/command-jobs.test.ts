@@ -5,7 +5,8 @@ import { ATTEMPT_REPORTS, FAILED_FILES, type Fault } from '#contract/agent/attem
 import type { RetryChanges } from '#contract/api/retry.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
-import { earlierRunIn, verifyReceipt } from '#contract/receipts/receipt.ts';
+import { earlierRunIn } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';

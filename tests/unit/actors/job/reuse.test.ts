@@ -7,7 +7,7 @@ import { ATTEMPT_REPORTS } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { shardCommandOf } from '#contract/jobs/shard-command.ts';
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { AgentHello, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
-import { GenerationFailure, isRetryable, positionSeed } from '#contract/inference/generation.ts';
+import { GenerationFailure, isRetryable } from '#contract/inference/generation-end.ts';
+import { positionSeed } from '#contract/inference/sampling.ts';
 import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
 const GENERATION = '00000000-0000-4000-8000-000000000001';

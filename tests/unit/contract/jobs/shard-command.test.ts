@@ -4,7 +4,8 @@ import { readdir } from 'node:fs/promises';
 import { describe, expect, it } from 'vitest';
 
 import { indexAt, indexCount, IndexRanges } from '#contract/jobs/index-ranges.ts';
-import { JobSpec, needsProcessTree } from '#contract/jobs/job-spec.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { needsProcessTree } from '#contract/jobs/spec/kind-rules.ts';
 import { shardCommandOf, unknownPlaceholders } from '#contract/jobs/shard-command.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 

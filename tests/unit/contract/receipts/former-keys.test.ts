@@ -4,16 +4,8 @@ import { toHex } from '#contract/hex.ts';
 import { type FormerKey, type KeyList, keyListBytes, SignedKeyList } from '#contract/receipts/former-keys.ts';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { merkleRoot, treeOf } from '#contract/receipts/merkle.ts';
-import {
-  leafHashOf,
-  leafOf,
-  makeReceipt,
-  type Manifest,
-  manifestBytes,
-  type Receipt,
-  verifyReceipt,
-  voteBytes,
-} from '#contract/receipts/receipt.ts';
+import { leafHashOf, leafOf, makeReceipt, type Manifest, manifestBytes, type Receipt, voteBytes } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';

@@ -14,12 +14,11 @@ import {
   moduleOf,
   Receipt,
   type ReceiptLeaf,
-  type ReceiptVerdict,
   type SealedVote,
   specDigestOf,
-  verifyReceipt,
   voteBytes,
 } from '#contract/receipts/receipt.ts';
+import { type ReceiptVerdict, verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';

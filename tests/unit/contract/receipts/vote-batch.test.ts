@@ -1,16 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { leafHash, merkleRoot, treeOf } from '#contract/receipts/merkle.ts';
-import {
-  leafHashOf,
-  leafOf,
-  makeReceipt,
-  manifestBytes,
-  type Manifest,
-  type SealedVote,
-  verifyReceipt,
-  voteBytes,
-} from '#contract/receipts/receipt.ts';
+import { leafHashOf, leafOf, makeReceipt, manifestBytes, type Manifest, type SealedVote, voteBytes } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { batchBytes, batchVotes, MAX_VOTE_BATCH, pathOf, signedBytes, VoteBatch, wholeBatch } from '#contract/receipts/vote-batch.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';

@@ -6,7 +6,7 @@ import { CROSS_BUILDS, ENVIRONMENT_BUILDS } from '#contract/environments/environ
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { environmentsIn } from '#contract/receipts/environment-notes.ts';
-import { verifyReceipt } from '#contract/receipts/receipt.ts';
+import { verifyReceipt } from '#contract/receipts/verify-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';

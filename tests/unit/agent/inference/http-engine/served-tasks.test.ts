@@ -4,7 +4,7 @@ import type { FromHost } from '#agent/inference/host-protocol.ts';
 import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import { computeByHttp } from '#agent/inference/http-engine/served-tasks.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
-import type { ModelTask } from '#contract/inference/generation.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import { realHost } from '#runtime/host.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 
 import { type AuditTask, createReplay, type ReplayOptions } from '#agent/inference/llama-cpp/audit/audit-replay.ts';
 import { engineDraw } from '#agent/inference/llama-cpp/audit/engine-draw.ts';
-import { positionSeed } from '#contract/inference/generation.ts';
+import { positionSeed } from '#contract/inference/sampling.ts';
 
 const VOCABULARY = 2000;
 const SAMPLING = { maxTokens: 1, temperature: 1, topP: 1, seed: 1, stop: [], seedPerPosition: true, unsortedDraws: true };

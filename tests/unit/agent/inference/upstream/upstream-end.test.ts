@@ -6,7 +6,7 @@ import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import type { CompletionEnd } from '#agent/inference/http-engine/served-engine.ts';
 import { createTokenBatcher } from '#agent/inference/token-batcher.ts';
 import { completeByUpstream } from '#agent/inference/upstream/upstream-chat.ts';
-import type { SamplingOptions } from '#contract/inference/generation.ts';
+import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { SSE_KEEP_ALIVE } from '#gateway/inference/event-stream.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { asEvents, events, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';

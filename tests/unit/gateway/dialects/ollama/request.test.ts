@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { contextOf, turnsOf } from '#gateway/dialects/ollama/context.ts';
 import { withLowerCaseFields } from '#gateway/dialects/ollama/field-case.ts';
 import { parseChatRequest, parseGenerateRequest } from '#gateway/dialects/ollama/request.ts';

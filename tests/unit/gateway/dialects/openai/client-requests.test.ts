@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { GenerationRequest, NO_TOKEN_LIMIT } from '#contract/inference/generation.ts';
+import { GenerationRequest } from '#contract/inference/generation.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import { CallReader, customArguments } from '#gateway/dialects/openai/custom-tools.ts';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';

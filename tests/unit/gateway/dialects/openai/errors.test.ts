@@ -4,7 +4,7 @@ import OpenAI, {
 import { describe, expect, it } from 'vitest';
 
 import type { Failure } from '#actors/generation/generation-work.ts';
-import type { GenerationFailure } from '#contract/inference/generation.ts';
+import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 import { sseEvent } from '#gateway/dialects/openai/chunks.ts';
 import { modelNotFound } from '#gateway/inference/errors.ts';
 import { BadChatRequest, type OpenAiErrorReply, openAiError } from '#gateway/dialects/openai/errors.ts';

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { requestFor } from '#actors/device/agent-features.ts';
-import { GenerationRequest, ModelTask } from '#contract/inference/generation.ts';
+import { GenerationRequest } from '#contract/inference/generation.ts';
+import { ModelTask } from '#contract/inference/model-task.ts';
 import { requestDigestOf } from '#contract/receipts/request-digest.ts';
 import { openAiError } from '#gateway/dialects/openai/errors.ts';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';

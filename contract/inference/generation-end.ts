@@ -1,0 +1,79 @@
+import { z } from 'zod';
+
+import { SignedAnswer } from '../receipts/answer-receipt.ts';
+import { DraftCounts } from './drafts.ts';
+import { GenerationId } from './generation.ts';
+import { Count } from './token-fields.ts';
+
+/**
+ * Why a generation failed.
+ *
+ * The request would fail on any device:
+ * - `CONTEXT_LENGTH`: it does not fit the context
+ * - `PROMPT`: the chat template refuses the messages
+ * - `GRAMMAR`: the grammar cannot be compiled
+ * - `UNSUPPORTED`: the engine does not support a field
+ * - `CONTENT_FILTER`: an upstream refuses the content
+ *
+ * A retry may succeed:
+ * - `ENGINE`: the engine failed
+ * - `BUSY`: too many requests are queued (see `retryAfterMs`)
+ * - `NOT_READY`, `UNLOADED`: the model is not loaded, or was unloaded meanwhile
+ * - `OUT_OF_MEMORY`: the model exceeded its memory limit
+ * - `HOST_LOST`, `HOST_SILENT`: the model's process exited, or stopped responding
+ * - `UPSTREAM`: an upstream ended its response early
+ * - `DEVICE_LOST`: the coordinator lost the device
+ */
+export const GenerationFailure = z.enum([
+  'CONTEXT_LENGTH', 'PROMPT', 'GRAMMAR', 'UNSUPPORTED', 'CONTENT_FILTER',
+  'ENGINE', 'BUSY', 'NOT_READY', 'UNLOADED', 'OUT_OF_MEMORY', 'HOST_LOST', 'HOST_SILENT', 'UPSTREAM', 'DEVICE_LOST',
+]); // prettier-ignore
+export type GenerationFailure = z.infer<typeof GenerationFailure>;
+
+const PERMANENT_FAILURES: ReadonlySet<GenerationFailure> = new Set([
+  'CONTEXT_LENGTH',
+  'PROMPT',
+  'GRAMMAR',
+  'UNSUPPORTED',
+  'CONTENT_FILTER',
+]);
+
+/** Whether the same generation may succeed when it is tried again, there or on another device. */
+export function isRetryable(code: GenerationFailure): boolean {
+  return !PERMANENT_FAILURES.has(code);
+}
+
+/** The bound is a task of 2,048 texts that each fill the largest context. */
+const UsedTokens = Count.max(0x8000_0000);
+
+/** The completion is whole. The engine now computes its likelihoods, and `generationEnded` follows with the statement. */
+export const GenerationEndingMessage = z.strictObject({
+  type: z.literal('generationEnding'),
+  generation: GenerationId,
+  outcome: z.enum(['stop', 'length']),
+  promptTokens: UsedTokens,
+  completionTokens: UsedTokens,
+  cachedTokens: UsedTokens,
+  drafts: DraftCounts.optional(),
+});
+
+/** The last message of a generation or task, sent exactly once. Its counts cover the whole completion. */
+export const GenerationEndedMessage = z.strictObject({
+  type: z.literal('generationEnded'),
+  generation: GenerationId,
+  outcome: z.enum(['stop', 'length', 'cancelled', 'failed']),
+  promptTokens: UsedTokens,
+  completionTokens: UsedTokens,
+  /** How many of `promptTokens` came from the prompt cache. */
+  cachedTokens: UsedTokens.optional(),
+  /** Present if this device verified drafts, unless the session that permitted them has ended. */
+  drafts: DraftCounts.optional(),
+  /** Set if the outcome is `failed`. */
+  code: GenerationFailure.optional(),
+  reason: z.string().max(2000).optional(),
+  /** With `BUSY`: milliseconds. */
+  retryAfterMs: Count.optional(),
+  retryable: z.boolean(),
+  /** Present if a receipt was requested, the completion ended normally, and the engine reports what it computed. */
+  receipt: SignedAnswer.optional(),
+});
