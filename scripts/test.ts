@@ -4,13 +4,18 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { type PytestResult, runPytest } from './python.ts';
-import { prepareCommands } from './prepare-commands.ts';
-import { BUBBLEWRAP, missingTools, requiredTools, type Tool, USER_NAMESPACES } from './tools.ts';
+import { recordDurations } from './testing/durations.ts';
+import { filesMatching, requiredTools, setVariable, toolsFor, toolsNamed, works } from './testing/find-tools.ts';
+import { prepareCommands } from './testing/prepare-commands.ts';
+import { orExit, select } from './testing/selection.ts';
+import type { Tool } from './testing/tool.ts';
+import { BUBBLEWRAP, USER_NAMESPACES } from './tools.ts';
 
 /**
  * `npm test`, and with `--full` `npm run test:full` (docs/internals/testing.md). Other arguments go to Vitest; without any, or with
  * `sdk/python`, the Python client's quick tests run too. On Linux the tests of commands always run, or fail. Tests that need another
  * missing tool are counted as skipped, or as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
+ * `--part K/N` runs one part of the files, and `--record` stores the durations by which they are divided.
  */
 
 interface VitestReport {
@@ -23,7 +28,7 @@ interface VitestReport {
     readonly message: string;
     readonly startTime: number;
     readonly endTime: number;
-    readonly assertionResults: readonly unknown[];
+    readonly assertionResults: readonly { readonly status: string }[];
   }[];
 }
 
@@ -40,46 +45,43 @@ function printSlowest({ testResults }: VitestReport): void {
     process.stdout.write(`${(ms / 1000).toFixed(1).padStart(7)} s  ${path.relative(ROOT, name)}\n`);
 }
 
+function record({ testResults }: VitestReport): void {
+  const whole = testResults.filter((file) => [file, ...file.assertionResults].every(({ status }) => status === 'passed'));
+  recordDurations(
+    Object.fromEntries(whole.map(({ name, startTime, endTime }) => [path.relative(ROOT, name), (endTime - startTime) / 1000])),
+  );
+}
+
 /** `files`: the selected files that are left out. `tests`: the tests of other files that skipped themselves. */
 function printSkipped(missing: readonly Tool[], files: ReadonlySet<string>, tests: number): void {
-  const withFiles = missing.flatMap(({ name, files: own = [] }) => (own.some((file) => files.has(file)) ? [name] : []));
-  const others = missing.flatMap(({ name, files: own }) => (own === undefined ? [name] : []));
+  const withFiles = missing.flatMap(({ name, files: own }) => (filesMatching(own, [...files]).length > 0 ? [name] : []));
+  const others = missing.flatMap(({ name, usedBy }) => (usedBy === undefined ? [] : [name]));
   const lines = [
     files.size === 0 ? [] : `  test files: ${files.size}, for lack of ${[...new Set(withFiles)].join(', ')}`,
     tests === 0
       ? []
       : `  tests of other files: ${tests}, for another system or user${others.length === 0 ? '' : `, or for lack of ${others.join(', ')}`}`,
   ].flat();
-  if (lines.length > 0)
-    process.stdout.write(`Skipped (docs/internals/testing.md says where each program comes from):\n${lines.join('\n')}\n`);
+  if (lines.length > 0) process.stdout.write(`Skipped (\`npm run tools -- NAME\` installs a tool):\n${lines.join('\n')}\n`);
 }
 
-const isFull = process.argv.includes('--full');
+const { isFull, files: selected, hasPython, vitestArgs } = orExit(() => select(process.argv.slice(2).filter((arg) => arg !== '--record')));
+const tools = [...new Set([...toolsFor(selected), ...orExit(() => toolsNamed(requiredTools()))])];
+for (const tool of tools) setVariable(tool);
 const folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-test-'));
 const reportFile = path.join(folder, 'report.json');
 const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
 
-const given = process.argv.slice(2).filter((arg) => arg !== '--full');
-// Vitest selects the files whose paths contain an argument, other than an option and its value.
-const filters = given
-  .filter((arg, at) => !arg.startsWith('-') && (arg.includes('/') || !/^-[^=]*$/.test(given[at - 1] ?? '')))
-  .map((arg) => path.relative(ROOT, arg).replace(/:\d+$/, ''));
-const selected = globSync('tests/**/*.test.ts', { cwd: ROOT, exclude: isFull ? [] : [SLOW] }).filter(
-  (file) => filters.length === 0 || filters.some((filter) => file.includes(filter)),
-);
-
 const obstacles = await prepareCommands(selected);
 for (const obstacle of obstacles) process.stdout.write(`${obstacle}\n`);
 const isOwnGrade = process.env['TEST_SANDBOX_GRADE'] === 'own';
-const missing = missingTools()
-  .filter((tool) => !isOwnGrade || tool !== BUBBLEWRAP)
+const missing = tools
+  .filter((tool) => (!isOwnGrade || tool !== BUBBLEWRAP) && !works(tool))
   .concat(isOwnGrade ? [USER_NAMESPACES] : obstacles.length > 0 ? [BUBBLEWRAP] : []);
-const ofThisTier = missing.filter(({ isSlow }) => isFull || isSlow !== true);
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
-const leftOut = new Set(missing.flatMap(({ files = [] }) => files).filter((file) => selected.includes(file)));
-const excluded = [...missing.flatMap(({ files = [] }) => files), ...(isFull ? [] : [SLOW])];
+const leftOut = new Set(missing.flatMap(({ files }) => filesMatching(files, selected)));
+const excluded = [...leftOut, ...(isFull ? [] : [SLOW])];
 
-const isPython = (arg: string): boolean => /^sdk\/python\/?$/.test(arg);
 const args = [
   vitest,
   'run',
@@ -87,17 +89,16 @@ const args = [
   '--reporter=json',
   `--outputFile.json=${reportFile}`,
   ...excluded.map((pattern) => `--exclude=${pattern}`),
-  ...given.filter((arg) => !isPython(arg)),
+  ...(vitestArgs ?? []),
 ];
 const env = { CORPGRID_FRESH_SEEDS: isFull ? '1' : '0', ...process.env };
 const exited = new Promise<number>((resolve) => {
-  if (given.length > 0 && given.every(isPython)) resolve(0);
+  if (vitestArgs === null) resolve(0);
   else spawn(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' }).once('exit', (exit) => resolve(exit ?? 1));
 });
 const notRun = (output = ''): PytestResult => ({ passed: 0, failed: output === '' ? 0 : 1, skipped: 0, output });
 // Beside Vitest, whose tests spend much of their time waiting.
-const pytest =
-  given.length === 0 || given.some(isPython) ? await runPytest().catch((error: unknown) => notRun(`${String(error)}\n`)) : notRun();
+const pytest = hasPython ? await runPytest().catch((error: unknown) => notRun(`${String(error)}\n`)) : notRun();
 const code = await exited;
 if (pytest.output !== '') process.stdout.write(`pytest in sdk/python:\n${pytest.output}`);
 
@@ -107,6 +108,7 @@ let skipped = 0;
 if (existsSync(reportFile)) {
   const report = JSON.parse(readFileSync(reportFile, 'utf8')) as VitestReport;
   printSlowest(report);
+  if (process.argv.includes('--record')) record(report);
   passed = report.numPassedTests;
   skipped = report.numPendingTests;
   // A file that failed to load has no tests to count, but is still a failure.
@@ -117,16 +119,16 @@ if (code !== 0 && failed === 0) failed = 1;
 passed += pytest.passed;
 failed += pytest.failed;
 skipped += pytest.skipped;
-printSkipped(ofThisTier, leftOut, skipped);
+printSkipped(missing, leftOut, skipped);
 if (isOwnGrade)
   process.stdout.write(
-    `Commands ran in the grade own, because this machine lacks the full sandbox. Skipped: ${USER_NAMESPACES.without}.\n`,
+    'Commands ran in the grade own, because this machine lacks the full sandbox. Skipped: bubblewrap’s isolation, warm sandboxes, overlays, exec, images, networks and GPUs of commands.\n',
   );
 skipped += leftOut.size;
 if (!isFull)
   process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
-for (const { name, without } of unmet)
-  process.stdout.write(`FAILED: ${name} is required here (CORPGRID_REQUIRE) and not installed; not tested: ${without}\n`);
+for (const { name, check } of unmet)
+  process.stdout.write(`FAILED: ${name} is required here (CORPGRID_REQUIRE) and not installed; this check fails: ${check}\n`);
 for (const obstacle of obstacles) process.stdout.write(`FAILED: ${obstacle}\n`);
 process.stdout.write(`${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}\n`);
 process.exitCode = failed > 0 || passed === 0 ? 1 : 0;

@@ -1,450 +1,409 @@
-import { spawnSync } from 'node:child_process';
-import { globSync, readFileSync } from 'node:fs';
-import path from 'node:path';
+import type { Tool } from './testing/tool.ts';
 
-import { WEBGPU } from '#agent/drivers/kernel/kernel-process.ts';
-import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
+/** The programs that tests need: how to check each, which files use it, and how `npm run tools` installs it. */
 
-/** A system program that some tests need. */
-export interface Tool {
-  readonly name: string;
-  readonly command: string;
-  readonly args: readonly string[];
-  /** Describes the tests that cannot run without it. */
-  readonly without: string;
-  /** Test files that are excluded without it. Individual tests in other files skip themselves. */
-  readonly files?: readonly string[];
-  /** Only tests in slow files skip themselves without it. */
-  readonly isSlow?: boolean;
-}
+const EVERY_FILE = '**/*';
+const GIVEN_SERVERS = 'integration/given-servers.slow';
+const NETWORK = 'faults/network.slow';
+const MANUAL = 'integration/manual.slow';
+const OLLAMA_CLIENTS = 'conformance/ollama-clients.slow';
+const CODING_AGENTS = 'conformance/coding-agents.slow';
+const IMAGE_JOB = 'integration/builds/image-job';
+const IMAGES = 'integration/builds/images.slow';
+const BUILDS = 'integration/builds/{conda,packages,images,pypi,functions}.slow';
+const TRANSCRIPTION = '{integration/transcription/*,e2e/ui-transcription}.slow';
+const IN_SANDBOX = 'integration/{built-environments,commands,sdk,workers,functions,references,package}.slow';
 
-const GIVEN_SERVERS = 'tests/integration/given-servers.slow.test.ts';
-const NETWORK = 'tests/faults/network.slow.test.ts';
-const MANUAL = 'tests/integration/manual.slow.test.ts';
-const OLLAMA_CLIENTS = 'tests/conformance/ollama-clients.slow.test.ts';
-const outside = (name: string): string => `tests/integration/outside/${name}.slow.test.ts`;
-const machines = (name: string): string => `tests/integration/machines/${name}.slow.test.ts`;
-const builds = (name: string): string => `tests/integration/builds/${name}.slow.test.ts`;
-const python = (name: string): string => `tests/integration/python/${name}.slow.test.ts`;
-const BUILDS = ['conda', 'packages', 'images', 'pypi', 'functions'].map(builds);
-const TRANSCRIPTION = globSync('tests/{integration/transcription/*,e2e/ui-transcription}.slow.test.ts', { cwd: ROOT });
-const PYTHON_EXECUTOR = 'tests/integration/python/executor.slow.test.ts';
-const platforms = (name: string): string => `tests/integration/platforms/${name}.slow.test.ts`;
-const HUB_FILE = `${process.env['HF_ENDPOINT'] || 'https://huggingface.co'}/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/config.json`;
-const filesThatMatch = (text: RegExp): string[] =>
-  globSync('tests/{integration,faults,conformance}/**/*.test.ts', { cwd: ROOT }).filter((file) =>
-    text.test(readFileSync(path.join(ROOT, file), 'utf8')),
-  );
+const IS_X64 = 'test "$(uname -m)" = x86_64';
+const onPath = (names: string): string => `for name in ${names}; do command -v $name || exit; done`;
+/** A sandbox sees only the system's programs. */
+const inSystem = (names: string): string => `for name in ${names}; do test -x /usr/bin/$name || exit; done`;
+const hasPackages = (variable: string, names: string): string =>
+  `"\${${variable}:-python3}" -c "import sys, importlib.metadata as m; list(map(m.version, sys.argv[1:]))" ${names}`;
+/** The engine's lockfile has the versions. */
+const installEngine = (name: string): string => `npm ci --prefix "$ROOT/agent/engines/${name}" --ignore-scripts --no-audit --no-fund`;
+
 export const BUBBLEWRAP: Tool = {
   name: 'bubblewrap',
-  command: 'bwrap',
-  args: ['--version'],
-  without: 'the sandbox of attempts (tests/unit/agent)',
-  files: [
-    'built-environments.slow',
-    'commands',
-    'commands.slow',
-    'sdk.slow',
-    'workers.slow',
-    'functions.slow',
-    'references.slow',
-    'package.slow',
-  ]
-    .map((name) => `tests/integration/${name}.test.ts`)
-    .concat(BUILDS, TRANSCRIPTION),
+  check: 'bwrap --version',
+  files: ['integration/commands', IN_SANDBOX, BUILDS, TRANSCRIPTION],
+  usedBy: [EVERY_FILE],
+  recipe: { apt: 'bubblewrap' },
 };
+
 /** What is left out where commands run in the grade `own`. Tests of other files skip themselves. */
 export const USER_NAMESPACES: Tool = {
   ...BUBBLEWRAP,
   name: 'user namespaces',
-  without: 'bubblewrap’s isolation, warm sandboxes, overlays, exec, images, networks and GPUs of commands',
-  files: [
-    'tests/integration/builds/image-job.test.ts',
-    ...(BUBBLEWRAP.files ?? []).filter((file) => file.includes('.slow.') && file !== builds('functions')),
-  ],
+  files: [IMAGE_JOB, IN_SANDBOX, 'integration/builds/{conda,packages,images,pypi}.slow', TRANSCRIPTION],
 };
-const TOOLS: readonly Tool[] = [
-  { name: 'chromium', command: 'chromium', args: ['--version'], without: 'the web UI in a real browser (tests/e2e)' },
-  { name: 'unshare', command: 'unshare', args: ['--version'], without: 'the embedded PostgreSQL under root' },
+
+const SYSTEM: readonly Tool[] = [
   BUBBLEWRAP,
   {
     name: 'bubblewrap-0.12',
-    command: '/bin/sh',
-    args: ['-c', '(echo bubblewrap 0.12; bwrap --version || echo) | sort --check=quiet --version-sort'],
-    without: 'jobs in a container image',
-    files: ['tests/integration/builds/image-job.test.ts', builds('images'), builds('local-image')],
+    check: '(echo bubblewrap 0.12; bwrap --version || echo) | sort --check=quiet --version-sort',
+    files: [IMAGE_JOB, IMAGES, 'integration/builds/local-image.slow'],
+    needs: ['bubblewrap'],
   },
-  { name: 'perl', command: '/usr/bin/perl', args: ['-e', '1'], without: 'commands in the sandbox (tests/unit/agent)' },
-  {
-    name: 'system-node',
-    command: '/bin/sh',
-    args: ['-c', 'test -x /usr/bin/node || test -x /usr/local/bin/node'],
-    without: '`grid.workers` with the machine’s own Node',
-    files: ['tests/integration/functions.slow.test.ts'],
-  },
-  {
-    name: 'runtimes',
-    command: '/bin/sh',
-    args: ['-c', 'test -x /usr/bin/javac && test -x /usr/bin/Rscript && command -v go && test -x "$CORPGRID_RUNTIMES/bin/mpirun"'],
-    without: 'Java, R, Go, Node, Open MPI and Python’s parallel libraries as jobs, with the prefix that CORPGRID_RUNTIMES names',
-    files: ['tests/unit/agent/drivers/process/runtimes.slow.test.ts'],
-  },
-  {
-    name: 'workloads',
-    command: '/bin/sh',
-    args: ['-c', 'for name in make gcc python3 ffmpeg convert; do test -x /usr/bin/$name || exit; done'],
-    without: 'make, gcc, Python, ffmpeg and ImageMagick as jobs',
-    files: [
-      'tests/unit/agent/drivers/process/real-programs.slow.test.ts',
-      'tests/integration/commands.slow.test.ts',
-      platforms('seatbelt'),
-    ],
-  },
-  {
-    name: 'everyday-programs',
-    command: '/bin/sh',
-    args: [
-      '-c',
-      'for name in make ninja cmake g++ m4 git patch zip unzip xz cpio rsync sqlite3 pytest-3 Rscript ruby lua5.4 gawk jq bc file convert dot; do test -x /usr/bin/$name || exit; done; test -e /usr/share/i18n/locales/en_US',
-    ],
-    without: 'the comparison of everyday programs, locally and on a grid',
-    files: ['everyday-programs', 'command-files'].map((name) => `tests/integration/${name}.slow.test.ts`),
-  },
-  {
-    name: 'libpq',
-    command: '/bin/sh',
-    args: ['-c', 'test -x /usr/bin/gcc && test -e /usr/include/postgresql/libpq-fe.h'],
-    without: 'Python packages from PyPI, some of which are compiled',
-    files: [builds('pypi')],
-  },
-  {
-    name: 'qemu',
-    command: '/bin/sh',
-    args: ['-c', 'qemu-system-x86_64 --version && test "$(uname -m)" = x86_64 && test -x "$CORPGRID_TEST_GUEST/bin/busybox"'],
-    without: 'a real cgroup, in a virtual machine with the kernel that CORPGRID_TEST_GUEST names (docs/internals/testing.md)',
-    files: ['tests/integration/cgroup-guest.slow.test.ts'],
-  },
-  {
-    name: 'debian-guest',
-    command: '/bin/sh',
-    args: [
-      '-c',
-      'for name in qemu-system-x86_64 qemu-img ssh nc ansible-playbook lintian; do command -v $name || exit; done; test "$(uname -m)" = x86_64 && test -e "$CORPGRID_TEST_DEBIAN/root.img"',
-    ],
-    without:
-      'the Debian package and the services under systemd, in the virtual machine that CORPGRID_TEST_DEBIAN names (docs/internals/testing.md)',
-    files: [machines('debian')],
-  },
-  {
-    name: 'debootstrap',
-    command: '/bin/sh',
-    args: ['-c', 'test "$(id -u)" = 0 && debootstrap --version && micromamba --version'],
-    without: 'the README on a minimal Debian, which needs root',
-    files: ['tests/integration/plain-machine.slow.test.ts'],
-  },
-  {
-    name: 'umoci',
-    command: 'umoci',
-    args: ['--version'],
-    without: 'flattened images against those that umoci unpacks',
-    files: ['tests/unit/runtime/environments/umoci.slow.test.ts', builds('images')],
-  },
-  {
-    name: 'micromamba',
-    command: 'micromamba',
-    args: ['--version'],
-    without: 'builds of environments, whose tools come from conda-forge',
-    files: [
-      'tests/unit/agent/builds/image.slow.test.ts',
-      'tests/integration/builds/image-job.test.ts',
-      ...BUILDS,
-      ...TRANSCRIPTION,
-      builds('other-platforms'),
-      builds('without-mounts'),
-      platforms('mixed-fleet'),
-      PYTHON_EXECUTOR,
-      'tests/integration/upgrade-format-3.slow.test.ts',
-      'tests/integration/platforms/windows-python.slow.test.ts',
-      MANUAL,
-    ],
-  },
-  {
-    name: 'docker-registry',
-    command: process.env['CORPGRID_DOCKER_REGISTRY'] ?? 'docker-registry',
-    args: ['--version'],
-    without: 'builds of images from a real registry',
-    files: [builds('images')],
-  },
-  {
-    name: 'nginx',
-    command: process.env['CORPGRID_NGINX'] ?? 'nginx',
-    args: ['-v'],
-    without: 'coordinators behind nginx, and the documented backup',
-    files: ['tests/integration/production.slow.test.ts'],
-  },
-  ...Object.entries({
-    namespaces: 'unshare --net --mount --pid --fork sh -c "ip link add name lan type bridge && nft list ruleset"',
-    wirefilter: 'command -v vde_switch && command -v wirefilter',
-    haproxy: '"${CORPGRID_HAPROXY:-haproxy}" -v && openssl version',
-    go: 'go version && python3 -c "import sys; sys.exit(sys.version_info < (3, 10))"',
-  }).map(([name, check]) => ({
-    name,
-    command: '/bin/sh',
-    args: ['-c', check],
-    without: 'the production shape under network faults, which needs root, iproute2 and nftables',
-    files: [NETWORK],
-  })),
-  {
-    name: 'busybox',
-    command: '/bin/sh',
-    args: ['-c', 'gcc --version && /bin/busybox true && ! ldd /bin/busybox'],
-    without: 'jobs in a container image, which is made of a static BusyBox',
-    files: ['tests/unit/agent/drivers/process/environments.slow.test.ts', builds('images')],
-  },
-  { name: 'ps', command: 'ps', args: ['-p', String(process.pid)], without: 'the start time of a process as macOS reads it' },
-  { name: 'script', command: 'script', args: ['--version'], without: 'Ctrl-C in a real terminal (tests/integration)' },
-  {
-    name: 'redis-server',
-    command: 'redis-server',
-    args: ['--version'],
-    without: 'presence on a real Redis (tests/contract, tests/integration, tests/faults)',
-    files: [
-      'tests/contract/presence-redis.test.ts',
-      'tests/contract/node-presence.test.ts',
-      GIVEN_SERVERS,
-      'tests/integration/outside/redis-failover.test.ts',
-    ],
-  },
-  {
-    name: 'radosgw',
-    command: 'radosgw',
-    args: ['--version'],
-    without: 'objects on a real S3 (tests/contract, tests/integration)',
-    files: ['tests/contract/objects-s3.slow.test.ts', GIVEN_SERVERS],
-  },
-  {
-    name: 'webgpu',
-    command: process.execPath,
-    args: ['-e', `require('node:fs').accessSync(${JSON.stringify(WEBGPU)})`],
-    without: 'GPU kernels (tests/unit/agent, tests/integration)',
-  },
-  {
-    name: 'cuda-toolkit',
-    command: '/bin/sh',
-    args: [
-      '-c',
-      'g++ --version && cd "${CORPGRID_CUDA_TOOLKIT:-/usr/local/cuda}" && ls bin/ptxas targets/*/include/cuda.h targets/*/lib/libnvrtc.so.*',
-    ],
-    without: 'CUDA and Metal kernels on their doubles, which need g++ and the toolkit that CORPGRID_CUDA_TOOLKIT names',
-    files: [
-      'tests/contract/kernel-backends.slow.test.ts',
-      'tests/integration/gateway/native-kernels.slow.test.ts',
-      ...['cuda', 'metal'].map((name) => `tests/unit/agent/drivers/kernel/${name}.slow.test.ts`),
-    ],
-  },
-  {
-    name: 'vulkan',
-    isSlow: true,
-    command: process.execPath,
-    args: ['-e', `require('node:fs').accessSync(process.env.CORPGRID_VULKAN ?? '')`],
-    without: 'a model on two GPUs, with the driver that CORPGRID_VULKAN names (tests/integration/inference, docs/internals/testing.md)',
-  },
-  {
-    name: 'llama-server',
-    isSlow: true,
-    command: process.env['CORPGRID_LLAMA_SERVER'] ?? 'llama-server',
-    args: ['--version'],
-    without: 'models on a real llama-server (tests/integration/inference)',
-  },
-  {
-    name: 'gguf-split',
-    command: (process.env['CORPGRID_LLAMA_SERVER'] ?? 'llama-server').replace(/llama-server$/, 'llama-gguf-split'),
-    args: ['--version'],
-    without: 'pulls of multi-part and converted models into a real grid',
-    files: ['tests/integration/gateway/getting-models.slow.test.ts'],
-  },
-  {
-    name: 'tokenizers',
-    command: process.env['CORPGRID_TOKENIZERS_PYTHON'] ?? 'python3',
-    args: ['-c', 'import tokenizers'],
-    without: 'the tokens of converted models against Hugging Face’s tokenizers library',
-    files: ['tests/integration/inference/converted-tokens.slow.test.ts'],
-  },
-  {
-    name: 'hub',
-    command: process.execPath,
-    args: ['-e', `fetch(process.argv[1], { signal: AbortSignal.timeout(30_000) }).then(({ ok }) => process.exit(ok ? 0 : 1))`, HUB_FILE],
-    without: 'trained models from Hugging Face, or from HF_ENDPOINT',
-    files: [...filesThatMatch(/support\/(hub-models\.ts|speech\/)/), MANUAL],
-  },
-  {
-    name: 'transformers',
-    command: process.env['CORPGRID_REFERENCE_PYTHON'] ?? 'python3',
-    args: ['-c', 'from importlib.metadata import version; version("torch"); version("sentence-transformers")'],
-    without: 'trained models against transformers and sentence-transformers',
-    files: filesThatMatch(/support\/(?:reference-python|transformers-completions|sentence-transformers)\.ts/),
-  },
-  {
-    name: 'lm-eval',
-    command: process.env['CORPGRID_LM_EVAL_PYTHON'] ?? 'python3',
-    args: ['-c', 'from importlib.metadata import version; version("lm-eval"); version("torch"); version("accelerate")'],
-    without: 'a score of lm-evaluation-harness through a grid',
-    files: ['tests/integration/inference/lm-eval.slow.test.ts'],
-  },
-  {
-    name: 'ollama',
-    command: process.env['CORPGRID_OLLAMA'] ?? 'ollama',
-    args: ['--help'],
-    without: 'a real Ollama as an upstream (tests/integration/inference), and as the reference for its API',
-    files: [OLLAMA_CLIENTS],
-  },
-  {
-    name: 'ollama-clients',
-    command: path.join(CACHE_FOLDER, 'ollama-clients/python/bin/python'),
-    args: ['-c', 'import ollama'],
-    without: 'Ollama’s packages for Python and JavaScript through `corpgrid proxy`',
-    files: [OLLAMA_CLIENTS],
-  },
-  {
-    name: 'postgresql-15',
-    command: '/usr/lib/postgresql/15/bin/postgres',
-    args: ['--version'],
-    without: 'the oldest PostgreSQL that is supported (tests/contract, tests/integration)',
-    files: [
-      'tests/contract/store-postgres-15.slow.test.ts',
-      GIVEN_SERVERS,
-      outside('postgres-failover'),
-      outside('pgbouncer'),
-      outside('psql'),
-    ],
-  },
-  {
-    name: 'pgbouncer',
-    command: '/usr/sbin/pgbouncer',
-    args: ['--version'],
-    without: 'a grid behind PgBouncer',
-    files: [outside('pgbouncer')],
-  },
+  { name: 'unshare', check: 'unshare --version', usedBy: [EVERY_FILE], recipe: { apt: 'util-linux' } },
+  { name: 'perl', check: inSystem('perl'), usedBy: [EVERY_FILE], recipe: { apt: 'perl-base' } },
+  { name: 'python', check: inSystem('python3'), usedBy: [EVERY_FILE], recipe: { apt: 'python3' } },
+  { name: 'ps', check: 'ps -p $$', usedBy: [EVERY_FILE], recipe: { apt: 'procps' } },
+  { name: 'script', check: 'script --version', usedBy: [/'script'/], recipe: { apt: 'bsdutils' } },
   {
     name: 'curl',
-    command: 'curl',
-    args: ['--version'],
-    without: 'a grid with TLS, and the join line',
+    check: 'curl --version',
     files: [
-      'tests/integration/security/tls.slow.test.ts',
-      python('install'),
+      'integration/{security/tls,python/install}.slow',
+      'integration/machines/{join,installed,update,powershell,login-line}.slow',
       MANUAL,
-      ...['join', 'installed', 'update', 'powershell', 'login-line'].map(machines),
-      ...BUILDS,
+      BUILDS,
+    ],
+    recipe: { apt: 'curl' },
+  },
+  {
+    name: 'basics',
+    check: inSystem('git make gcc openssl unzip xz'),
+    usedBy: ['**/*.slow'],
+    needs: ['curl'],
+    recipe: { apt: 'git make gcc libc6-dev openssl unzip xz-utils python3-venv' },
+  },
+  { name: 'system-node', check: 'test -x /usr/bin/node || test -x /usr/local/bin/node', files: ['integration/functions.slow'] },
+  // The scripts obtain it as an agent does.
+  {
+    name: 'micromamba',
+    check: 'micromamba --version',
+    files: [
+      'unit/agent/builds/image.slow',
+      'integration/builds/{other-platforms,without-mounts}.slow',
+      'integration/platforms/{mixed-fleet,windows-python}.slow',
+      'integration/{python/executor,upgrade-format-3}.slow',
+      IMAGE_JOB,
+      BUILDS,
+      TRANSCRIPTION,
+      MANUAL,
     ],
   },
+  { name: 'chromium', check: 'chromium --version', usedBy: [/support\/browser\.ts/], recipe: { apt: 'chromium' } },
   {
-    name: 'keycloak',
-    command: '/bin/sh',
-    args: ['-c', 'command -v java && command -v curl && test -x "$CORPGRID_KEYCLOAK/bin/kc.sh"'],
-    without: 'sign-in through the Keycloak that CORPGRID_KEYCLOAK names',
-    files: ['tests/e2e/keycloak.slow.test.ts'],
+    name: 'actionlint',
+    check: '"${CORPGRID_ACTIONLINT:-actionlint}" -version',
+    files: ['architecture/workflows'],
+    variable: ['CORPGRID_ACTIONLINT', 'bin/actionlint'],
+    recipe: { conda: 'actionlint=1.7.12' },
   },
-  { name: 'systemd', command: 'systemd-analyze', args: ['--version'], without: 'the check of systemd units', files: [machines('units')] },
-  {
-    name: 'powershell',
-    command: process.env['CORPGRID_POWERSHELL'] ?? 'pwsh',
-    args: ['-Version'],
-    without: 'the join line for PowerShell, and the sensors of WSL',
-    files: [machines('powershell'), 'tests/integration/platforms/wsl.slow.test.ts'],
-  },
-  {
-    name: 'gnome',
-    command: '/bin/sh',
-    args: ['-c', 'test -e "$CORPGRID_GNOME/complete" && unshare --mount --net true'],
-    without: 'presence and sleep under GNOME, which need root and the folder of scripts/install-gnome.sh in CORPGRID_GNOME',
-    files: ['tests/integration/platforms/gnome.slow.test.ts'],
-  },
-  {
-    name: 'mingw-w64',
-    command: 'x86_64-w64-mingw32-gcc',
-    args: ['--version'],
-    without: 'the declarations of the Windows API against its headers',
-    files: [platforms('windows-headers')],
-  },
-  {
-    name: 'qemu-arm',
-    command: '/bin/sh',
-    args: [
-      '-c',
-      'qemu-aarch64-static --version && test "$(uname -m)" = x86_64 && test -d "${CORPGRID_ARM_LIBC:-/usr/aarch64-linux-gnu}/lib"',
-    ],
-    without: 'environments for Linux on ARM and for macOS',
-    files: [builds('other-platforms')],
-  },
-  {
-    name: 'wine',
-    command: '/bin/sh',
-    args: ['-c', 'test -d "$CORPGRID_WINE/prefix" && WINEPREFIX=/ "$CORPGRID_WINE/run" wineserver64 --version'],
-    without: 'the Windows code under the Wine that CORPGRID_WINE names (docs/internals/testing.md)',
-    files: filesThatMatch(/support\/platforms\/wine\.ts/),
-  },
-  ...['wixl', 'msibuild'].map((name) => ({
-    name,
-    command: 'which',
-    args: [name],
-    without: 'the MSI',
-    files: [platforms('msi')],
-  })),
-  ...['codex', 'opencode'].map((name) => ({
-    name,
-    command: process.env[`CORPGRID_${name.toUpperCase()}`] ?? name,
-    args: ['--version'],
-    without: 'the settings of docs/models/clients.md in the real coding agents',
-    files: ['tests/conformance/coding-agents.slow.test.ts'],
-  })),
-  {
-    name: 'espeak-ng',
-    command: 'espeak-ng',
-    args: ['--version'],
-    without: 'the tests of transcription, which speak Spanish with it',
-    files: ['tests/integration/transcription/transcription.slow.test.ts'],
-  },
-  {
-    name: 'tmux',
-    command: '/bin/sh',
-    args: ['-c', 'tmux -V && test -x /usr/bin/top && test -x /usr/bin/vi'],
-    without: 'exec and local runs in a real terminal',
-    files: ['tests/integration/exec.slow.test.ts'],
-  },
-  { name: 'jq', isSlow: true, command: 'jq', args: ['--version'], without: 'the walk-through of docs/reference/http-api.md' },
+  { name: 'jq', check: 'jq --version', usedBy: ['integration/references.slow'], recipe: { apt: 'jq' } },
+  { name: 'tmux', check: inSystem('tmux top vi'), files: ['integration/exec.slow'], recipe: { apt: 'tmux procps vim' } },
   {
     name: 'python-socketio',
-    isSlow: true,
-    command: process.env['CORPGRID_SOCKETIO_PYTHON'] ?? 'python3',
-    args: ['-c', 'import socketio, requests'],
-    without: 'the Python example of docs/reference/socketio.md',
-  },
-  { name: 'tinyproxy', command: 'tinyproxy', args: ['-v'], without: 'a grid behind an HTTP proxy', files: [outside('http-proxy')] },
-  {
-    name: 'garage',
-    command: process.env['CORPGRID_GARAGE'] ?? 'garage',
-    args: ['--version'],
-    without: 'objects and tenants’ buckets on a real Garage, and the credential chain of the AWS SDK',
-    files: [
-      'tests/contract/objects-garage.test.ts',
-      'tests/contract/buckets-garage.test.ts',
-      'tests/integration/buckets.slow.test.ts',
-      outside('http-proxy'),
-      python('connection'),
-      NETWORK,
-    ],
+    check: hasPackages('CORPGRID_SOCKETIO_PYTHON', 'python-socketio requests'),
+    usedBy: [/CORPGRID_SOCKETIO_PYTHON/],
+    variable: ['CORPGRID_SOCKETIO_PYTHON', 'bin/python'],
+    recipe: { conda: 'python=3.12.15 python-socketio=5.16.2 requests=2.34.2 websocket-client=1.9.2' },
   },
 ];
 
-/** The tools that are not installed, among the named ones or else all. */
-export function missingTools(names?: readonly string[]): Tool[] {
-  return TOOLS.filter(({ name }) => names?.includes(name) ?? true).filter(
-    ({ command, args }) => spawnSync(command, args, { stdio: 'ignore' }).status !== 0,
-  );
-}
+const WORKLOADS: readonly Tool[] = [
+  {
+    name: 'workloads',
+    check: inSystem('make gcc python3 ffmpeg convert'),
+    files: ['unit/agent/drivers/process/real-programs.slow', 'integration/{commands,platforms/seatbelt}.slow'],
+    recipe: { apt: 'make gcc libc6-dev python3 ffmpeg imagemagick' },
+  },
+  {
+    name: 'everyday-programs',
+    check: `${inSystem('make ninja cmake g++ m4 git patch zip unzip xz cpio rsync sqlite3 pytest-3 Rscript ruby lua5.4 gawk jq bc file convert dot')}; test -e /usr/share/i18n/locales/en_US`,
+    files: ['integration/{everyday-programs,command-files}.slow'],
+    needs: ['basics', 'jq', 'workloads'],
+    recipe: {
+      apt: 'ninja-build cmake g++ m4 patch zip cpio rsync sqlite3 python3-pytest r-base-core ruby lua5.4 gawk bc file graphviz locales tzdata',
+    },
+  },
+  {
+    name: 'runtimes',
+    check: `${inSystem('javac Rscript')}; command -v go && test -x "$CORPGRID_RUNTIMES/bin/mpirun"`,
+    files: ['unit/agent/drivers/process/runtimes.slow'],
+    variable: ['CORPGRID_RUNTIMES', '.'],
+    // The sandbox mounts it at its own path, which must not be below /tmp.
+    folder: '/var/tmp/corpgrid-runtimes',
+    recipe: {
+      apt: 'default-jdk-headless r-base-core golang-go',
+      conda: 'nodejs=26.10.0 python=3.12.15 openmpi=5.0.11 mpi4py=4.1.2 numpy=2.5.4 joblib=1.6.0 psutil=7.2.2 threadpoolctl=3.7.0',
+    },
+  },
+  {
+    name: 'libpq',
+    check: 'test -x /usr/bin/gcc && test -e /usr/include/postgresql/libpq-fe.h',
+    files: ['integration/builds/pypi.slow'],
+    recipe: { apt: 'gcc libpq-dev' },
+  },
+  { name: 'umoci', check: 'umoci --version', files: ['unit/runtime/environments/umoci.slow', IMAGES], recipe: { apt: 'umoci' } },
+  {
+    name: 'busybox',
+    check: 'gcc --version && /bin/busybox true && ! ldd /bin/busybox',
+    files: ['unit/agent/drivers/process/environments.slow', IMAGES],
+    recipe: { apt: 'gcc busybox-static' },
+  },
+];
 
-/** The tools named in CORPGRID_REQUIRE. If one is missing, the run fails instead of skipping its tests. */
-export function requiredTools(): Set<string> {
-  return new Set((process.env['CORPGRID_REQUIRE'] ?? '').split(',').filter((name) => name !== ''));
-}
+const SERVERS: readonly Tool[] = [
+  {
+    name: 'redis-server',
+    check: 'redis-server --version',
+    files: ['contract/{presence-redis,node-presence}', 'integration/outside/redis-failover', GIVEN_SERVERS],
+    usedBy: [/redis-server/, NETWORK],
+    recipe: { apt: 'redis-server' },
+  },
+  {
+    name: 'garage',
+    check: '"${CORPGRID_GARAGE:-garage}" --version',
+    files: [/support\/garage-server\.ts/, NETWORK],
+    variable: ['CORPGRID_GARAGE', 'bin/garage'],
+    recipe: { conda: 'garage=2.2.0' },
+  },
+  {
+    name: 'radosgw',
+    check: 'radosgw --version',
+    files: ['{contract/objects-s3,integration/pools-on-s3,integration/production}.slow', GIVEN_SERVERS],
+    usedBy: [/support\/s3-server\.ts/],
+    recipe: { apt: 'radosgw ceph-mon ceph-osd ceph-common' },
+  },
+  {
+    name: 'postgresql-15',
+    check: '/usr/lib/postgresql/15/bin/postgres --version',
+    files: [/postgresql\/15/, NETWORK],
+    recipe: { apt: 'postgresql-15' },
+  },
+  {
+    name: 'pgbouncer',
+    check: '/usr/sbin/pgbouncer --version',
+    files: ['integration/outside/pgbouncer.slow'],
+    recipe: { apt: 'pgbouncer' },
+  },
+  { name: 'tinyproxy', check: 'tinyproxy -v', files: ['integration/outside/http-proxy.slow'], recipe: { apt: 'tinyproxy-bin' } },
+  {
+    name: 'docker-registry',
+    check: '"${CORPGRID_DOCKER_REGISTRY:-docker-registry}" --version',
+    files: [/CORPGRID_DOCKER_REGISTRY/],
+    variable: ['CORPGRID_DOCKER_REGISTRY', 'usr/bin/docker-registry'],
+    recipe: { unpack: 'docker-registry' },
+  },
+  {
+    name: 'nginx',
+    check: '"${CORPGRID_NGINX:-nginx}" -v',
+    files: [/CORPGRID_NGINX/],
+    variable: ['CORPGRID_NGINX', 'usr/sbin/nginx'],
+    recipe: { unpack: 'nginx' },
+  },
+  {
+    name: 'haproxy',
+    check: '"${CORPGRID_HAPROXY:-haproxy}" -v && openssl version',
+    files: [NETWORK],
+    variable: ['CORPGRID_HAPROXY', 'usr/sbin/haproxy'],
+    recipe: { apt: 'openssl liblua5.3-0 libopentracing-c-wrapper0', unpack: 'haproxy' },
+  },
+  {
+    name: 'namespaces',
+    check: 'unshare --net --mount --pid --fork sh -c "ip link add name lan type bridge && nft list ruleset"',
+    files: [NETWORK],
+    recipe: { apt: 'iproute2 nftables' },
+  },
+  { name: 'wirefilter', check: onPath('vde_switch wirefilter'), files: [NETWORK], recipe: { apt: 'vde-switch vde-wirefilter' } },
+  {
+    name: 'go',
+    check: 'go version && python3 -c "import sys; sys.exit(sys.version_info < (3, 10))"',
+    files: [NETWORK],
+    recipe: { apt: 'golang-go' },
+  },
+  {
+    name: 'keycloak',
+    check: `${onPath('java curl')}; test -x "$CORPGRID_KEYCLOAK/bin/kc.sh"`,
+    files: ['e2e/keycloak.slow'],
+    variable: ['CORPGRID_KEYCLOAK', '.'],
+    recipe: {
+      apt: 'curl default-jdk-headless maven',
+      script: `mvn -B -q dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:26.4.0:tar.gz -DoutputDirectory=.
+        tar -xzf ./*.tar.gz --strip-components=1; rm ./*.tar.gz`,
+    },
+  },
+];
+
+const GPUS: readonly Tool[] = [
+  // Kernels run on Chromium's software driver.
+  {
+    name: 'webgpu',
+    check: 'test -e agent/engines/webgpu/node_modules/webgpu',
+    usedBy: [/software-gpu\.ts/],
+    needs: ['chromium'],
+    recipe: { script: installEngine('webgpu') },
+  },
+  {
+    name: 'cuda-toolkit',
+    check:
+      'g++ --version && cd "${CORPGRID_CUDA_TOOLKIT:-/usr/local/cuda}" && ls bin/ptxas targets/*/include/cuda.h targets/*/lib/libnvrtc.so.*',
+    files: ['{contract/kernel-backends,integration/gateway/native-kernels}.slow', 'unit/agent/drivers/kernel/{cuda,metal}.slow'],
+    variable: ['CORPGRID_CUDA_TOOLKIT', '.'],
+    recipe: { apt: 'g++', conda: 'cuda-nvrtc=13.2.78 cuda-nvcc-tools=13.2.51 cuda-cudart-dev_linux-64=13.2.75' },
+  },
+  // Debian 12's Mesa crashes when the engine computes on two devices.
+  {
+    name: 'vulkan',
+    check: 'test -e "$CORPGRID_VULKAN"',
+    usedBy: [/env\['CORPGRID_VULKAN/],
+    variable: ['CORPGRID_VULKAN', 'share/vulkan/icd.d/lvp_icd.x86_64.json'],
+    recipe: { apt: 'libvulkan1', conda: 'mesa-lavapipe=26.2.3', script: installEngine('vulkan') },
+  },
+];
+
+const MODELS: readonly Tool[] = [
+  {
+    name: 'hub',
+    check: `"$NODE" -e 'fetch(process.argv[1], { signal: AbortSignal.timeout(30_000) }).then(({ ok }) => process.exit(ok ? 0 : 1))' \\
+      "\${HF_ENDPOINT:-https://huggingface.co}/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/config.json"`,
+    files: [/support\/hub-models\.ts/, TRANSCRIPTION, MANUAL],
+  },
+  {
+    name: 'llama-server',
+    check: '"${CORPGRID_LLAMA_SERVER:-llama-server}" --version',
+    usedBy: [/support\/llama-server\.ts/],
+    variable: ['CORPGRID_LLAMA_SERVER', 'bin/llama-server'],
+    recipe: { conda: 'llama.cpp=9222=cpu*' },
+  },
+  {
+    name: 'gguf-split',
+    check: '"${CORPGRID_LLAMA_SERVER%llama-server}llama-gguf-split" --version',
+    files: ['integration/gateway/getting-models.slow'],
+    needs: ['llama-server'],
+  },
+  {
+    name: 'tokenizers',
+    check: hasPackages('CORPGRID_TOKENIZERS_PYTHON', 'tokenizers'),
+    files: [/CORPGRID_TOKENIZERS_PYTHON/],
+    variable: ['CORPGRID_TOKENIZERS_PYTHON', 'bin/python'],
+    recipe: { conda: 'python=3.12.15 tokenizers=0.23.3' },
+  },
+  {
+    name: 'transformers',
+    check: hasPackages('CORPGRID_REFERENCE_PYTHON', 'torch sentence-transformers'),
+    files: [/CORPGRID_REFERENCE_PYTHON/],
+    variable: ['CORPGRID_REFERENCE_PYTHON', 'bin/python'],
+    recipe: { conda: 'python=3.12.15 pip=26.2.1 pytorch-cpu=2.13.0 transformers=4.57.6 sentence-transformers=5.3.0' },
+  },
+  {
+    name: 'lm-eval',
+    check: hasPackages('CORPGRID_LM_EVAL_PYTHON', 'lm-eval torch accelerate'),
+    files: [/CORPGRID_LM_EVAL_PYTHON/],
+    needs: ['transformers'],
+    variable: ['CORPGRID_LM_EVAL_PYTHON', 'bin/python'],
+    recipe: {
+      script: `"$CORPGRID_REFERENCE_PYTHON" -m venv --system-site-packages .
+        bin/pip install 'lm-eval[api]==0.4.13' accelerate==1.16.0 transformers==4.57.6 huggingface-hub==0.36.2`,
+    },
+  },
+  {
+    name: 'ollama',
+    check: '"${CORPGRID_OLLAMA:-ollama}" --help',
+    files: [OLLAMA_CLIENTS],
+    usedBy: [/support\/ollama\.ts/],
+    variable: ['CORPGRID_OLLAMA', 'bin/ollama'],
+    recipe: { conda: 'ollama=0.24.0=cpu*' },
+  },
+  {
+    name: 'ollama-clients',
+    check: '.programs/ollama-clients/python/bin/python -c "import ollama"',
+    files: [OLLAMA_CLIENTS],
+    recipe: { apt: 'python3-venv', npm: 'ollama@0.6.4', script: 'python3 -m venv python; python/bin/pip install ollama==0.6.5' },
+  },
+  {
+    name: 'codex',
+    check: '"${CORPGRID_CODEX:-codex}" --version',
+    files: [CODING_AGENTS],
+    variable: ['CORPGRID_CODEX', 'node_modules/.bin/codex'],
+    recipe: { npm: '@openai/codex@0.177.3' },
+  },
+  {
+    name: 'opencode',
+    check: '"${CORPGRID_OPENCODE:-opencode}" --version',
+    files: [CODING_AGENTS],
+    variable: ['CORPGRID_OPENCODE', 'node_modules/.bin/opencode'],
+    recipe: { npm: 'opencode-ai@1.19.5' },
+  },
+  { name: 'ffmpeg', check: 'ffmpeg -version', usedBy: [TRANSCRIPTION], recipe: { apt: 'ffmpeg' } },
+  {
+    name: 'espeak-ng',
+    check: 'espeak-ng --version',
+    files: ['integration/transcription/transcription.slow'],
+    usedBy: [TRANSCRIPTION],
+    recipe: { apt: 'espeak-ng' },
+  },
+];
+
+const PLATFORMS: readonly Tool[] = [
+  {
+    name: 'qemu',
+    check: `qemu-system-x86_64 --version && ${IS_X64} && test -x "$CORPGRID_TEST_GUEST/bin/busybox"`,
+    files: [/CORPGRID_TEST_GUEST/],
+    variable: ['CORPGRID_TEST_GUEST', '.'],
+    recipe: {
+      apt: 'qemu-system-x86 cpio',
+      unpack: "busybox-static $(apt-cache depends linux-image-amd64 | awk '/Depends/ { print $2; exit }')",
+    },
+  },
+  {
+    name: 'debian-guest',
+    check: `${onPath('qemu-system-x86_64 qemu-img ssh nc ansible-playbook lintian')}; ${IS_X64} && test -e "$CORPGRID_TEST_DEBIAN/root.img"`,
+    files: [/CORPGRID_TEST_DEBIAN/],
+    variable: ['CORPGRID_TEST_DEBIAN', '.'],
+    recipe: {
+      apt: 'qemu-system-x86 qemu-utils debootstrap e2fsprogs openssh-client netcat-openbsd ansible-core lintian',
+      script: '$SUDO "$ROOT/scripts/build-debian-guest.sh" "$PWD"',
+    },
+  },
+  {
+    name: 'debootstrap',
+    check: 'test "$(id -u)" = 0 && debootstrap --version && micromamba --version',
+    files: ['integration/plain-machine.slow'],
+    recipe: { apt: 'debootstrap' },
+  },
+  { name: 'systemd', check: 'systemd-analyze --version', files: ['integration/machines/units.slow'], recipe: { apt: 'systemd' } },
+  {
+    name: 'gnome',
+    check: 'test -e "$CORPGRID_GNOME/complete" && unshare --mount --net true',
+    files: [/CORPGRID_GNOME/],
+    variable: ['CORPGRID_GNOME', '.'],
+    recipe: { apt: 'libglib2.0-bin iproute2', script: '"$ROOT/scripts/install-gnome.sh" "$PWD"' },
+  },
+  {
+    name: 'qemu-arm',
+    check: `qemu-aarch64-static --version && ${IS_X64} && test -d "\${CORPGRID_ARM_LIBC:-/usr/aarch64-linux-gnu}/lib"`,
+    files: ['integration/builds/other-platforms.slow'],
+    recipe: { apt: 'qemu-user-static libc6-arm64-cross' },
+  },
+  {
+    name: 'powershell',
+    check: '"${CORPGRID_POWERSHELL:-pwsh}" -Version',
+    files: [/CORPGRID_POWERSHELL/],
+    variable: ['CORPGRID_POWERSHELL', 'bin/pwsh'],
+    // The tests run it as another user, who may not reach the clone.
+    folder: '/var/tmp/corpgrid-powershell',
+    recipe: { conda: 'powershell=7.6.6' },
+  },
+  {
+    name: 'mingw-w64',
+    check: 'x86_64-w64-mingw32-gcc --version',
+    files: [/x86_64-w64-mingw32-gcc/],
+    recipe: { apt: 'gcc-mingw-w64-x86-64-win32' },
+  },
+  {
+    name: 'wine',
+    check: 'test -d "$CORPGRID_WINE/prefix" && WINEPREFIX=/ "$CORPGRID_WINE/run" wineserver64 --version',
+    files: [/CORPGRID_WINE/],
+    variable: ['CORPGRID_WINE', '.'],
+    recipe: { script: '"$ROOT/scripts/install-wine.sh" "$PWD"' },
+  },
+  { name: 'wixl', check: onPath('wixl'), files: ['integration/platforms/msi.slow'], recipe: { apt: 'wixl' } },
+  { name: 'msibuild', check: onPath('msibuild'), files: ['integration/platforms/msi.slow'], recipe: { apt: 'msitools' } },
+];
+
+export const TOOLS: readonly Tool[] = [...SYSTEM, ...WORKLOADS, ...SERVERS, ...GPUS, ...MODELS, ...PLATFORMS];

@@ -11,12 +11,16 @@ import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 
-import { missingTools } from '../../scripts/tools.ts';
+import { toolsNamed, works } from '../../scripts/testing/find-tools.ts';
 
 /** Runs the examples of the API references, and compares the monitoring files with a real coordinator. */
 
 const PYTHON = process.env['CORPGRID_SOCKETIO_PYTHON'] ?? 'python3';
-const missing = new Set(missingTools(['curl', 'jq', 'python-socketio']).map(({ name }) => name));
+const missing = new Set(
+  toolsNamed(['curl', 'jq', 'python-socketio'])
+    .filter((tool) => !works(tool))
+    .map(({ name }) => name),
+);
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
 
 let grid: Grid;

@@ -5,7 +5,7 @@ import { installFromCondaForge } from '#agent/builds/conda-forge-programs.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
 
-import { requiredTools } from './tools.ts';
+import { requiredTools } from './find-tools.ts';
 
 /** The folders whose tests run commands or build environments. */
 const RUNS_COMMANDS = /^tests\/(integration|faults|e2e|conformance|contract\/drivers|unit\/(agent|bin))/;
@@ -17,14 +17,18 @@ function addToPath(folder: string): void {
   process.env['PATH'] += path.delimiter + folder;
 }
 
+export function obtainMicromamba(): void {
+  const micromamba = isOnPath('micromamba') ? undefined : installFromCondaForge('micromamba');
+  if (micromamba !== undefined) addToPath(path.join(micromamba, 'bin'));
+}
+
 /** Obtains the sandbox and micromamba as an agent does. Returns why commands cannot be tested, if the files test any. */
 export async function prepareCommands(files: readonly string[]): Promise<string[]> {
   if (process.platform !== 'linux' || !files.some((file) => RUNS_COMMANDS.test(file))) return [];
   const bubblewrap = isOnPath('bwrap') ? undefined : installForSandbox('bubblewrap');
   if (bubblewrap !== undefined) addToPath(path.dirname(bubblewrap));
   // Without access to conda-forge, the tests of environments are counted as skipped.
-  const micromamba = isOnPath('micromamba') ? undefined : installFromCondaForge('micromamba');
-  if (micromamba !== undefined) addToPath(path.join(micromamba, 'bin'));
+  obtainMicromamba();
   const own = requiredTools().has('bubblewrap') ? undefined : 'always';
   const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true, own });
   if (sandbox.own !== undefined) process.env['TEST_SANDBOX_GRADE'] = 'own';

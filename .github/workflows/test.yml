@@ -1,0 +1,36 @@
+# .ci/run on each push, and all tests each night. docs/reference/platforms.md has the status of this workflow.
+name: test
+
+on:
+  push:
+  pull_request:
+  schedule:
+    - cron: '17 1 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '[1,2,3,4,5,6,7,8,9,10,11,12]' || '["quick"]') }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.part == 'quick' && 30 || 180 }}
+    steps:
+      - uses: actions/checkout@v5.0.0
+        with:
+          # The tests of upgrades check out the earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Allow the user namespaces of the sandbox
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      # The tests create namespaces and mount overlays, so the container is privileged and /tmp is a volume.
+      - name: Run .ci/run on Debian 12
+        env:
+          FLAGS: ${{ matrix.part != 'quick' && format('--full --part {0}/{1}', matrix.part, strategy.job-total) || '' }}
+        run: >-
+          docker run --rm --init --privileged --shm-size 2g --env CI --volume /tmp --volume /var/tmp --volume "$PWD:/checkout:ro"
+          node:20.20.2-bookworm sh -c "cp -r /checkout /corpgrid && /corpgrid/.ci/run $FLAGS"
