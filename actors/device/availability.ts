@@ -32,6 +32,7 @@ export class Availability {
   get updateProgress(): UpdateProgress | undefined {
     const [{ progress }, { attempts, status }] = [this.update, this.#parts];
     const [count, suspended] = [attempts.held.working, status.condition.vitals.suspended?.length];
+    if (progress?.state === 'downloading' && status.condition.vitals.updateWaits) return { ...progress, reason: 'its user has paused it' };
     if (progress?.state !== 'draining' || count === 0) return progress;
     return {
       ...progress,

@@ -1,4 +1,5 @@
 import { type Readable, Transform } from 'node:stream';
+import { addAbortListener } from 'node:events';
 
 import type { Channel, Pace } from './bulk-work.ts';
 import { PageEviction } from './page-cache.ts';
@@ -64,6 +65,13 @@ export async function* onDisk(paced: Paced | undefined, source: Bytes, files: st
     await pace.bulk.untilAllowed(pace, signal);
     yield piece;
   }
+}
+
+/** The result of another attempt's work, which may wait for the user. Null if that fails, or when this attempt is stopped. */
+export async function sharedResult<T>(work: Promise<T>, signal: AbortSignal): Promise<T | null> {
+  const stopped = Promise.withResolvers<null>();
+  using _listener = addAbortListener(signal, () => stopped.resolve(null));
+  return await Promise.race([work, stopped.promise]).catch(() => null);
 }
 
 /** Undefined unless the page cache is a user's. */

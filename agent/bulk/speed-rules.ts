@@ -31,8 +31,8 @@ export function resultRule(terms: Terms = { longSuspensions: true }): SpeedRule 
   return (vitals, isWatched) => (vitals.paused !== undefined && vitals.outsideHours !== true ? 'waiting' : otherwise(vitals, isWatched));
 }
 
-/** An update never waits, because one paused machine would block the update of a whole fleet. */
-export const UPDATE_RULE = outputRule({ longSuspensions: true });
+/** An admin may pause a server in order to update it. */
+export const UPDATE_RULE: SpeedRule = (vitals, isWatched) => (isWatched ? resultRule()(vitals, isWatched) : 'full');
 
 /** For models, jobs' connections and objects that peers need. Others wait for these, so they are never delayed. */
 export const FULL_SPEED: SpeedRule = () => 'full';

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import type { Body } from '#contract/primitives.ts';
 import { rename } from '#runtime/os/rename.ts';
+import { sharedResult } from '#agent/bulk/paced.ts';
 
 import type { SharedCache } from './caches.ts';
 import { evictUntilFits } from './evict.ts';
@@ -33,7 +34,7 @@ const checks = new Map<string, { readonly at: number; readonly version: Promise<
 export async function cachedObject(body: Body, cache: ObjectCache, transfer: Transfer): Promise<string> {
   const file = path.join(cache.folder, body.sha256);
   const now = new Date(cache.now());
-  if (await isIntact(file, body.sha256, now)) return file;
+  if (await isIntact(file, body.sha256, now, transfer)) return file;
   await makeRoom(body.size, cache);
   // Two attempts may fetch the same module at once: each writes its own file, the last rename wins with equal bytes.
   const temporary = `${file}.${process.hrtime.bigint()}`;
@@ -51,23 +52,24 @@ export async function cachedObject(body: Body, cache: ObjectCache, transfer: Tra
   return file;
 }
 
-async function isIntact(file: string, sha256: string, now: Date): Promise<boolean> {
+async function isIntact(file: string, sha256: string, now: Date, transfer: Transfer): Promise<boolean> {
+  using _need = transfer.pace?.bulk.need(transfer.pace, file);
   for (const [known, { at }] of checks) if (Math.abs(now.getTime() - at) >= SHARED_CHECK_MS) checks.delete(known);
   const shared = checks.get(file);
-  const checked = shared === undefined ? null : await shared.version.catch(() => null);
+  const checked = shared === undefined ? null : await sharedResult(shared.version, transfer.signal);
   if (checked !== null && checked === (await versionOf(file).catch(() => null))) return true;
-  const version = verifiedVersion(file, sha256, now);
+  const version = verifiedVersion(file, sha256, now, transfer);
   checks.set(file, { at: now.getTime(), version });
   return (await version) !== null;
 }
 
 /** Deletes a damaged file. */
-async function verifiedVersion(file: string, sha256: string, now: Date): Promise<string | null> {
+async function verifiedVersion(file: string, sha256: string, now: Date, transfer: Transfer): Promise<string | null> {
   // Touch the file first, so that it is not evicted meanwhile. This fails if it does not exist.
   const version = await utimes(file, now, now)
     .then(() => versionOf(file))
     .catch(() => null);
-  if (version === null || (await hashFile(file)) === sha256) return version;
+  if (version === null || (await hashFile(file, transfer)) === sha256) return version;
   await rm(file, { force: true });
   return null;
 }

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 
 import { isDiskFull, isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
+import { UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
 
 import type { SessionArgs } from './session-args.ts';
 import type { SessionContext } from './session.protocol.ts';
@@ -33,18 +34,20 @@ export class Heartbeat {
   readonly #readLoad: SessionArgs['readLoad'];
   readonly #uplink: Uplink;
   readonly #work: Work;
+  readonly #isWatched: boolean;
   #isIdle = false;
   #timer: Timer;
   /** The vitals that were last sent on this connection. */
   #reported: Vitals | null = null;
 
-  constructor(context: SessionContext, { vitals, readLoad }: SessionArgs, uplink: Uplink, work: Work) {
+  constructor(context: SessionContext, { vitals, readLoad, bulk }: SessionArgs, uplink: Uplink, work: Work) {
     this.vitals = vitals;
     this.isTooHot = isTooHot(vitals, false);
     this.#context = context;
     this.#readLoad = readLoad;
     this.#uplink = uplink;
     this.#work = work;
+    this.#isWatched = bulk?.isWatched === true;
     this.#timer = context.every(BUSY_MS, () => this.#beat());
   }
 
@@ -73,10 +76,11 @@ export class Heartbeat {
     if (decides && this.#uplink.isConnected) this.#send();
   }
 
-  /** The vitals with the suspended attempts. */
+  /** The vitals with the work that waits. */
   get stated(): Vitals {
     const suspended = this.#work.suspended();
-    return suspended.length === 0 ? this.vitals : { ...this.vitals, suspended };
+    const updateWaits = UPDATE_RULE(this.vitals, this.#isWatched) === 'waiting';
+    return { ...this.vitals, ...(suspended.length > 0 && { suspended }), ...(updateWaits && { updateWaits }) };
   }
 
   /** Reports at once that attempts were suspended or resumed. */

@@ -36,6 +36,8 @@ export const Vitals = z.object({
   paused: Pause.optional(),
   /** The cause of `paused` is not a command of the user, but the hours in `limits`. */
   outsideHours: z.literal(true).optional(),
+  /** The pause also delays the download of an update. */
+  updateWaits: z.literal(true).optional(),
   /** Within its hours: the next period outside them, in ms since 1970. */
   closes: z.object({ at: z.number().nonnegative(), until: z.number().nonnegative() }).optional(),
   /** The fence numbers of the suspended attempts whose commands had `longSuspensions`, and of delayed uploads of results. */

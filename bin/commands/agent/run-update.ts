@@ -59,20 +59,33 @@ function createCheck(bytes: Buffer): (device: DeviceSummary) => string | null {
   };
 }
 
-/** Waits for the end of an update. Returns why it failed, or null. */
-async function follow(client: GridClient, started: DeviceSummary, release: string, timeoutSeconds: number): Promise<string | null> {
+type End = readonly [outcome: Result['outcome'], reason?: string];
+
+/** A download has a reason only while it waits for a pause, which must not delay the rest of the fleet. */
+function postponed({ update }: DeviceSummary): End | null {
+  if (update?.state !== 'downloading' || update.reason === undefined) return null;
+  return ['skipped', `${update.reason}; its download continues afterwards, so run this command again then`];
+}
+
+/** Waits for the end of an update. */
+async function follow(client: GridClient, started: DeviceSummary, release: string, timeoutSeconds: number): Promise<End> {
   let lastProgressAt = performance.now();
   let shown: string | undefined;
   for (let device = started; ; device = await client.device(started.id)) {
-    if (device.release === release && isConnected(device)) return null;
+    if (device.release === release && isConnected(device)) return ['updated'];
+    const later = postponed(device);
+    if (later !== null) return later;
     const update = device.update?.id === started.update?.id ? device.update : undefined;
-    if (update?.state === 'failed' && isConnected(device)) return update.reason ?? 'unknown';
+    if (update?.state === 'failed' && isConnected(device)) return ['failed', update.reason ?? 'unknown'];
     if (update?.state === 'downloading' || update?.state === 'draining') lastProgressAt = performance.now();
     const step = update?.reason === undefined ? update?.state : `${update.state}: ${update.reason}`;
     const hint = update?.reason === undefined ? '' : `; \`corpgrid drain ${device.id}\` moves its work, until \`undrain\``;
     if (update !== undefined && update.state !== 'failed' && step !== shown) note(`${device.name}: ${(shown = step)}${hint}`);
     if (performance.now() - lastProgressAt > (timeoutSeconds + RESTART_SECONDS) * 1_000) {
-      return isConnected(device) ? 'the update was interrupted, and the old release is running' : 'the device has not reconnected';
+      return [
+        'failed',
+        isConnected(device) ? 'the update was interrupted, and the old release is running' : 'the device has not reconnected',
+      ];
     }
     await sleep(POLL_MS);
   }
@@ -109,21 +122,24 @@ export async function runUpdate(file: string, named: readonly string[], options:
   async function updateOne(device: DeviceSummary): Promise<void> {
     if (hasFailed) return finish(device, 'not started');
     // It may have been switched off since the list was read.
-    if (ids.size === 0 && !isConnected(await client.device(device.id))) return finish(device, 'skipped', 'it is not connected');
+    const current = await client.device(device.id);
+    if (ids.size === 0 && !isConnected(current)) return finish(device, 'skipped', 'it is not connected');
+    const later = postponed(current);
+    if (later !== null) return finish(device, ...later);
     const started = await client.updateDevice(device.id, { package: ref, graceSeconds, connectSeconds }).catch((error: unknown) => {
       if (error instanceof GridError && error.code === 'CONFLICT') return error;
       throw error;
     });
-    const failure = started instanceof GridError ? started.message : await follow(client, started, ref.sha256, connectSeconds);
-    hasFailed ||= failure !== null;
-    finish(device, failure === null ? 'updated' : 'failed', failure ?? undefined);
+    const end: End = started instanceof GridError ? ['failed', started.message] : await follow(client, started, ref.sha256, connectSeconds);
+    hasFailed ||= end[0] === 'failed';
+    finish(device, ...end);
   }
   // Idle devices go first, so that they do not wait for the shards of others.
   queue.sort((a, b) => Math.sign(a.running) - Math.sign(b.running));
   await mapBounded(queue, parallel, updateOne);
 
   const acceptedByNone = count('updated') + count('current') === 0;
-  if (hasFailed || acceptedByNone) process.exitCode = EXIT.failed;
+  if (hasFailed || acceptedByNone || (ids.size > 0 && count('skipped') > 0)) process.exitCode = EXIT.failed;
   if (options.json === true) return printJson({ release: ref.sha256, devices: results });
   const totals = (['updated', 'current', 'skipped', 'failed', 'not started'] as const).filter((outcome) => count(outcome) > 0);
   print(totals.map((outcome) => `${count(outcome)} ${outcome}`).join(', ') || 'the grid has no devices');

@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { buffer } from 'node:stream/consumers';
 
@@ -20,6 +20,7 @@ import { serveListed } from '#tests/support/listed-objects.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
+import { cachedObject } from '#agent/bundle/object-cache.ts';
 
 const AWAY: Vitals = { ...UNKNOWN_VITALS, power: 'mains', owner: 'away' };
 const PRESENT: Vitals = { ...AWAY, owner: 'present' };
@@ -154,6 +155,18 @@ it('a metered link slows down neither a server, nor the results for an older coo
   expect(await bulk.take(bulk.pace('', resultRule()), 'disk', 1e9, signal)).toBe(1e9);
 });
 
-it('a pause does not block an update', () => {
-  expect([UPDATE_RULE(PAUSED, true), UPDATE_RULE(PAUSED, false)]).toEqual(['slow', 'full']);
+it('a pause stops the download of an update on a desktop, but not on a server', () => {
+  expect([UPDATE_RULE(PRESENT, true), UPDATE_RULE(PAUSED, true), UPDATE_RULE(PAUSED, false)]).toEqual(['slow', 'waiting', 'full']);
+});
+
+it('the check of a cached module waits for the user, unless permitted work needs it too', async () => {
+  const [{ bulk, inputs }, file] = [desk(PRESENT), await serveListed(DATA)];
+  const folder = await temporaryFolder('bulk');
+  const cached = path.join(folder, file.body.sha256);
+  await writeFile(cached, DATA);
+  const find = (more: object) => cachedObject(file.body, { folder, now: () => 1 }, file.transfer(more));
+  const waiting = find(inputs());
+  await waitUntil('it waits', () => bulk.describe().length > 0);
+  expect(bulk.describe()).toEqual([{ what: 'inputs', activity: 'disk', speed: 'waiting' }]);
+  expect([await find(inputs('owner')), await waiting, file.server.requests]).toEqual([cached, cached, []]);
 });

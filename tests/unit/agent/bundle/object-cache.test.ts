@@ -26,7 +26,7 @@ describe('the cache of modules', () => {
     const bytes = Buffer.from(text);
     return { sha256: sha256Hex(bytes), size: bytes.length, bytes };
   }
-  const use = (text: string): Promise<string> => cachedObject(body(text), cache, {} as Transfer);
+  const use = (text: string): Promise<string> => cachedObject(body(text), cache, { signal: new AbortController().signal } as Transfer);
   const kept = async (): Promise<string[]> => {
     const files = (await readdir(cache.folder)).map((name) => readFile(path.join(cache.folder, name), 'utf8'));
     return (await Promise.all(files)).sort();
