@@ -10,6 +10,7 @@ import type { Installation, RestartMessage, UpdateMessage } from '#contract/agen
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
+import type { Ending } from '#agent/control/ending.ts';
 
 /** How an agent that the join line installed handles updates. */
 export interface AgentUpdates {
@@ -78,6 +79,7 @@ export interface AgentOptions {
   readonly dedicated?: boolean;
   /** It is the agent of `up --with-agent`, which also works on battery, and in the grade `own` serves only admins. */
   readonly isLocal?: boolean | undefined;
+  readonly ending?: Ending | undefined;
   readonly log: Log;
   /** The clock and scheduler; default: the real ones. */
   readonly host?: Host;

@@ -53,7 +53,8 @@ import { engineOf, listModels, sized } from './own-models.ts';
 export interface Agent {
   readonly device: string;
   readonly name: string;
-  stop(): Promise<void>;
+  /** @param mayDeliver false if the grid refuses the agent */
+  stop(mayDeliver?: boolean): Promise<void>;
 }
 
 const DEFAULT_BUNDLES_DISK_BYTES = 10 * 1024 ** 3;
@@ -157,6 +158,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         onUpdate: (order, report) =>
           options.updates?.receive(order, report, { ...grid.transfer(), pace: bulk.pace('an update', UPDATE_RULE) }),
         log,
+        isLastRun: options.ending !== undefined,
         attempt: attemptActor,
         models: modelsActor,
         modelArgs: {
@@ -181,13 +183,13 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         onState: options.onState,
       },
     });
-    if (options.checkOnly !== true) control.start(session, limits);
+    if (options.checkOnly !== true) control.start(session, limits, options.ending);
 
     return {
       device: membership.device,
       name: membership.name,
-      async stop() {
-        await handBack(session, host);
+      async stop(mayDeliver) {
+        await handBack(session, host, mayDeliver);
         await control.stop();
         await system.shutdown();
         await control.save();
@@ -247,8 +249,10 @@ async function watchMachine(
   folder: string,
   host: Host,
   control: LocalControl,
-  vitals: () => Promise<Vitals>,
+  sense: () => Promise<Vitals>,
 ): Promise<{ limits: LimitsWatch; watch: ReturnType<typeof watchPause>; isWatched: boolean }> {
+  const endsAt = options.ending?.at;
+  const vitals = async (): Promise<Vitals> => ({ ...(await sense()), ...(endsAt !== undefined && { endsAt }) });
   const read = (): Promise<Pause | null> => readPause(folder, host.clock.wall());
   const [sensed, paused] = [await vitals(), await read()];
   if (paused !== null) {

@@ -58,6 +58,7 @@ import { PoolLimits } from './migrations/2026-12-28-pool-limits.ts';
 import { Notices } from './migrations/2026-12-31-notices.ts';
 import { Buckets } from './migrations/2026-12-31-buckets.ts';
 import { Exec } from './migrations/2026-12-31-exec.ts';
+import { RetiredDevices } from './migrations/2026-12-31-retired-devices.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -121,4 +122,5 @@ export const migrations = [
   { name: '2026-12-31-schedules', class: Schedules },
   { name: '2026-12-31-unattended-runs', class: UnattendedRuns },
   { name: '2026-12-31-suspensions', class: Suspensions },
+  { name: '2026-12-31-retired-devices', class: RetiredDevices },
 ];

@@ -1,13 +1,20 @@
 import { storableText } from './rules/storable-text.ts';
 
 const OWNER = 'owner:';
+export const TEMPORARY = 'temporary:';
+
+/** Whether the principal names a source of temporary devices. A source can enrol any number, so they are one voter under every rule. */
+export function isTemporary(principal: string): boolean {
+  return principal.startsWith(TEMPORARY);
+}
 
 /** Whether the principal names a person or a group. Otherwise it names a token, whose machines can belong to anyone. */
 export function isOwner(principal: string): boolean {
   return principal.startsWith(OWNER);
 }
 
-/** The principal of the devices that enrol with a token: its owner, or the token itself if it has none. */
-export function principalOf(tokenHash: string, owner: string | undefined): string {
+/** The principal of the devices that enrol with a token: its source or its owner, or else the token itself. */
+export function principalOf(tokenHash: string, owner: string | undefined, source?: string): string {
+  if (source !== undefined) return `${TEMPORARY}${storableText(source)}`;
   return owner === undefined ? `token:${tokenHash.slice(0, 16)}` : `${OWNER}${storableText(owner)}`;
 }

@@ -117,6 +117,8 @@ export interface DeviceRow {
   readonly trusted: boolean;
   /** Present if an admin lets it build environments. */
   readonly builder?: true;
+  /** Present if it was temporary, and has left for good. It cannot connect, and its results stay valid. */
+  readonly retired?: true;
   /** The sorted names of its pools; absent if there are none. */
   readonly pools?: readonly string[];
 }

@@ -125,6 +125,8 @@ export interface Store
     createdAt: number;
     /** The principal of the devices that enrol with the token. Default: the token itself. */
     owner?: string;
+    /** Its devices are temporary, and come from this source. */
+    temporary?: string | undefined;
     /** The devices that enrol with the token are trusted. */
     trusted?: boolean;
     /** The devices that enrol with the token build environments. */
@@ -141,8 +143,11 @@ export interface Store
   /** Consumes one use of the token and enrols the device in one transaction. Returns null if the token does not allow it. */
   enrol(tokenHash: string, device: { id: string; name: string; publicKey: string }, at: number): Promise<DeviceRow | null>;
   findDevice(id: string): Promise<DeviceRow | null>;
-  listDevices(): Promise<readonly DeviceRow[]>;
-  /** A new session fences the one before it. Null when the device is unknown or revoked. */
+  /** The devices with these ids, or without ids all that have not retired. */
+  listDevices(ids?: readonly string[]): Promise<readonly DeviceRow[]>;
+  /** Retires the temporary devices that were last seen before this time, or only this one, and fences their sessions. Returns their ids. */
+  retireDevices(seenBefore: number, only?: string): Promise<readonly string[]>;
+  /** A new session fences the one before it. Null when the device is unknown, revoked or retired. */
   openSession(device: string, capabilities: Capabilities, at: number): Promise<Session | null>;
   /** Renews sessions in one statement. Returns the devices whose session epoch is still the given one. */
   renewSessions(sessions: readonly { device: string; sessionEpoch: number }[], at: number): Promise<ReadonlySet<string>>;

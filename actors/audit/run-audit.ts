@@ -6,7 +6,7 @@ import type { Services } from '#actors/services.ts';
 import { traitsOf } from '#contract/inference/model-settings.ts';
 import type { AuditFinding } from '#contract/receipts/answer-receipt.ts';
 import type { Clock } from '#runtime/actor/host.ts';
-import { isOwner } from '#store/principal.ts';
+import { isOwner, isTemporary } from '#store/principal.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import type { SeenAnswer } from './answer-check.ts';
@@ -79,8 +79,8 @@ export async function runAudit(tools: AuditTools, answer: FinishedAnswer): Promi
 /** The devices to exclude: those that have given an opinion, and for a quorum the other devices of their owners, except trusted ones. */
 async function withOwners({ services }: AuditTools, { quorum }: FinishedAnswer, signedBy: readonly string[]): Promise<readonly string[]> {
   if (quorum === undefined) return signedBy;
-  const all = await services.store.listDevices();
-  const owners = new Set(all.flatMap(({ id, principal }) => (signedBy.includes(id) && isOwner(principal) ? principal : [])));
+  const [all, signers] = await Promise.all([services.store.listDevices(), services.store.listDevices(signedBy)]);
+  const owners = new Set(signers.flatMap(({ principal }) => (isOwner(principal) || isTemporary(principal) ? principal : [])));
   const silent = all.filter(({ id, principal, trusted }) => owners.has(principal) && !trusted && !signedBy.includes(id));
   return [...signedBy, ...silent.map(({ id }) => id)];
 }

@@ -5,6 +5,7 @@ import { isDiskFull, isMeteredOut, UNKNOWN_VITALS, type Vitals } from '#contract
 import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
 import { fingerprint } from '#runtime/identity/digest.ts';
 import type { DeviceRow } from '#store/rows.ts';
+import { isTemporary } from '#store/principal.ts';
 
 /** The part of a device's state that exists only during a session. */
 export interface SessionView {
@@ -118,6 +119,9 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(session.drained ? { drained: true } : {}),
     ...(paused && (outsideHours === true ? { outsideHours: paused } : { paused })),
     ...(limits && { limits }),
+    ...(isTemporary(row.principal) && { temporary: true }),
+    ...(row.retired && { retired: true }),
+    ...(session.vitals.endsAt !== undefined && { endsAt: session.vitals.endsAt }),
     ...(suspended > 0 && { suspended }),
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
     ...((owner === 'present' || owner === 'unknown') && outsideHours !== true && { inUse: true }),

@@ -3,6 +3,7 @@ import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
+import { isTemporary } from '#store/principal.ts';
 
 import { endForTenant } from './agent-features.ts';
 import { takeBack } from './attempts/stray-leases.ts';
@@ -131,6 +132,7 @@ function open(parts: DeviceParts): void {
     draining: draining.on,
     isBuilder: row.builder,
     trusted: row.trusted,
+    ...(isTemporary(row.principal) && { source: row.principal }),
     membership: gate.membership,
     held: attempts.held.all(),
   });
@@ -145,13 +147,14 @@ function open(parts: DeviceParts): void {
   if (args.pools.hasChanges) evictAdopted(parts, () => {});
 }
 
-function end({ args, id, inference, attempts, peers }: DeviceParts): void {
+function end({ args, id, status, inference, attempts, peers }: DeviceParts): void {
   peers.end();
   args.placement().withdraw(id);
   attempts.notifyJobs('expired', 'the session of the device ended');
   inference.generations.lost();
   void args.services.presence.remove(id.device, String(id.sessionEpoch));
-  args.devices.changed(id.device);
+  if (status.condition.vitals.isDone && isTemporary(status.row.principal)) args.devices.retire(id.device);
+  else args.devices.changed(id.device);
 }
 
 function fromAgent(parts: DeviceParts, availability: Availability, message: Exclude<FromAgent, StageMessage>): void {

@@ -26,6 +26,7 @@ export const devicesRouterActor = defineActor({
       mustErase: (held) => void local.mustErase(held),
       due: (due) => void local.due(due),
       changed: (device) => void local.changed(device),
+      retire: (device) => void local.retire(device),
       reportHeld(job) {
         for (const devices of all()) devices.reportHeld(job);
       },

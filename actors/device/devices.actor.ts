@@ -26,6 +26,7 @@ const POOLS_MS = 5_000;
 const SCOPES_MS = 600_000;
 /** The interval for reading the erasures that connected devices have not confirmed. */
 const ERASURES_MS = 3_000;
+const RETIRE_MS = 60_000;
 
 type ErasureMethods = 'openErasures' | 'confirmErasures' | 'orderScopeErasure';
 
@@ -69,6 +70,7 @@ export const devicesActor = defineActor({
         if (entry?.sessionEpoch === sessionEpoch) entry.ref.closed('fenced by a newer session');
       }),
     );
+    context.every(RETIRE_MS, () => records.retireSilent());
     context.every(LEASES_MS, strayLeaseScan(context, services, live));
     context.every(ERASURES_MS, () => {
       const devices = [...live].flatMap(([device, { erases }]) => (erases ? [device] : []));
@@ -147,6 +149,7 @@ export const devicesActor = defineActor({
         drains.given(order, context.clock.now());
       },
       changed: (device) => records.publish(device),
+      retire: (device) => records.retire(device),
       refreshPools: () => answerWhenDone(context, pools.refresh(), () => {}),
       mayRead: ({ device, job }) => answerWhenDone(context, pools.mayRead(device, job), (may) => may),
       find(device) {

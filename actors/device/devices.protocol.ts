@@ -26,6 +26,8 @@ export const DevicesProtocol = protocol('devices', {
   /** From presence: sessions whose lease has run out; the token is the session's epoch. */
   due: tell<readonly PresenceEntry[]>(),
   changed: tell<string>(),
+  /** The agent of a temporary device has ended. */
+  retire: tell<string>(),
   /** A job was activated: each session reports the attempts that it runs for the job. */
   reportHeld: tell<string>(),
   /** A job was activated and found these leases without votes: their agents may keep votes that the database has lost. */

@@ -1,12 +1,13 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import type { Context } from '#runtime/actor/actor.ts';
+import { RETIRE_AFTER_MS } from '#contract/agent/temporary-token.ts';
 
 import { deviceSummary } from './device-view.ts';
 import { IDLE_LEASE_MS } from './device.state.ts';
 import type { DevicesProtocol } from './devices.protocol.ts';
 
-export type RecordMethods = 'renewSessions' | 'findDevice' | 'setDeviceState';
+export type RecordMethods = 'renewSessions' | 'findDevice' | 'setDeviceState' | 'retireDevices';
 
 /** What the store knows of sessions: their last heartbeat, and their end. */
 export interface SessionRecords {
@@ -16,12 +17,17 @@ export interface SessionRecords {
   /** Expires a session of another coordinator. If that coordinator still writes the session's heartbeats, the check is repeated later. */
   expireElsewhere(device: string, sessionEpoch: number): void;
   markAbsent(device: string, sessionEpoch: number): void;
+  retire(device: string): void;
+  /** Retires the temporary devices whose agents have ended without saying so. */
+  retireSilent(): void;
   /** Sends the stored state of a device to the feed. */
   publish(device: string): void;
 }
 
 export function sessionRecords(context: Context<typeof DevicesProtocol>, services: Services<RecordMethods>, feed: FeedRef): SessionRecords {
   const heartbeats = new Map<string, number>();
+  /** Silence says nothing about a device while its heartbeats cannot be stored. Monotonic, ms. */
+  let storingSince = context.clock.now();
 
   function publish(device: string): void {
     context.pipe(services.store.findDevice(device), (result) => {
@@ -36,7 +42,18 @@ export function sessionRecords(context: Context<typeof DevicesProtocol>, service
     });
   }
 
+  function retire(seenBefore: number, only?: string): void {
+    context.pipe(services.store.retireDevices(seenBefore, only), (result) => {
+      if (result.ok) for (const device of result.value) publish(device);
+      else storingSince = context.clock.now();
+    });
+  }
+
   return {
+    retire: (device) => retire(Number.MAX_SAFE_INTEGER, device),
+    retireSilent() {
+      if (context.clock.now() - storingSince >= RETIRE_AFTER_MS) retire(Math.floor(context.clock.wall()) - RETIRE_AFTER_MS);
+    },
     publish,
     markAbsent,
     beat: (device, sessionEpoch) => void heartbeats.set(device, sessionEpoch),
@@ -45,6 +62,7 @@ export function sessionRecords(context: Context<typeof DevicesProtocol>, service
       const batch = [...heartbeats].map(([device, sessionEpoch]) => ({ device, sessionEpoch }));
       heartbeats.clear();
       context.pipe(services.store.renewSessions(batch, context.clock.wall()), (result) => {
+        if (!result.ok) storingSince = context.clock.now();
         // While PostgreSQL is unavailable, sessions continue in memory. The next flush writes them again.
         if (!result.ok) return services.log.warn({ error: result.error }, 'heartbeats could not be stored');
         for (const { device, sessionEpoch } of batch) if (!result.value.has(device)) fenced(device, sessionEpoch);

@@ -24,12 +24,12 @@ export async function readUsageTotals(store: Store, query: UsageTotalsQuery, now
   const selection = { from, to, ...(await selectionOf(store, query)) };
   await store.sumUsage();
   const isOverlapping = by === 'pool' && selection.name === undefined;
-  const [rows, whole, prices, devices] = await Promise.all([
+  const [rows, whole, prices] = await Promise.all([
     store.usageTotals({ ...selection, groupBy: GROUPS[by] }),
     isOverlapping ? store.usageTotals({ ...selection, dimension: 'key', groupBy: [] }) : null,
     store.prices(),
-    by === 'device' ? store.listDevices() : [],
   ]);
+  const devices = by === 'device' ? await store.listDevices(rows.flatMap(({ name }) => name ?? [])) : [];
   const deviceNames = new Map(devices.map(({ id, name }) => [id, name]));
   const labelOf = ({ tenant = '', name = '', day = 0 }: TotalsRow): Pick<UsageTotalsRow, 'name' | 'id' | 'tenant'> => {
     if (by === 'tenant') return { name: tenant };

@@ -159,7 +159,8 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     logs: async (id, request, tenant) => readLogs(services, await requireJob(store, id, tenant), request),
     async history(id, query, tenant) {
       await requireJob(store, id, tenant);
-      const [rows, devices] = await Promise.all([store.historyOf(id, query), store.listDevices()]);
+      const rows = await store.historyOf(id, query);
+      const devices = await store.listDevices(rows.map(({ device }) => device));
       const names = new Map(devices.map((d) => [d.id, d.name]));
       return rows.map(({ at, index, device, fence: _fence, ...event }) => {
         return { at, shard: index, device, deviceName: names.get(device) ?? device, ...event };

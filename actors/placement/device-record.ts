@@ -26,14 +26,24 @@ export class DeviceRecord {
   #principals: ReadonlyMap<string, string> = new Map();
   /** All devices except revoked ones. */
   #enrolled: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'pools'>[] = [];
+  /** The sources of the temporary devices that are connected here. */
+  readonly sources = new Map<string, string>();
+  /** Voters that the last read lacked, because they are new or have retired. The next read asks for them. */
+  readonly #asked = new Set<string>();
+  #listed: ReadonlySet<string> = new Set();
   #rules = NO_RULES;
   #elsewhere: readonly Elsewhere[] = [];
 
-  /** Replaces the snapshot. `devices` are all devices of the grid. */
-  read(devices: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'principal' | 'pools'>[], rules: PoolRules = NO_RULES): void {
+  /** Replaces the snapshot. `devices` are all devices of the grid, and `voters` those of `takeAsked`. */
+  read(
+    devices: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'principal' | 'pools'>[],
+    rules: PoolRules = NO_RULES,
+    voters: typeof devices = [],
+  ): void {
+    this.#listed = new Set(devices.map(({ id }) => id));
     this.#rules = rules;
-    this.#sites = new Map(devices.map(({ id, capabilities }) => [id, capabilities?.site ?? null]));
-    this.#principals = new Map(devices.map(({ id, principal }) => [id, principal]));
+    this.#sites = new Map([...devices, ...voters].map(({ id, capabilities }) => [id, capabilities?.site ?? null]));
+    this.#principals = new Map([...devices, ...voters].map(({ id, principal }) => [id, principal]));
     this.#enrolled = devices.filter(({ state }) => state !== 'revoked');
     this.#elsewhere = devices.flatMap(({ id, state, capabilities, pools }) =>
       state === 'present' && capabilities !== null
@@ -42,20 +52,36 @@ export class DeviceRecord {
     );
   }
 
+  takeAsked(): string[] {
+    const asked = [...this.#asked];
+    this.#asked.clear();
+    return asked;
+  }
+
   /** The site that the device's agent last reported. */
   siteOf(device: string): string | null {
+    if (!this.#listed.has(device)) this.#asked.add(device);
     return this.#sites.get(device) ?? null;
   }
 
-  /** For a job that demands distinct owners. A device that enrolled since the last read may have any owner, so it waits for the next. */
-  ownerBar({ needsDistinctOwners }: Demand, devices: Iterable<string>): OwnerBar | undefined {
-    if (!needsDistinctOwners) return undefined;
-    const taken = new Set(Array.from(devices, (device) => this.#principals.get(device)));
+  /**
+   * Keeps the votes of one owner apart if the job demands that, and those of one source of temporary devices in every verified job.
+   * A device that the last read lacked may have any owner, so the shard waits for the next.
+   */
+  ownerBar({ needsDistinctOwners, isVerified }: Demand, devices: Iterable<string>): OwnerBar | undefined {
+    if (!needsDistinctOwners && (isVerified !== true || this.sources.size === 0)) return undefined;
+    const ownerOf = (device: string): string | undefined => {
+      if (!this.#listed.has(device)) this.#asked.add(device);
+      return this.sources.get(device) ?? this.#principals.get(device);
+    };
+    const taken = new Set(Array.from(devices, ownerOf));
     return {
-      add: (device) => void taken.add(this.#principals.get(device)),
-      blocks: (device) => {
-        const own = this.#principals.get(device);
-        return taken.size > 0 && (own === undefined || taken.has(own) || taken.has(undefined));
+      add: (device) => void taken.add(ownerOf(device)),
+      blocks: ({ device, trusted }) => {
+        if (taken.size === 0 || (!needsDistinctOwners && (trusted || !this.sources.has(device)))) return null;
+        const own = ownerOf(device);
+        if (own !== undefined && !taken.has(own) && !taken.has(undefined)) return null;
+        return needsDistinctOwners ? 'sameOwner' : 'sameSource';
       },
     };
   }

@@ -101,7 +101,7 @@ export class Fleet {
   }
 
   hasRoom(node: FleetNode, job: OpenJob, at: number): boolean {
-    return roomBlock(node, job.demand) === null && this.mayUse(node, job, at) && this.outlooks.block(node, job) === null;
+    return roomBlock(node, job.demand) === null && this.mayUse(node, job, at) && this.outlooks.block(node, job, at) === null;
   }
 
   mayUse(node: FleetNode, job: OpenJob, at: number): boolean {

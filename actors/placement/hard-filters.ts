@@ -121,10 +121,10 @@ export function hasRoomAlone(node: FleetNode, demand: Demand): boolean {
   return roomBlock({ ...node, gpus, freeSlots: node.slots, ...unclaimed }, demand) === null;
 }
 
-/** The owners that work or have voted on a shard, when the job demands distinct owners. */
+/** The owners that work or have voted on a shard. */
 export interface OwnerBar {
   add(device: string): void;
-  blocks(device: string): boolean;
+  blocks(node: Pick<FleetNode, 'device' | 'trusted'>): 'sameOwner' | 'sameSource' | null;
 }
 
 /** The machines that may not get another attempt of one shard. */
@@ -144,8 +144,7 @@ export function shardBlock(node: FleetNode, bars: ShardBars): DeviceReason | nul
   if (bars.devices.has(node.device)) return 'barred';
   if (bars.alike !== undefined && !bars.alike.classes.has(node.classes[bars.alike.by] ?? '')) return 'class';
   if (bars.sites.size > 0 && node.site !== null && bars.sites.has(node.site)) return 'spread';
-  if (bars.owners?.blocks(node.device) === true) return 'sameOwner';
-  return largeShardBlock(node, bars.large);
+  return bars.owners?.blocks(node) ?? largeShardBlock(node, bars.large);
 }
 
 /** The MiB that each machine could give to a single attempt of the job, also if it is busy or in use now. */

@@ -57,9 +57,12 @@ export class Outlooks {
   }
 
   /** Why the job should get no attempt on this machine now; null if it may. */
-  block({ device }: FleetNode, { job }: OpenJob): 'suspended' | 'slow' | null {
+  block({ device, vitals: { endsAt } }: FleetNode, { job }: OpenJob, at: number): 'suspended' | 'lifetime' | 'slow' | null {
     if (this.#returned.size > 0 && this.#returned.has(`${job} ${device}`)) return 'suspended';
-    return this.#ofJobs.get(job)?.barred.has(device) === true ? 'slow' : null;
+    const outlook = this.#ofJobs.get(job);
+    if (endsAt !== undefined && outlook?.neededMs && outlook.neededMs * (outlook.slowness.get(device) ?? 1) > endsAt - at)
+      return 'lifetime';
+    return outlook?.barred.has(device) === true ? 'slow' : null;
   }
 
   /** By the job's own measurements. */

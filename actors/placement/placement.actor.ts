@@ -25,9 +25,10 @@ export const placementActor = defineActor({
     const reads = new StoreReads(context, args.services, placement, loop);
 
     return {
-      session({ sessionEpoch, ref, held, ...node }) {
+      session({ sessionEpoch, ref, held, source, ...node }) {
         if (!sessions.open({ device: node.device, sessionEpoch }, ref)) return;
         placement.addNode(fleetNode(node), held);
+        if (source !== undefined) placement.record.sources.set(node.device, source);
         sessions.tellPromised([node.device]);
         loop.capacityAdded();
       },
@@ -35,6 +36,7 @@ export const placementActor = defineActor({
         if (sessions.nodeOf(session) === undefined) return;
         sessions.close(session.device, loop.isClaiming);
         placement.removeNode(session.device);
+        placement.record.sources.delete(session.device);
       },
       assigned(assignment) {
         const node = sessions.nodeOf(assignment);

@@ -67,6 +67,8 @@ export const PlacementProtocol = protocol('placement', {
       draining: boolean;
       isBuilder?: boolean | undefined;
       trusted?: boolean;
+      /** The principal of a temporary device. */
+      source?: string;
       membership?: Membership;
       held: readonly Attempt[];
     }

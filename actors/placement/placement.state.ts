@@ -317,7 +317,7 @@ export class PlacementState extends Fleet {
         shardBlock(node, bars) ??
         this.reservation.block(node, job) ??
         roomBlock(node, job.demand) ??
-        this.outlooks.block(node, job),
+        this.outlooks.block(node, job, at),
     );
   }
 

@@ -155,7 +155,7 @@ export class SpareCopies {
 
   #couldUse(node: FleetNode, job: OpenJob, at: number): boolean {
     const mayUse = this.#fleet.reservation.isFor(node, job) || this.#fleet.mayUse(node, job, at);
-    return mayUse && this.#fleet.outlooks.block(node, job) === null && hasRoomAlone(node, job.demand);
+    return mayUse && this.#fleet.outlooks.block(node, job, at) === null && hasRoomAlone(node, job.demand);
   }
 
   #isRecalled(key: Held | FleetNode): boolean {

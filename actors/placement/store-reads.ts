@@ -77,7 +77,8 @@ export class StoreReads {
       }
       this.#loop.rescan();
     });
-    if ([...jobs.values()].some(needsRecord)) this.#devices(this.#loop.claim);
+    const hasSources = this.#placement.record.sources.size > 0;
+    if ([...jobs.values()].some((job) => needsRecord(job) || (hasSources && job.demand.isVerified))) this.#devices(this.#loop.claim);
   }
 
   /** Outputs grow while jobs run. The store's claim holds back the shards of a tenant whose last measurement has reached its quota. */
@@ -109,8 +110,9 @@ export class StoreReads {
 
   #devices(then: () => void): void {
     const { store } = this.#services;
-    this.#read('devices', Promise.all([store.listDevices(), store.poolRules()]), ([rows, rules]) => {
-      this.#placement.record.read(rows, rules);
+    const voters = store.listDevices(this.#placement.record.takeAsked());
+    this.#read('devices', Promise.all([store.listDevices(), store.poolRules(), voters]), ([rows, rules, asked]) => {
+      this.#placement.record.read(rows, rules, asked);
       for (const { id, builder = false } of rows) {
         const node = this.#placement.nodes.get(id);
         if (node !== undefined) node.isBuilder = builder;

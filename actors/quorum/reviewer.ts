@@ -36,6 +36,7 @@ export function createReviewer(
     const byShard = votesByShard(votes);
     const values = await outputs.valuesOf(votes.filter((vote) => isContested(byShard.get(vote.index) ?? [])));
     if (!again) await Promise.all([rule.type === 'belief' ? trust.reload() : null, registry.refresh()]);
+    await trust.recall(votes);
     const isGood = ({ device }: VoteRow): boolean => !trust.isRevoked(device);
     const ballotOf = (index: number): ShardBallot => ballots.ballotOf((byShard.get(index) ?? []).filter(isGood), values);
     const groupsOf = (index: number): readonly string[] =>

@@ -4,6 +4,7 @@ import { NO_RULES, type PoolRules } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
+import { isTemporary } from '#store/principal.ts';
 
 /** The cached list of devices is refreshed when it is older than this. */
 const DEVICE_LIST_TTL_MS = 5_000;
@@ -32,21 +33,48 @@ export class Roster {
   readonly #members = new Map<string, Member>();
   readonly #processTrees = new Map<string, boolean>();
   readonly #platforms = new Map<string, string>();
+  /** Retired devices whose votes may still be counted. */
+  readonly #retired = new Map<string, Member>();
+  readonly #store: Pick<Store, 'listDevices'>;
   #rules = NO_RULES;
   #version = 0;
 
   constructor(store: Pick<Store, 'listDevices' | 'poolRules'>, clock: Clock) {
+    this.#store = store;
     this.refresh = shared(clock, DEVICE_LIST_TTL_MS, async () => {
+      const missing = new Map(this.#members);
       const [rows, rules] = await Promise.all([store.listDevices(), store.poolRules()]);
       this.#rules = rules;
       for (const row of rows) {
-        this.#members.set(row.id, row);
-        if (row.capabilities === null) continue;
-        this.#processTrees.set(row.id, row.capabilities.features?.includes(PROCESS_TREE) === true);
-        this.#platforms.set(row.id, platformOf(row.capabilities));
+        this.#keep(row);
+        missing.delete(row.id);
       }
+      for (const member of missing.values()) if (isTemporary(member.principal)) this.#keep({ ...member, retired: true });
       this.changed();
     });
+  }
+
+  /** Reads those of these voters that are not known, such as devices that retired before this coordinator started. */
+  async recall(devices: readonly string[]): Promise<void> {
+    const unknown = devices.filter((device) => this.find(device) === undefined);
+    if (unknown.length === 0) return;
+    for (const row of await this.#store.listDevices(unknown)) this.#keep(row);
+    this.changed();
+  }
+
+  find(device: string): Member | undefined {
+    return this.#members.get(device) ?? this.#retired.get(device);
+  }
+
+  #keep(row: Member & Pick<DeviceRow, 'retired'>): void {
+    const { id, principal, trusted, capabilities } = row;
+    if (row.retired) {
+      this.#members.delete(id);
+      this.#retired.set(id, { id, principal, trusted, state: 'absent', capabilities: null });
+    } else this.#members.set(id, row);
+    if (capabilities === null) return;
+    this.#processTrees.set(id, capabilities.features?.includes(PROCESS_TREE) === true);
+    this.#platforms.set(id, platformOf(capabilities));
   }
 
   get members(): ReadonlyMap<string, Member> {

@@ -35,8 +35,9 @@ export function watchSameOwner(rule: Rule, job: Pick<JobRef, 'warn'>): (ballot: 
 export function withSameOwnerNotes(jobs: JobService, store: Pick<Store, 'listDevices'>): JobService {
   const note = receiptNote('same owner', sha256);
   async function* noted(portions: AsyncIterable<readonly Receipt[]>): AsyncGenerator<readonly Receipt[]> {
-    const voters = new Map((await store.listDevices()).map(({ id, principal, trusted }) => [id, { device: id, principal, core: trusted }]));
     for await (const portion of portions) {
+      const rows = await store.listDevices(portion.flatMap(({ leaf }) => leaf.votes.map(({ device }) => device)));
+      const voters = new Map(rows.map(({ id, principal, trusted }) => [id, { device: id, principal, core: trusted }]));
       yield portion.map((receipt) => {
         const agreeing = receipt.leaf.votes.flatMap(({ device }) => voters.get(device) ?? []);
         return restsOnOneOwner(agreeing, receipt.manifest.quorum) ? { ...receipt, outputs: { ...receipt.outputs, ...note } } : receipt;

@@ -13,6 +13,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { PRIOR_A, PRIOR_B } from '#store/rules/reputation-rules.ts';
 import type { ReputationRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
+import { isTemporary } from '#store/principal.ts';
 
 import { type Fleet, type SandboxVersion, USUAL_PLATFORM } from './quorum.state.ts';
 import type { Machines } from './reputation-updates.ts';
@@ -61,6 +62,8 @@ export interface AppTrust extends Fleet, Machines {
   sandboxOf(device: string): SandboxVersion | undefined;
   /** As `hasDeviceBesides`, of devices that are connected. */
   hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean;
+  /** Makes these voters known to `memberOf`, even if they have retired. */
+  recall(votes: readonly { readonly device: string }[]): Promise<void>;
   quarantineOf(device: string): string | null;
   /** An operator has revoked the device, so its votes no longer count. */
   isRevoked(device: string): boolean;
@@ -126,15 +129,15 @@ class Page implements AppTrust {
     return false;
   }
 
-  hasDeviceBesides(devices: ReadonlySet<string>): boolean {
-    for (const member of this.#roster.members.values()) if (this.#takesShards(member) && !devices.has(member.id)) return true;
+  hasDeviceBesides(devices: ReadonlySet<string>, counts = (_member: Member): boolean => true): boolean {
+    const sources = Array.from(devices, (device) => this.memberOf(device)?.principal ?? '').filter(isTemporary);
+    for (const member of this.#roster.members.values())
+      if (counts(member) && this.#takesShards(member) && !devices.has(member.id) && !sources.includes(member.principal)) return true;
     return false;
   }
 
   hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean {
-    for (const member of this.#roster.members.values())
-      if (isHere(member) && this.#takesShards(member) && !devices.has(member.id)) return true;
-    return false;
+    return this.hasDeviceBesides(devices, isHere);
   }
 
   sandboxOf(device: string): SandboxVersion | undefined {
@@ -194,7 +197,11 @@ class Page implements AppTrust {
   }
 
   memberOf(device: string): Member | null {
-    return this.#roster.members.get(device) ?? null;
+    return this.#roster.find(device) ?? null;
+  }
+
+  recall(votes: readonly { readonly device: string }[]): Promise<void> {
+    return this.#roster.recall(votes.map(({ device }) => device));
   }
 
   meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean, platform?: string): void {

@@ -27,12 +27,11 @@ export async function readTrustReport(store: Store, scope: TrustScope, served: r
     ...jobs.toReversed().map(({ outline }) => [outline.module, outline.name] as const),
     ...served.filter(({ name }) => isInScope(scope.models, name)).map(({ sha256, name }) => [sha256, name] as const),
   ]);
-  const [reputations, differing, audits, completions, devices] = await Promise.all([
+  const [reputations, differing, audits, completions] = await Promise.all([
     store.listReputations(tenant === null ? null : [...appNames.keys()], MAX_TRUST_ROWS),
     store.listDifferingVotes(checked, MAX_TRUST_ROWS).then((found) => withoutComparators(store, found)),
     store.listShardAudits(checked, MAX_TRUST_ROWS),
     store.listAuditedCompletions(tenant, MAX_TRUST_ROWS),
-    store.listDevices(),
   ]);
   const ofShard = (job: string, shard: number) => ({ job, jobName: jobNames.get(job) ?? '', shard });
   const report = {
@@ -54,13 +53,13 @@ export async function readTrustReport(store: Store, scope: TrustScope, served: r
         ...AuditFinding.parse(JSON.parse(finding)),
       })),
   };
-  const mentioned = new Set([
+  const mentioned = await store.listDevices([
     ...report.reputations.map(({ device }) => device),
     ...report.disagreements.flatMap(({ votes }) => votes.map(({ device }) => device)),
     ...report.shardAudits.flatMap(({ wrong }) => wrong ?? []),
     ...report.completionAudits.flatMap(({ device, auditors }) => [device, ...auditors]),
   ]);
-  return { names: Object.fromEntries(devices.filter(({ id }) => mentioned.has(id)).map(({ id, name }) => [id, name])), ...report };
+  return { names: Object.fromEntries(mentioned.map(({ id, name }) => [id, name])), ...report };
 }
 
 /** Under a comparator, outputs with different hashes may be the same result. */

@@ -1,6 +1,7 @@
 import type { IncomingVotes } from '#actors/job/jobs.protocol.ts';
 import { needsDistinctOwners } from '#contract/jobs/spec/trust.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
+import { isTemporary } from '#store/principal.ts';
 
 import type { Measured } from './outputs.ts';
 import type { Arrival, PreparedVote, QuorumScope } from './quorum-scope.ts';
@@ -69,7 +70,9 @@ export function createVoteIntake(
       }) ??
       refusalByQuarantine(vote.device) ??
       (vote.trusted && rule.type === 'belief' ? null : ballots.refusalByClass(message.shard, lease)) ??
-      (needsDistinctOwners(job.spec) ? ballots.refusalByOwner(message.shard, vote.principal) : null) ??
+      (needsDistinctOwners(job.spec) || (isTemporary(vote.principal) && !vote.trusted)
+        ? ballots.refusalByOwner(message.shard, vote.principal)
+        : null) ??
       refusalByHash(message, stored) ??
       (vote.problem ? `the outputs are invalid: ${vote.problem}` : null) ??
       (vote.proven === undefined

@@ -164,6 +164,19 @@ export class JobPacer {
     this.#publish(plan, attempts, { validMs, waiting });
   }
 
+  /** A shard that has outlasted two machines needs clearly more, or it would start on each new machine of the same lifetime. */
+  #neededMs(typicalMs: number | null, attempts: readonly PlannedAttempt[]): number {
+    const { job, openShards } = this.#args;
+    if (job.spec.checkpoint !== undefined && !isVerified(job.spec)) return 0;
+    const lost = Array.from(
+      this.#pasts.values(),
+      ({ losses }) => Math.max(0, ...losses.values()) * (losses.size >= LOSING.times ? 1.1 : 1),
+    );
+    // One long shard must not keep the others from a machine.
+    const leastLostMs = lost.length > 0 && (typicalMs === null || lost.length >= openShards()) ? lost.reduce((a, b) => Math.min(a, b)) : 0;
+    return Math.max(leastLostMs, typicalMs ?? attempts.reduce((most, attempt) => Math.max(most, attempt.progressMs), 0));
+  }
+
   #publish(plan: Plan, attempts: readonly PlannedAttempt[], { validMs, waiting }: { validMs: number; waiting: number }): void {
     const { job, placement, owner } = this.#args;
     const { typicalMs, slowness, wishes, spares, suspended, atLeastMs } = plan;
@@ -172,6 +185,7 @@ export class JobPacer {
       job: job.id,
       validMs: Math.min(validMs, 24 * HOUR_MS),
       workMs: typicalMs ?? attempts.reduce((most, attempt) => Math.max(most, attempt.progressMs), HOUR_MS),
+      neededMs: this.#neededMs(typicalMs, attempts),
       slowness,
       tooSlow: plan.tooSlow,
       interrupted: losing.map(([index]) => index),

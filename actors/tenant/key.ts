@@ -1,11 +1,12 @@
 import { toHex } from '#contract/hex.ts';
 import type { Sha256Function } from '#contract/receipts/merkle.ts';
+import { TEMPORARY_TOKEN } from '#contract/agent/temporary-token.ts';
 
 /**
  * The secrets with which users and machines authenticate.
  *
  *   API key           cg_<16 characters: its public id>_<32 characters: the secret>
- *   enrolment token   cgt_<32 characters: the secret>
+ *   enrolment token   cgt_<32 characters: the secret>, or cgt_tmp_<the same> for temporary devices
  *   sign-in code      cgs_<32 characters: the secret>
  *
  * The characters are base62, so that a double click selects the whole secret and no shell or URL needs quoting. 32 of them are 190 random
@@ -18,7 +19,7 @@ const BASE62 = '0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz';
 const UNBIASED = 248;
 
 const API_KEY = /^cg_([0-9A-Za-z]{16})_[0-9A-Za-z]{32}$/;
-const ENROLMENT_TOKEN = /^cgt_[0-9A-Za-z]{32}$/;
+const ENROLMENT_TOKEN = /^cgt_(?:tmp_)?[0-9A-Za-z]{32}$/;
 
 /** The prefix of the names of keys that `corpgrid keys recover` has made. */
 export const RECOVERED = 'recovered by ';
@@ -54,8 +55,8 @@ export interface NewEnrolmentToken {
   readonly hash: string;
 }
 
-export function makeEnrolmentToken(random: RandomBytes, sha256: Sha256Function): NewEnrolmentToken {
-  const token = `cgt_${randomText(32, random)}`;
+export function makeEnrolmentToken(random: RandomBytes, sha256: Sha256Function, isTemporary = false): NewEnrolmentToken {
+  const token = `${isTemporary ? TEMPORARY_TOKEN : 'cgt_'}${randomText(32, random)}`;
   return { token, hash: secretHash(token, sha256) };
 }
 

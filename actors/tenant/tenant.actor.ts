@@ -144,7 +144,7 @@ export const tenantActor = defineActor({
         return revoked;
       },
       async createToken({ ttlSeconds, ...about }) {
-        const { token, hash } = makeEnrolmentToken(randomBytes, sha256);
+        const { token, hash } = makeEnrolmentToken(randomBytes, sha256, about.temporary !== undefined);
         const createdAt = context.clock.wall();
         const expiresAt = createdAt + ttlSeconds * 1_000;
         await refuseWhileUnavailable(() => store.createEnrolmentToken({ ...about, hash, expiresAt, createdAt }));

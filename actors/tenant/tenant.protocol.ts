@@ -37,7 +37,16 @@ export const TenantProtocol = protocol('tenant', {
   revokeKey: ask<string, boolean>(),
   /** Devices of one owner count as one voter, and trusted devices decide alone. */
   createToken: ask<
-    { name: string; uses: number; ttlSeconds: number; owner?: string; trusted?: boolean; builder?: boolean; pools?: string[] | undefined },
+    {
+      name: string;
+      uses: number;
+      ttlSeconds: number;
+      owner?: string;
+      temporary?: string | undefined;
+      trusted?: boolean;
+      builder?: boolean;
+      pools?: string[] | undefined;
+    },
     { id: string; token: string; expiresAt: number }
   >(),
   /** The tokens that can still enrol machines. */

@@ -24,6 +24,7 @@ import { KeepAwake } from './keep-awake.ts';
 import { readLimits, UNREADABLE_LIMITS } from './limits-file.ts';
 import { LimitsWatch } from './limits-watch.ts';
 import { openRequests, takeRequests } from './requests.ts';
+import { type Ending, watchEnding } from './ending.ts';
 
 const POLL_MS = 500;
 const SHRINK_MS = 2_000;
@@ -65,6 +66,7 @@ export class LocalControl {
   readonly #excess = new DiskExcess();
   readonly #polls: (() => void)[] = [];
   readonly #tasks = new Set<Promise<void>>();
+  #checkEnd: ReturnType<typeof watchEnding> | undefined;
   #isBusy = false;
   #walkAt = -Infinity;
   /** The disk limit that the last measurement has exceeded. */
@@ -95,8 +97,9 @@ export class LocalControl {
     return new LimitsWatch(() => host.clock.wall(), sensed, await readLimits(folder), admin);
   }
 
-  start(session: SessionRef, limits: LimitsWatch): void {
+  start(session: SessionRef, limits: LimitsWatch, ending?: Ending): void {
     const { host, folder } = this.#options;
+    this.#checkEnd = ending && watchEnding(ending, host.clock);
     const modules = { folder: path.join(folder, CACHE_FOLDERS.modules), now: () => host.clock.wall() };
     this.caches.add(
       'modules',
@@ -162,7 +165,10 @@ export class LocalControl {
       });
     }
     const activity = await this.#look(session);
-    void this.#awake.update(isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes), activity.vitals);
+    const works = isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes);
+    void this.#awake.update(works, activity.vitals);
+    const { shards, modelRequests } = this.#contribution.total;
+    this.#checkEnd?.(works || this.#isBusy, shards + modelRequests);
   }
 
   /** Evicts cache entries in favour of running shards. Returns false if that is not enough for the disk limit. */

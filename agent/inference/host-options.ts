@@ -1,7 +1,6 @@
-import { availableParallelism } from 'node:os';
-
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { allocatedCores } from '#agent/telemetry/allocation.ts';
 
 import type { StartEngine } from './engine.ts';
 import type { CheckedFile, LoadedAdapter, ModelFile } from './model-file.ts';
@@ -71,5 +70,5 @@ export const LIMITS: HostLimits = {
 
 /** All cores but one, and at most 8, because further threads only wait for memory. */
 export function defaultThreads(): number {
-  return Math.min(8, Math.max(1, availableParallelism() - 1));
+  return Math.min(8, Math.max(1, allocatedCores() - 1));
 }

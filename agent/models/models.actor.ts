@@ -1,5 +1,3 @@
-import { availableParallelism } from 'node:os';
-
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -9,6 +7,7 @@ import { LIMITED } from '#agent/session/within-limits.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 import { MIB } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
+import { allocatedCores } from '#agent/telemetry/allocation.ts';
 
 import type { ModelFiles } from './model-files.ts';
 import { type GenerationArgs, ModelGenerations, type ServingEngine } from './model-generations.ts';
@@ -45,7 +44,7 @@ export const modelsActor = defineActor({
   start(context, args: ModelsArgs) {
     const { host, gpus, engineFor, isDedicated, log, send, logs, usage } = args;
     const { threads = defaultThreads(), room = () => ({ maxCores: Infinity, cores: Infinity, memoryMiB: Infinity }) } = args;
-    const cores = availableParallelism();
+    const cores = allocatedCores();
     const files = args.files(() => new Set([...loads.hashesInUse, ...(stages?.slices ?? [])]));
     // A llama-server keeps the threads that it starts with. The built-in engine is given its share with each request.
     const served = new ServedModels(args, () => (engineFor === undefined ? threads : Math.min(threads, maxCores)));

@@ -72,7 +72,8 @@ export class Heartbeat {
     const isSame = now.owner === before.owner && now.power === before.power && now.paused?.until === before.paused?.until;
     const hasSameLimits =
       now.metered === before.metered && now.outsideHours === before.outsideHours && isDeepStrictEqual(now.limits, before.limits);
-    const decides = !isSame || !hasSameLimits || (this.isTooHot && !wasTooHot) || isDiskFull(now) !== isDiskFull(before);
+    const decides =
+      !isSame || now.isDone !== before.isDone || !hasSameLimits || (this.isTooHot && !wasTooHot) || isDiskFull(now) !== isDiskFull(before);
     if (decides && this.#uplink.isConnected) this.#send();
   }
 

@@ -48,6 +48,8 @@ export interface SessionArgs {
   /** Uploads a file with a presigned request. */
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, pace?: Pace) => Promise<void>;
   readonly bulk?: BulkWork | undefined;
+  /** The agent may never run here again, so it delivers its results before it stops. */
+  readonly isLastRun?: boolean;
   readonly log: Log;
   readonly attempt: ActorDefinition<typeof AttemptProtocol, AttemptArgs>;
   readonly models: ActorDefinition<typeof ModelsProtocol, ModelsArgs>;

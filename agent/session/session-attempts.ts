@@ -415,7 +415,8 @@ export class SessionAttempts {
   #preempt({ preemption, command, isFinishing }: Held): void {
     const { vitals, isTooHot } = this.#parts.heartbeat;
     const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : null;
-    const stays = (vitals.outsideHours === true || (isFinishing === true && !this.isStopping)) && command.longSuspensions === true;
+    const delivers = isFinishing === true && (!this.isStopping || this.#args.isLastRun === true);
+    const stays = (vitals.outsideHours === true || delivers) && command.longSuspensions === true;
     if (vitals.paused !== undefined && !stays) preemption?.leave(this.#pauseReason());
     else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASED_FOR[cause]);
     else preemption?.update(cause);

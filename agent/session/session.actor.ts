@@ -136,7 +136,7 @@ export const sessionActor = defineActor({
       },
       checkpoint: (message) => attempts.checkpoint(message),
       saved: ({ fence, problem }) => attempts.heldOf(fence)?.preemption?.saved(problem),
-      handBack: () => handBackStep(parts, args.log),
+      handBack: () => handBackStep(parts, args),
       vacated: (fence) => attempts.vacate(fence),
       finished(result) {
         const { fence, seconds } = result.vote;

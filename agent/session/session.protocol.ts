@@ -61,10 +61,11 @@ export const SessionProtocol = protocol('session', {
   report: ask<void, SessionReport>(),
   activity: ask<void, SessionActivity>(),
   /** The agent is stopping: releases the attempts after a last checkpoint. It is repeated until the reply is `done`. */
-  handBack: ask<void, 'saving' | 'sending' | 'done'>(),
+  handBack: ask<void, HandBackStep>(),
   unloadIdleModels: tell(),
   /** The files in use exceed a new disk limit: gives up all attempts and models. Those that fit the limit come back. */
   diskExceeded: tell(),
 });
 export type SessionContext = Context<typeof SessionProtocol>;
+export type HandBackStep = 'saving' | 'delivering' | 'sending' | 'done';
 export type SessionRef = Ref<typeof SessionProtocol>;

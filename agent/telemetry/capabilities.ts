@@ -1,4 +1,4 @@
-import { availableParallelism, hostname } from 'node:os';
+import { hostname } from 'node:os';
 
 import { identityOf, needOf, type OfferedModel, type OfferedUpstream, takesImages } from '#agent/models/offered-model.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
@@ -40,6 +40,7 @@ import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
 
 import { readCpuFamily } from './cpu-family.ts';
 import { memoryBytes } from './memory.ts';
+import { allocatedBytes, allocatedCores } from './allocation.ts';
 
 /** What released coordinators expect every agent to list. Add nothing here: a new feature goes into contract/agent/protocol-level.ts. */
 const FROZEN_FEATURES: readonly string[] = [
@@ -125,7 +126,7 @@ export function readCapabilities(options: {
   installation?: Capabilities['installation'];
   checkOnly?: boolean | undefined;
 }): Capabilities {
-  const cores = availableParallelism();
+  const cores = allocatedCores();
   const slots = options.slots ?? cores;
   const ownSandbox = options.kinds.includes('process') ? options.ownSandbox : undefined;
   // Only a coordinator that knows the rules of `ownSandbox` adds the kind again.
@@ -137,7 +138,7 @@ export function readCapabilities(options: {
     arch: process.arch,
     cpu: readCpuFamily(process.platform),
     cores,
-    memoryBytes: Math.min(memoryBytes(), options.maxMemoryBytes ?? Infinity),
+    memoryBytes: Math.min(memoryBytes(), allocatedBytes(), options.maxMemoryBytes ?? Infinity),
     slots,
     kinds: [...(slots > 0 ? kinds : []), ...(options.takesModels || options.models.length > 0 ? ['inference'] : [])],
     gpus: options.gpus,

@@ -40,6 +40,10 @@ export const Vitals = z.object({
   updateWaits: z.literal(true).optional(),
   /** Within its hours: the next period outside them, in ms since 1970. */
   closes: z.object({ at: z.number().nonnegative(), until: z.number().nonnegative() }).optional(),
+  /** When the agent will stop its work and end, in ms since 1970. */
+  endsAt: z.number().nonnegative().optional(),
+  /** The agent has delivered everything, and ends now. */
+  isDone: z.literal(true).optional(),
   /** The fence numbers of the suspended attempts whose commands had `longSuspensions`, and of delayed uploads of results. */
   suspended: z.array(z.number().int().nonnegative()).max(8192).optional(),
   /** The limits in force; absent if there are none. */

@@ -34,7 +34,7 @@ export const ErasureMachine = z.object({
   name: z.string(),
   state: z.enum(['confirmed', 'waiting', 'unable']),
   /** Why it has not confirmed. Absent if it has, or is connected and about to. */
-  cause: z.enum(['offline', 'old-agent', 'revoked']).optional(),
+  cause: z.enum(['offline', 'old-agent', 'revoked', 'retired']).optional(),
   /** Milliseconds since 1970. */
   confirmedAt: z.number().nullable(),
 });
@@ -68,6 +68,7 @@ export const CAUSE_WORDS: Readonly<Record<NonNullable<ErasureMachine['cause']>, 
   offline: 'offline; it erases when it returns',
   'old-agent': 'its agent is too old to erase; it does so after an update',
   revoked: 'revoked; delete the agent’s state folder on the machine',
+  retired: 'retired; a temporary agent deletes its state folder at its end, unless it is killed',
 };
 
 export const STATE_WORDS: Readonly<Record<ErasureMachine['state'], string>> = {

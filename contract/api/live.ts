@@ -219,6 +219,12 @@ export const DeviceSummary = z.strictObject({
   state: DeviceState,
   /** The drain is complete, so the machine may be switched off. */
   drained: z.boolean().optional(),
+  /** It retires when its agent ends. */
+  temporary: z.literal(true).optional(),
+  /** It has left for good, and lists omit it. Its results stay valid. */
+  retired: z.literal(true).optional(),
+  /** When its agent's lifetime ends, in ms since 1970. */
+  endsAt: z.number().optional(),
   /** The device's owner has paused it. */
   paused: Pause.optional(),
   /** The device takes no work until its hours begin. `until` is null if the hours of its user and its pool never overlap. */

@@ -49,6 +49,8 @@ export const DEVICE_REASONS = [
   'class',
   'spread',
   'sameOwner',
+  'sameSource',
+  'lifetime',
   ...BUSY,
 ] as const;
 export const DeviceReason = z.enum(DEVICE_REASONS);
@@ -102,6 +104,8 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   class: 'are in a different class than the devices that voted, or their class is too small for a quorum',
   spread: 'are at a site that is already running this shard',
   sameOwner: 'have the same owner as a device that works or has voted on it (constraints.distinctOwners)',
+  sameSource: 'are temporary, and the temporary devices of one source have one vote, so the quorum needs a device of another source',
+  lifetime: 'will end before a shard would finish: start agents with a longer --lifetime, or let the job save checkpoints',
   slow: 'are so slow for this job that its other machines will finish its last shards sooner',
   reserved: 'are reserved for a larger waiting job',
   emptying: 'accept no other work until this job fits on them',

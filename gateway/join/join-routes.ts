@@ -123,7 +123,12 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
   app.post('/join/packages', async (request): Promise<EngineReply> => {
     const { signature, ...wanted } = parse(EngineRequest, request.body);
     const device = await store.findDevice(wanted.device);
-    if (device === null || device.state === 'revoked' || !verify(signature, engineRequestBytes(wanted), device.publicKey)) {
+    if (
+      device === null ||
+      device.state === 'revoked' ||
+      device.retired ||
+      !verify(signature, engineRequestBytes(wanted), device.publicKey)
+    ) {
       throw new GridError('FORBIDDEN', 'the request is not signed by an enrolled device', { path: 'signature' });
     }
     const known = await engines();

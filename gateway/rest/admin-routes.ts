@@ -37,6 +37,7 @@ export const NewToken = z.strictObject({
     .max(30 * 86_400)
     .default(86_400),
   owner: Label.optional(),
+  temporary: Label.optional().describe('Makes the devices temporary, and names their source. All devices of a source have one vote.'),
   trusted: z.boolean().default(false),
   pools: PoolNames.optional(),
 });
@@ -86,6 +87,8 @@ export function adminRoutes(app: FastifyInstance, { tenants, services, host, tls
     const by = await authenticate(tenants, bearerOf(request));
     requireAdmin(by);
     const { owner, ...token } = parse(NewToken, request.body ?? {});
+    if (owner !== undefined && token.temporary !== undefined)
+      throw new GridError('BAD_REQUEST', 'temporary devices have a source instead of an owner', { path: 'owner', fix: 'omit the owner' });
     await requirePools(services.store, token.pools);
     const ttlSeconds = Math.min(token.ttlSeconds, (await loginOf(by.keyId))?.secondsLeft ?? Infinity);
     const made = await tenants.createToken({ ...token, ttlSeconds, ...(owner === undefined ? {} : { owner }) }, ASK);

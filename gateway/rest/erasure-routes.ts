@@ -19,6 +19,7 @@ type Devices = ReadonlyMap<string, DeviceRow>;
 /** The state of a device that has not confirmed. */
 function openStateOf(device: DeviceRow | undefined): Pick<ErasureMachine, 'state' | 'cause'> {
   if (device === undefined || device.state === 'revoked') return { state: 'unable', cause: 'revoked' };
+  if (device.retired) return { state: 'unable', cause: 'retired' };
   if (device.capabilities?.features?.includes(ERASURE) !== true) return { state: 'unable', cause: 'old-agent' };
   return device.state === 'present' || device.state === 'draining' ? { state: 'waiting' } : { state: 'waiting', cause: 'offline' };
 }
@@ -30,7 +31,8 @@ function summaryOf({ open, ...row }: ErasureRow, devices: Devices): ErasureSumma
 
 /** The erasure of job data from machines, and their confirmations. */
 export function erasureRoutes(app: FastifyInstance, { tenants, jobs, services: { store }, host }: GatewayArgs): void {
-  const readDevices = async (): Promise<Devices> => new Map((await store.listDevices()).map((device) => [device.id, device]));
+  const readDevices = async (ids: string[]): Promise<Devices> =>
+    new Map((await store.listDevices(ids)).map((device) => [device.id, device]));
 
   async function detailOf(id: string, tenant: string | undefined): Promise<ErasureDetail> {
     const [row] = await store.listErasures({ id, tenant, limit: 1 });
@@ -38,7 +40,8 @@ export function erasureRoutes(app: FastifyInstance, { tenants, jobs, services: {
       const fix = '`corpgrid erasures` lists them; `corpgrid erase JOB` or `corpgrid delete JOB` orders one';
       throw new GridError('NOT_FOUND', `there is no erasure ${id}`, { fix });
     }
-    const [devices, confirmations] = await Promise.all([readDevices(), store.erasureConfirmations(id)]);
+    const confirmations = await store.erasureConfirmations(id);
+    const devices = await readDevices([...row.open, ...confirmations.keys()]);
     // A device may have confirmed between the two reads.
     const open = row.open.filter((device) => !confirmations.has(device));
     const named = (device: string) => ({ device, name: devices.get(device)?.name ?? device });
@@ -54,7 +57,7 @@ export function erasureRoutes(app: FastifyInstance, { tenants, jobs, services: {
     const by = await authenticate(tenants, bearerOf(request));
     const query = parse(ErasureQuery, request.query);
     const rows = await store.listErasures({ ...query, tenant: tenantScope(by) ?? query.tenant });
-    const devices = rows.some(({ open }) => open.length > 0) ? await readDevices() : new Map<string, DeviceRow>();
+    const devices = await readDevices(rows.flatMap(({ open }) => open));
     return rows.map((row) => summaryOf(row, devices));
   });
 

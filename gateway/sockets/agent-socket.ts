@@ -46,6 +46,7 @@ export function openAgentSocket(server: Server, { services, host, devices, clust
       await nextBatch();
       const device = await services.store.findDevice(peer);
       if (device === null || device.state === 'revoked') return { refuse: 'the device is unknown or revoked' };
+      if (device.retired) return { refuse: 'the temporary device has retired' };
       return { publicKey: device.publicKey };
     },
     onFault: (device, error) =>

@@ -52,7 +52,7 @@ export function createClusterMap(options: ClusterMapOptions): ClusterMap {
 
 function openEpoch(options: ClusterMapOptions, onClosed: () => void): Epoch {
   const { scheduler } = options.host;
-  const epoch = options.randomId();
+  let epoch = options.randomId();
   /** A device's index is its position here. */
   const latest = new Map<string, DeviceSummary>();
   let reputations: ReadonlyMap<string, LowestReputation> = new Map();
@@ -75,6 +75,11 @@ function openEpoch(options: ClusterMapOptions, onClosed: () => void): Epoch {
   }
 
   function publish(): void {
+    // The positions change when a device leaves, so the watchers must load a new snapshot.
+    if ([...latest.values()].filter(({ id, retired }) => retired && latest.delete(id)).length > 0) {
+      epoch = options.randomId();
+      devices.length = 0;
+    }
     const listed: [number, MapDevice][] = [];
     const next = { admin: new Uint8Array(latest.size * CELL_BYTES), tenant: new Uint8Array(latest.size * CELL_BYTES) };
     let index = 0;

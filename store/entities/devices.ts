@@ -44,6 +44,8 @@ export const Device = defineEntity({
     trusted: p.boolean(),
     /** An admin lets the device build environments. */
     builder: p.boolean().default(false),
+    /** A temporary device that has left for good. */
+    retired: p.boolean().default(false).index('devices_retired'),
     /** The names of its pools, which may have been deleted; null for none. */
     pools: p.json<string[]>().nullable(),
   },

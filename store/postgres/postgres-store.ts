@@ -16,7 +16,7 @@ import { commit } from './shards/commit.ts';
 import { createEnrolmentToken, findEnrolmentToken, listEnrolmentTokens, revokeEnrolmentToken } from './devices/enrolment-tokens.ts';
 import { createJob } from './jobs/create-job.ts';
 import { formerKeys, revokeDevice, rotateKey } from './devices/keys.ts';
-import { deviceFinder, listDevices, setDeviceState } from './devices/devices.ts';
+import { deviceFinder, listDevices, retireDevices, setDeviceState } from './devices/devices.ts';
 import { enrol } from './devices/enrol.ts';
 import { deploymentMethods } from './deployments.ts';
 import { environmentMethods } from './environments.ts';
@@ -96,7 +96,8 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     revokeEnrolmentToken: (hash, at) => revokeEnrolmentToken(orm, hash, at),
     enrol: (tokenHash, device, at) => enrol(db, tokenHash, device, at),
     findDevice: deviceFinder(db),
-    listDevices: () => listDevices(db),
+    listDevices: (ids) => listDevices(db, ids),
+    retireDevices: (seenBefore, only) => retireDevices(db, seenBefore, only),
     openSession: sessionOpener(db),
     renewSessions: (sessions, at) => renewSessions(db, sessions, at),
     setDeviceState: (device, sessionEpoch, state, at) =>

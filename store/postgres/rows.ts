@@ -142,7 +142,7 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
   };
 }
 
-export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted, d.builder, d.pools`;
+export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted, d.builder, d.retired, d.pools`;
 
 export interface DeviceRecord {
   id: string;
@@ -156,6 +156,7 @@ export interface DeviceRecord {
   principal: string;
   trusted: boolean;
   builder: boolean;
+  retired: boolean;
   pools: string[] | null;
 }
 
@@ -172,6 +173,7 @@ export function deviceRow(r: DeviceRecord): DeviceRow {
     principal: r.principal,
     trusted: r.trusted,
     ...(r.builder && { builder: true }),
+    ...(r.retired && { retired: true }),
     ...poolsField(r.pools),
   };
 }

@@ -77,6 +77,25 @@ export function storeAccessContract(open: OpenStore): void {
       expect((await store.listDevices()).map(({ id }) => id)).toEqual(['dev-2', 'dev-1']);
     });
 
+    it('retires only temporary devices, which are then listed only by id and cannot connect', async () => {
+      const { store } = await Scene.open(open);
+      await store.createEnrolmentToken(token);
+      await store.createEnrolmentToken({ ...token, hash: 'slurm', uses: 3, temporary: 'slurm' });
+      await store.enrol('token', device(1), 1_000);
+      for (const n of [2, 3, 4]) await store.enrol('slurm', device(n), 1_000);
+      for (const id of ['dev-3', 'dev-4']) await store.openSession(id, CAPABILITIES, 3_000);
+      const listed = async (ids?: string[]) => (await store.listDevices(ids)).map(({ id }) => id);
+      expect(await store.retireDevices(2_000)).toEqual(['dev-2']);
+      expect(await store.retireDevices(Number.MAX_SAFE_INTEGER, 'dev-3')).toEqual(['dev-3']);
+      expect([await listed(), await listed(['dev-3', 'dev-3', 'dev-9']), await listed([])]).toEqual([['dev-1', 'dev-4'], ['dev-3'], []]);
+      expect(await store.findDevice('dev-3')).toMatchObject({ retired: true, state: 'absent', principal: 'temporary:slurm' });
+      expect(await store.openSession('dev-3', CAPABILITIES, 4_000)).toBeNull();
+      expect(await store.renewSessions([{ device: 'dev-3', sessionEpoch: 1 }], 4_000)).toEqual(new Set());
+      expect(await store.formerKeys()).toEqual([]);
+      await store.setDeviceState('dev-2', null, 'revoked', 5_000);
+      expect(await listed()).toEqual(['dev-1', 'dev-2', 'dev-4']);
+    });
+
     it('refuses unknown and expired tokens', async () => {
       const { store } = await Scene.open(open);
       await store.createEnrolmentToken(token);

@@ -12,8 +12,9 @@ export function withEnvironmentNotes(jobs: JobService, store: Pick<Store, 'findJ
   async function* noted(id: string, portions: AsyncIterable<readonly Receipt[]>): AsyncGenerator<readonly Receipt[]> {
     const environments = environmentsOf((await store.findJob(id))?.spec ?? {});
     if (environments.length < 2) return yield* portions;
-    const platforms = new Map((await store.listDevices()).map((row) => [row.id, row.capabilities && platformOf(row.capabilities)]));
     for await (const portion of portions) {
+      const voters = await store.listDevices(portion.flatMap(({ leaf }) => leaf.votes.map(({ device }) => device)));
+      const platforms = new Map(voters.map((row) => [row.id, row.capabilities && platformOf(row.capabilities)]));
       yield portion.map((receipt) => {
         const ranOn = receipt.leaf.votes.flatMap(({ device }) => platforms.get(device) ?? []);
         return { ...receipt, outputs: { ...receipt.outputs, ...environmentNotes(environments, ranOn, sha256) } };

@@ -35,8 +35,8 @@ interface Rows {
 export async function* readEvidence({ store, objects }: EvidenceSource, job: JobRow, only?: Indexes): AsyncGenerator<Evidence> {
   const end = Math.min(only?.to ?? Number.POSITIVE_INFINITY, shardCount(job.spec));
   const first = isMergeShard(job.spec, end - 1) ? 0 : (only?.from ?? 0);
-  const publicKeys = new Map((await store.listDevices()).map((d) => [d.id, d.publicKey]));
-  const formerKeys = await readFormerKeys(store);
+  const publicKeys = new Map<string, string>();
+  let formerKeys: Evidence['formerKeys'] | undefined;
   const mapOutputs: ObjectRef[] = [];
   const readFrom = (from: number): Promise<Rows> => read(store, job, { from, to: Math.min(from + WINDOW, end) });
   let next = readFrom(first);
@@ -45,6 +45,10 @@ export async function* readEvidence({ store, objects }: EvidenceSource, job: Job
     next = from + WINDOW < end ? readFrom(from + WINDOW) : next;
     // A caller that keeps reading gets the error; one that has stopped does not need it.
     next.catch(() => {});
+    const unknown = votes.flatMap(({ device }) => (publicKeys.has(device) ? [] : device));
+    for (const { id, publicKey } of await store.listDevices(unknown)) publicKeys.set(id, publicKey);
+    // They are read second, so that a key that is rotated meanwhile is in one of the two.
+    if (formerKeys === undefined || unknown.length > 0) formerKeys = await readFormerKeys(store);
     // Only the merge shard needs the outputs of the other shards, as its input.
     for (const { index, output } of job.spec.merge ? shards : [])
       if (output !== null && !isMergeShard(job.spec, index)) mapOutputs.push(output);

@@ -20,7 +20,7 @@ export async function shardAwaitingRetry(store: Pick<Store, 'shardStates' | 'sha
 
 /** The devices that the claim rule bars from another attempt of the shard, and the machine class that it is bound to. */
 export async function barsOf(
-  store: Pick<Store, 'attemptsOf' | 'reputations'>,
+  store: Pick<Store, 'attemptsOf' | 'reputations' | 'listDevices'>,
   { id, reputationApp }: JobOutline,
   shard: ShardRow | undefined,
   devices: readonly DeviceRow[],
@@ -28,7 +28,8 @@ export async function barsOf(
   if (shard === undefined) return { barred: new Map(), machineClass: null };
   const attempts = await store.attemptsOf(id, shard.index);
   const reputations = reputationApp === null ? null : await store.reputations({ app: reputationApp });
-  const principals = new Map(devices.map((device) => [device.id, device.principal]));
+  const holders = reputations === null ? [] : await store.listDevices(attempts.map(({ device }) => device));
+  const principals = new Map(holders.map((device) => [device.id, device.principal]));
   const known = reputations && {
     asking: devices,
     principalOf: (device: string) => principals.get(device),

@@ -11,12 +11,12 @@ import { groupsByComparator, type EvidenceSource } from '../evidence/read-eviden
 
 /** One shard as the API shows it: its attempts, its votes, and which votes match the accepted result by its receipt's rule. */
 export async function readShard({ store, objects }: EvidenceSource, job: JobRow, index: number): Promise<ShardDetail> {
-  const [shards, votes, attempts, devices] = await Promise.all([
+  const [shards, votes, attempts] = await Promise.all([
     store.shardsOf(job.id, index),
     provingVotes(store, job, index),
     store.attemptsOf(job.id, index),
-    store.listDevices(),
   ]);
+  const devices = await store.listDevices([...votes, ...attempts].map(({ device }) => device));
   const shard = shards.find((s) => s.index === index);
   if (shard === undefined) throw new GridError('NOT_FOUND', `job ${job.id} has no shard ${index}`);
   const names = new Map(devices.map((d) => [d.id, d.name]));

@@ -36,11 +36,8 @@ export class ShardReports {
   async of(job: JobRow, range: Range): Promise<ShardReport[]> {
     const { store } = this.#services;
     const shards = await store.shardsOf(job.id, range);
-    const [votes, attempts, devices] = await Promise.all([
-      provingVotes(store, job, range),
-      store.attemptsOf(job.id, range),
-      store.listDevices(),
-    ]);
+    const [votes, attempts] = await Promise.all([provingVotes(store, job, range), store.attemptsOf(job.id, range)]);
+    const devices = await store.listDevices([...votes, ...attempts].map(({ device }) => device));
     const jobs = new Set([job.id, ...votes.flatMap((vote) => (vote.signed === undefined ? vote.job : []))]);
     const usage = (await Promise.all(Array.from(jobs, (id) => store.attemptReports(id, range)))).flat();
     const known = {

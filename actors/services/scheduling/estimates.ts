@@ -29,7 +29,8 @@ export function hasUser({ owner }: Pick<Vitals, 'owner'>): boolean {
 
 /** @param at wall clock */
 export function machineOf(vitals: Vitals, slowness: number, at: number): Machine {
-  const { closes } = vitals;
+  // Work that outlasts a machine starts again elsewhere.
+  const { endsAt, closes = endsAt === undefined ? undefined : { at: endsAt, until: endsAt + (endsAt - at) } } = vitals;
   const closing = closes && { inMs: closes.at - at, forMs: Math.max(0, closes.until - closes.at) };
   return { slowness, hasUser: hasUser(vitals), closing };
 }

@@ -31,6 +31,8 @@ export interface Outlook {
   readonly validMs: number;
   /** The expected time of a shard. */
   readonly workMs: number;
+  /** The time that a machine must have left for a shard; 0 if that is unknown, or the job saves checkpoints. */
+  readonly neededMs?: number;
   readonly slowness: ReadonlyMap<string, number>;
   readonly tooSlow: readonly string[];
   /** The shards that have lost their progress repeatedly. */

@@ -1,6 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { availableParallelism } from 'node:os';
 import path from 'node:path';
 
 import { z } from 'zod';
@@ -25,6 +24,7 @@ import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { lowerPriority } from '#runtime/os/priority.ts';
+import { allocatedCores } from '#agent/telemetry/allocation.ts';
 
 import { createHttpClient, type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
@@ -93,7 +93,7 @@ function createBackend(
       '--ctx-size': String(contextSize * sequences),
       '--parallel': String(sequences),
       // The server cannot change its thread count later, so it leaves cores free for a user who may return.
-      '--threads': String(threadShare({ cores: availableParallelism(), alone: threads, models: 1, isInUse: mayBeUsed })),
+      '--threads': String(threadShare({ cores: allocatedCores(), alone: threads, models: 1, isInUse: mayBeUsed })),
       '--n-gpu-layers': gpu === false ? '0' : String(offload?.gpuLayers ?? GPU_LAYERS),
       ...(offload !== undefined && offload.cpuExpertLayers > 0 && { '--n-cpu-moe': String(offload.cpuExpertLayers) }),
       '--cache-type-k': kvCache,

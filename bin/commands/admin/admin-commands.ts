@@ -94,6 +94,10 @@ export function adminCommands(program: Command): void {
       '--trusted',
       'trust the devices that join with it: their results are accepted and used to check others, and they can receive the secrets of every tenant whose jobs they may run',
     )
+    .option(
+      '--temporary <source>',
+      'its devices retire when their agents end; all devices of this source, such as slurm, count as one voter',
+    )
     .option('--pool <name>', 'put the new devices into this pool; repeatable', (name: string, before: string[] | undefined) => [
       ...(before ?? []),
       name,

@@ -14,6 +14,7 @@ export interface TokenOptions extends GridOptions {
   readonly uses: string;
   readonly hours: string;
   readonly owner?: string;
+  readonly temporary?: string;
   readonly trusted?: true;
   readonly pool?: readonly string[];
   readonly updates?: string;
@@ -21,7 +22,7 @@ export interface TokenOptions extends GridOptions {
 
 /** Creates an enrolment token, and prints it with the lines that join a machine. */
 export async function createToken(options: TokenOptions): Promise<void> {
-  const { name, owner, updates } = options;
+  const { name, owner, temporary, updates } = options;
   const uses = parseWhole(options.uses, '--uses', 1, 10_000);
   const ttlSeconds = parseWhole(options.hours, '--hours', 1, 720) * 3_600;
   const pools = options.pool?.flatMap((names) => parseNames(names));
@@ -32,13 +33,14 @@ export async function createToken(options: TokenOptions): Promise<void> {
     if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
     throw error;
   });
-  const made = await client.createToken({ name, uses, ttlSeconds, owner, trusted: options.trusted === true, pools });
+  const made = await client.createToken({ name, uses, ttlSeconds, owner, temporary, trusted: options.trusted === true, pools });
   const { token, gridKey, shortened, expiresAt } = made;
   if (shortened) note(`this token expires at ${new Date(expiresAt).toISOString()}, with your login from \`login --sso\``);
   const pin = (await pinForOthers(options, made)) ?? undefined;
   const reachable = await urlForOthers(client.url);
   const url = reachable ?? client.url;
-  const lines = scripts && joinLines({ scripts, url, gridKey, token, pin, updates });
+  // A join line installs a service, which starts again with the same device.
+  const lines = temporary !== undefined ? null : scripts && joinLines({ scripts, url, gridKey, token, pin, updates });
   if (options.json === true)
     return printJson({ ...made, pin: pin ?? null, join: lines?.sh ?? null, joinPowerShell: lines?.powershell ?? null });
   print(token);

@@ -167,6 +167,8 @@ export function deviceCommands(program: Command): void {
         printKinds(device);
         if (device.limits !== undefined) for (const line of limitLines(device.limits)) print(line);
         if (device.whyNoModels !== undefined) print(`loads no models now: ${device.whyNoModels}`);
+        if (device.retired) print('retired: it was temporary, and its results stay valid');
+        if (device.endsAt !== undefined) print(`its agent ends at ${new Date(device.endsAt).toISOString()}`);
         printRelease(device);
         if (resources !== undefined) for (const line of resourceLines('load', resources)) print(line);
         return printTrust(trust);

@@ -54,6 +54,8 @@ export function agentCommand(program: Command): void {
       'allow or forbid jobs with `constraints.owner: any` while the machine is in use; saved as by `agent set` (default: allow, and forbid after a join line)',
     )
     .option('--dedicated', 'this machine is a server for the grid: as --while-in-use, and models run at normal instead of low priority')
+    .option('--idle-exit <duration>', 'end after this long without work, such as 5m (default: 5m with the token of a temporary device)')
+    .option('--lifetime <duration>', 'end within this time, such as 4h, and take only work that is likely to fit')
     .option('--check', 'enrol if necessary, connect once without accepting work, and exit')
     .option('--tied', 'stop when standard input closes, that is, when the parent process exits')
     .addOption(new Option('--local-agent', '`up` has started this agent').hideHelp())

@@ -15,6 +15,8 @@ import { releaseMemory } from '#runtime/os/release-memory.ts';
 import { IS_SYSTEM_PACKAGE, MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 import { parseMiB } from '#sdk/client/run-flags/units.ts';
+import { isAllocatedNoGpu } from '#agent/telemetry/allocation.ts';
+import { TEMPORARY_TOKEN } from '#contract/agent/temporary-token.ts';
 
 import { type AccessOptions, ownerAccessOf } from '../access-options.ts';
 import { installForSandbox } from './install-for-sandbox.ts';
@@ -23,8 +25,9 @@ import { peerPortOf } from './peer-port.ts';
 import { parseLevel, parseWhole, version } from '../settings.ts';
 import { adminLimitsOf, CONFIGURATION_FILE } from './system-agent.ts';
 import { untilStopped } from '../until-stopped.ts';
+import { endingOf, type EndingOptions, temporaryStateFolder } from './temporary-agent.ts';
 
-export interface AgentOptions extends AccessOptions {
+export interface AgentOptions extends AccessOptions, EndingOptions {
   readonly url?: string;
   readonly pin?: string;
   readonly token?: string;
@@ -81,6 +84,7 @@ function parseKinds(text: string): readonly RunnableKind[] {
 }
 
 function parseGpuSelection(text: string): GpuSelection {
+  if (text === 'auto' && isAllocatedNoGpu()) return 'off';
   if (text === 'auto' || text === 'off') return text;
   if (/^\d{1,2}(,\d{1,2})*$/.test(text)) return text.split(',').map(Number);
   throw new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a list of GPUs`, {
@@ -91,7 +95,7 @@ function parseGpuSelection(text: string): GpuSelection {
 
 /** Readable messages for the link's reason codes. */
 const REFUSED: Readonly<Record<string, string>> = {
-  unauthenticated: 'its device key is unknown or was revoked',
+  unauthenticated: 'its device key is unknown or was revoked, or its temporary device has retired',
   superseded: 'another agent runs with the same key',
 };
 
@@ -104,7 +108,17 @@ const ENROL_AGAIN = IS_SYSTEM_PACKAGE
 /** Runs an agent until it is stopped, or until the grid refuses it permanently. */
 export async function runAgent(options: AgentOptions): Promise<void> {
   try {
-    await runUntilStopped(options);
+    const token = options.token ?? process.env['CORPGRID_TOKEN'];
+    if (token?.startsWith(TEMPORARY_TOKEN) !== true) return await runUntilStopped(options);
+    if (options.check === true) {
+      const fix = 'start `corpgrid agent` with it directly, or create a token without --temporary';
+      throw new GridError('BAD_TOKEN', 'this token is for a temporary device, which can neither be checked nor installed as a service', {
+        fix,
+      });
+    }
+    await using folder = await temporaryStateFolder(options.state === STATE_FOLDER ? undefined : options.state);
+    print(`this device is temporary; its state folder ${folder.path} is deleted when the agent ends`);
+    await runUntilStopped({ idleExit: '5m', ...options, state: folder.path, dedicated: true });
   } finally {
     // An open standard input keeps the process alive, and the parent waits for this process to exit before closing it.
     if (options.tied === true) process.stdin.destroy();
@@ -131,6 +145,10 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     stateFolder,
     checkOnly,
     updates: updater,
+    ending: endingOf(options, (reason) => {
+      print(`the agent ends, because ${reason}`);
+      stopping.stop();
+    }),
     url,
     more,
     pin: options.pin ?? (process.env['CORPGRID_PIN'] || undefined),
@@ -184,7 +202,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
   updater?.started();
   if (!checkOnly) print(`agent ${agent.name} (${agent.device}) runs; Ctrl-C stops it`);
   const signal = await stopping.stopped;
-  await agent.stop();
+  await agent.stop(!refused);
   await updater?.stopped(signal === 'done');
   if (checkOnly && wasConnected) print(`agent ${agent.name} (${agent.device}) ${CHECK_PASSED}`);
   if (signal === 'failed')

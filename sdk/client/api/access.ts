@@ -19,6 +19,7 @@ export interface NewToken extends Pick<TokenSummary, 'name'> {
   readonly uses: number;
   readonly ttlSeconds: number;
   readonly owner?: string | undefined;
+  readonly temporary?: string | undefined;
   readonly trusted?: boolean;
   readonly pools?: readonly string[] | undefined;
 }

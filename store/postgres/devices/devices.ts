@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
 import type { DeviceState } from '#contract/jobs/job-states.ts';
+import { TEMPORARY } from '#store/principal.ts';
 
 import type { DeviceRow } from '../../rows.ts';
 import type { Store } from '../../store.ts';
@@ -36,9 +37,21 @@ export function deviceFinder(db: Database): Store['findDevice'] {
   };
 }
 
-export async function listDevices(db: Database): Promise<readonly DeviceRow[]> {
-  const { rows } = await sql<DeviceRecord>`select ${DEVICE_COLUMNS} from devices d order by d.enrolled_at, d.id`.execute(db);
+export async function listDevices(db: Database, ids?: readonly string[]): Promise<readonly DeviceRow[]> {
+  if (ids?.length === 0) return [];
+  const which = ids === undefined ? sql`not d.retired` : sql`d.id = any(${[...new Set(ids)]}::text[])`;
+  const { rows } = await sql<DeviceRecord>`select ${DEVICE_COLUMNS} from devices d where ${which} order by d.enrolled_at, d.id`.execute(db);
   return rows.map(deviceRow);
+}
+
+export async function retireDevices(db: Database, seenBefore: number, only: string | null = null): Promise<readonly string[]> {
+  const { rows } = await sql<{ id: string }>`
+    update devices set retired = true, state = 'absent', session_epoch = session_epoch + 1
+    where not retired and state <> 'revoked' and starts_with(principal, ${TEMPORARY}) and id = coalesce(${only}::text, id)
+      and coalesce(last_seen_at, enrolled_at) < ${seenBefore}
+    returning id
+  `.execute(db);
+  return rows.map(({ id }) => id);
 }
 
 export interface DeviceStateChange {

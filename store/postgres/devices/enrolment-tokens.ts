@@ -9,7 +9,7 @@ import type { Store } from '../../store.ts';
 
 export async function createEnrolmentToken(orm: MikroORM, token: Parameters<Store['createEnrolmentToken']>[0]): Promise<void> {
   const { hash, name, uses, expiresAt, createdAt, owner, trusted = false, builder = false } = token;
-  const principal = principalOf(hash, owner);
+  const principal = principalOf(hash, owner, token.temporary);
   const pools = token.pools === undefined ? null : [...token.pools];
   await orm.em
     .fork()

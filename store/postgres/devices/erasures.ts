@@ -105,7 +105,7 @@ export function erasureMethods(db: Database): ErasureMethods {
         with gone as (
           delete from erasures e where ordered_at < ${before} and not exists (
             select from erasure_devices d join devices on devices.id = d.device
-            where d.erasure = e.id and d.confirmed_at is null and devices.state <> 'revoked'
+            where d.erasure = e.id and d.confirmed_at is null and devices.state <> 'revoked' and not devices.retired
           ) returning id
         )
         delete from erasure_devices d using gone where d.erasure = gone.id

@@ -17,7 +17,7 @@ export async function rotateKey(db: Database, { device, from, to, at }: KeyChang
     await lockLog(tx);
     const { rows } = await sql`
       update devices set public_key = ${to}, session_epoch = session_epoch + 1
-      where id = ${device} and public_key = ${from} and state <> 'revoked'
+      where id = ${device} and public_key = ${from} and state <> 'revoked' and not retired
         and not exists (select 1 from devices d where d.public_key = ${to})
         and not exists (select 1 from former_keys f where f.public_key = ${to})
       returning id
@@ -28,12 +28,12 @@ export async function rotateKey(db: Database, { device, from, to, at }: KeyChang
   });
 }
 
-/** Revoking a device again does not change when its key ended. */
+/** Revoking a device again does not change when its key ended. A retired device is listed again, so that jobs withdraw its votes. */
 export async function revokeDevice(db: Database, device: string, at: number): Promise<boolean> {
   return inTransaction(db, async (tx) => {
     await lockLog(tx);
     const { rows } = await sql<{ public_key: string }>`
-      update devices set state = 'revoked', state_at = ${at} where id = ${device} returning public_key
+      update devices set state = 'revoked', retired = false, state_at = ${at} where id = ${device} returning public_key
     `.execute(tx);
     const [row] = rows;
     if (row === undefined) return false;

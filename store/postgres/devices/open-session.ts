@@ -72,7 +72,7 @@ async function openSessions(db: Database, openings: readonly Opening[]): Promise
         state_at = given.at,
         state = case when state = 'draining' then 'draining' else 'present' end
       from json_to_recordset(${given}::json) given (device text, capabilities json, at bigint)
-      where d.id = given.device and d.state <> 'revoked'
+      where d.id = given.device and d.state <> 'revoked' and not d.retired
       returning ${DEVICE_COLUMNS}
     `.execute(tx);
     const devices = sql`any(${opened.rows.map(({ id }) => id)}::text[])`;

@@ -3,12 +3,13 @@ import { OPEN_SHARD_STATES, VOTING_ATTEMPT_STATES } from '#store/rules/shard-rul
 import { storableText } from '#store/rules/storable-text.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
+import { isTemporary } from '#store/principal.ts';
 import type { MemoryDevice, Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
 
 type Devices = Pick<
   Store,
-  'enrol' | 'findDevice' | 'listDevices' | 'openSession' | 'renewSessions' | 'setDeviceState' | 'rotateKey' | 'formerKeys'
+  'enrol' | 'findDevice' | 'listDevices' | 'retireDevices' | 'openSession' | 'renewSessions' | 'setDeviceState' | 'rotateKey' | 'formerKeys'
 >;
 
 export function deviceMethods(connection: Connection, tables: Tables): Devices {
@@ -55,16 +56,36 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
         const device = tables.devices.get(id);
         return device ? { ...device.row } : null;
       }),
-    listDevices: () =>
+    retireDevices: (seenBefore, only) =>
+      connection.transaction('retireDevices', async (tx) => {
+        await tx.statement();
+        const isDue = ({ row }: MemoryDevice) =>
+          !row.retired && row.state !== 'revoked' && isTemporary(row.principal) && (row.lastSeenAt ?? row.enrolledAt) < seenBefore;
+        const due = [...tables.devices.values()].filter((device) => isDue(device) && device.row.id === (only ?? device.row.id));
+        await tx.lock(
+          'device',
+          due.map(({ row }) => row.id),
+          'no key update',
+        );
+        return due.filter(isDue).map((device) => {
+          tx.set<MemoryDevice>(device, {
+            row: { ...device.row, retired: true, state: 'absent', sessionEpoch: device.row.sessionEpoch + 1 },
+          });
+          return device.row.id;
+        });
+      }),
+    listDevices: (ids) =>
       connection.read('listDevices', () =>
-        [...tables.devices.values()].map(({ row }) => ({ ...row })).sort((a, b) => a.enrolledAt - b.enrolledAt || (a.id < b.id ? -1 : 1)),
+        [...(ids ? new Set(ids.flatMap((id) => tables.devices.get(id) ?? [])) : tables.devices.values())]
+          .flatMap(({ row }) => (ids || !row.retired ? { ...row } : []))
+          .sort((a, b) => a.enrolledAt - b.enrolledAt || (a.id < b.id ? -1 : 1)),
       ),
     openSession: (id, capabilities, at) =>
       connection.transaction('openSession', async (tx) => {
         await tx.statement();
         await tx.lock('device', [id], 'no key update');
         const device = tables.devices.get(id);
-        if (!device || device.row.state === 'revoked') return null;
+        if (!device || device.row.state === 'revoked' || device.row.retired) return null;
         const row: DeviceRow = {
           ...device.row,
           sessionEpoch: device.row.sessionEpoch + 1,
@@ -111,7 +132,8 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
         const device = tables.devices.get(id);
         if (!device || (sessionEpoch !== null && !isCurrent(device, sessionEpoch))) return false;
         if (!ends && device.row.state === 'revoked') return false;
-        tx.set<MemoryDevice>(device, { row: { ...device.row, state } });
+        const { retired: _retired, ...listed } = device.row;
+        tx.set<MemoryDevice>(device, { row: { ...(ends ? listed : device.row), state } });
         const { publicKey } = device.row;
         if (!ends || tables.formerKeys.some((key) => key.publicKey === publicKey)) return true;
         tx.append(tables.formerKeys, { device: id, publicKey, reason: 'revoked', until: tables.manifestLog.length, at });
@@ -125,7 +147,7 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
         await tx.lock('device', [id], 'update');
         await tx.lock('device key', [to], 'update');
         const device = tables.devices.get(id);
-        if (!device || device.row.publicKey !== from || device.row.state === 'revoked') return false;
+        if (!device || device.row.publicKey !== from || device.row.state === 'revoked' || device.row.retired) return false;
         const isTaken = [...tables.devices.values()].some(({ row }) => row.publicKey === to);
         if (isTaken || tables.formerKeys.some((key) => key.publicKey === to)) return false;
         tx.set<MemoryDevice>(device, { row: { ...device.row, publicKey: to, sessionEpoch: device.row.sessionEpoch + 1 } });

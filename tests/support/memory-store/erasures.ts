@@ -90,7 +90,8 @@ export function erasureMethods(connection: Connection, tables: Tables): ErasureM
       }),
     pruneErasures: (before) =>
       write('pruneErasures', (tx) => {
-        const mayConfirm = (device: string): boolean => (tables.devices.get(device)?.row.state ?? 'revoked') !== 'revoked';
+        const mayConfirm = (device: string): boolean =>
+          (tables.devices.get(device)?.row.state ?? 'revoked') !== 'revoked' && !tables.devices.get(device)?.row.retired;
         for (const one of sorted(1)) if (one.orderedAt < before && !rowOf(one).open.some(mayConfirm)) tx.remove(tables.erasures, one.id);
       }),
   };

@@ -31,6 +31,7 @@ function watchDevices(socket: GridSocket, timing: Timing): LiveView<ListView<Dev
     request: 'devices',
     event: 'device',
     schema: DeviceSummary,
+    isGone: (device) => device.retired === true,
     keyOf: (device) => device.id,
     compare: (a, b) => a.enrolledAt - b.enrolledAt,
   });

@@ -46,6 +46,8 @@ export interface KeyedListOptions<T> {
   readonly pages?: { readonly size: number; readonly behind: (last: T) => unknown };
   /** The event that carries the keys of deleted rows. */
   readonly goneEvent?: string;
+  /** Whether this row says that it has left the list. */
+  readonly isGone?: (row: T) => boolean;
   readonly schema: z.ZodType<T>;
   readonly keyOf: (row: T) => string;
   readonly compare: (a: T, b: T) => number;
@@ -134,7 +136,8 @@ export function createKeyedList<T>(options: KeyedListOptions<T>): KeyedList<T> {
 
   const offEvent = socket.on(options.event, (payload) => {
     const row = schema.safeParse(payload);
-    if (row.success) put(row.data);
+    if (row.success && options.isGone?.(row.data)) drop(new Set([keyOf(row.data)]));
+    else if (row.success) put(row.data);
     // An invalid row must not leave an outdated one in place, and a reload reports the error. After an upgrade of the coordinator
     // every row may be invalid, so a list that is loading or has failed is not reloaded.
     else if (early === null && view.get().phase !== 'failed') void reload();

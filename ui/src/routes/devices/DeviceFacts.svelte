@@ -18,7 +18,9 @@
   const hindrance = $derived.by(() => {
     const { state, paused, outsideHours, lastSeenAt } = device;
     if (state === 'revoked') return 'It was revoked, and can no longer connect.';
+    if (device.retired) return 'It was temporary, and has retired. Its results stay valid.';
     if (!connected) return lastSeenAt === null ? 'It has never connected.' : `It is not connected, and was last seen ${ago(lastSeenAt, now.current)}.`;
+    if (device.temporary && !paused) return `It is temporary, and retires when its agent ends${device.endsAt ? `, by ${clock(device.endsAt, now.current)}` : ''}.`;
     if (paused) return `Its user has paused it${paused.until === null ? '' : ` until ${clock(paused.until, now.current)}`}.`;
     if (outsideHours?.until === null) return 'It takes no work, because the hours of its user and its pool do not overlap.';
     return outsideHours ? `It is outside its hours until ${clock(outsideHours.until, now.current)}.` : null;

@@ -1,0 +1,31 @@
+import type { Clock } from '#runtime/actor/host.ts';
+
+/** An agent that ends by itself. */
+export interface Ending {
+  /** It ends after this long without work. */
+  readonly idleMs?: number | undefined;
+  /** When it stops its work, in ms since 1970. */
+  readonly at?: number | undefined;
+  readonly end: (reason: string) => void;
+}
+
+/** The time for checkpoints and uploads at the end of a lifetime. */
+const MARGIN = { share: 0.1, maxMs: 60_000 };
+
+/** When an agent that has this long must stop its work. */
+export function stopTime(startedAt: number, lifetimeMs: number): number {
+  return Math.round(startedAt + lifetimeMs - Math.min(MARGIN.maxMs, MARGIN.share * lifetimeMs));
+}
+
+/** Returns a function to call regularly. `finished` counts all work so far, because short work may begin and end between two calls. */
+export function watchEnding({ idleMs = Infinity, at = Infinity, end }: Ending, clock: Clock): (hasWork: boolean, finished: number) => void {
+  let last: { readonly at: number; readonly finished: number } | undefined;
+  let hasEnded = false;
+  return (hasWork, finished) => {
+    if (hasWork || last?.finished !== finished) last = { at: clock.now(), finished };
+    const isOver = clock.wall() >= at;
+    if (hasEnded || (!isOver && clock.now() - last.at < idleMs)) return;
+    hasEnded = true;
+    end(isOver ? 'its lifetime is over' : `it has had no work for ${idleMs / 1_000} s`);
+  };
+}

@@ -1,0 +1,32 @@
+import { mkdir, mkdtemp } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+
+import { type Ending, stopTime } from '#agent/control/ending.ts';
+import { allocationEnd } from '#agent/telemetry/allocation.ts';
+import { removeTree } from '#runtime/os/remove-tree.ts';
+import { parseSeconds } from '#sdk/client/run-flags/units.ts';
+
+export interface EndingOptions {
+  readonly idleExit?: string;
+  readonly lifetime?: string;
+}
+
+const MAX_DAYS = 366;
+
+/** Undefined for an agent that runs until it is stopped. */
+export function endingOf({ idleExit, lifetime }: EndingOptions, end: Ending['end']): Ending | undefined {
+  if (idleExit === undefined && lifetime === undefined) return undefined;
+  const msOf = (text: string | undefined, flag: string): number =>
+    text === undefined ? Infinity : 1_000 * parseSeconds(text, flag, MAX_DAYS);
+  const startedAt = performance.timeOrigin;
+  const lifetimeMs = Math.min(msOf(lifetime, '--lifetime'), allocationEnd() - startedAt);
+  return { idleMs: msOf(idleExit, '--idle-exit'), at: lifetimeMs === Infinity ? undefined : stopTime(startedAt, lifetimeMs), end };
+}
+
+/** The agents of a cluster may share a home folder, and no erasure reaches a retired device. Each has its own folder, and deletes it. */
+export async function temporaryStateFolder(parent = tmpdir()): Promise<{ readonly path: string } & AsyncDisposable> {
+  await mkdir(parent, { recursive: true });
+  const folder = await mkdtemp(path.join(parent, 'corpgrid-agent-'));
+  return { path: folder, [Symbol.asyncDispose]: () => removeTree(folder) };
+}
