@@ -123,7 +123,7 @@ export class ShardTable {
 export function nextStep(spec: JobSpec, state: JobState, table: ShardTable): 'none' | 'unblockMerge' | 'seal' {
   if (state === 'sealing') return 'seal';
   if (state !== 'running' || takesShards(spec)) return 'none';
-  // A job that stops on failure is about to fail.
+  // The failed shard will fail the whole job, so the job must be neither merged nor sealed.
   if (table.count('failed') > 0 && !continuesOnFailure(spec)) return 'none';
   if (table.isComplete) return 'seal';
   if (spec.merge && table.get(mapShardCount(spec)) === 'blocked' && table.settled === mapShardCount(spec)) return 'unblockMerge';

@@ -37,7 +37,7 @@ export async function joinFiles(files: readonly NamedFile[]): Promise<ByteFile> 
     parts.push({ file, frame: await readHeader(file, (source) => readPart(source, index, files.length), name) });
   }
   const [first, ...others] = parts;
-  if (first === undefined) throw new Error('the model has no file to check');
+  if (first === undefined) throw new Error('internal error: joinFiles needs at least one model file, but got none');
   try {
     return others.length === 0 ? first.file : joinGgufParts(first, others);
   } catch (error) {

@@ -125,7 +125,7 @@ export class HeldRoom {
     this.add(attempt, node, job, claim);
   }
 
-  /** What a new lease's command must say. An attempt that may have to wait for its slot can be reclaimed from now on. */
+  /** Returns the GPUs or slots to send to the agent with a new lease. If the attempt may be queued there, marks it as reclaimable. */
   grant({ fence, job }: Pick<Attempt, 'fence' | 'job'>): Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> & Pick<Attempt, 'memory'> {
     const held = this.#leases.get(fenceText(fence));
     const gpus = held?.claim?.gpus ?? [];

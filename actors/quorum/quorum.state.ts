@@ -168,7 +168,7 @@ function leadingOf(votes: readonly BallotVote[], group: string, belief: number |
   for (const vote of votes) {
     if (vote.group !== group) continue;
     count += 1;
-    // In a comparator's group, the first vote's output represents all.
+    // A comparator may group different outputs. The result is the one whose hash names the group, or else the one with the lowest hash.
     if (output === null || vote.output.sha256 === group || (output.sha256 !== group && vote.output.sha256 < output.sha256))
       output = vote.output;
   }

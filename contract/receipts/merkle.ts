@@ -74,7 +74,7 @@ export function merkleRoot(leafHashes: Iterable<Uint8Array>, sha256: Sha256Funct
  */
 export function inclusionProof(leafHashes: readonly Uint8Array[], index: number, sha256: Sha256Function): Uint8Array[] {
   if (!Number.isInteger(index) || index < 0 || index >= leafHashes.length)
-    throw new RangeError(`no leaf ${index} among ${leafHashes.length}`);
+    throw new RangeError(`the Merkle tree has ${leafHashes.length} leaves, so it has no leaf ${index}`);
   const proof: Uint8Array[] = [];
   let first = 0;
   let last = leafHashes.length;
@@ -129,7 +129,8 @@ export class ProvingTree {
   /** The audit path of one leaf, from the bottom up. @throws RangeError if there is no such leaf, or the tree is not complete */
   proof(index: number): Uint8Array[] {
     this.#checkWhole();
-    if (!Number.isInteger(index) || index < 0 || index >= this.#size) throw new RangeError(`no leaf ${index} among ${this.#size}`);
+    if (!Number.isInteger(index) || index < 0 || index >= this.#size)
+      throw new RangeError(`the Merkle tree has ${this.#size} leaves, so it has no leaf ${index}`);
     return this.#levels.flatMap((level, height) => {
       const sibling = (Math.floor(index / 2 ** height) ^ 1) * HASH_BYTES;
       return sibling < level.length ? [level.subarray(sibling, sibling + HASH_BYTES)] : [];

@@ -72,7 +72,7 @@ export class Membership {
     return this.#joining;
   }
 
-  /** Resolves to the incarnation that must hand over its partitions, if there is one. Its lease is renewed until `end`. */
+  /** Starts to leave. If this node is a member, returns its incarnation, whose lease is renewed until `end` so that it can hand over. */
   async leave(): Promise<NodeIncarnation | undefined> {
     const leaving = this.isMember ? this.#incarnation : undefined;
     this.#state = 'leaving';

@@ -41,8 +41,8 @@ function largestGroup([first, ...rest]: readonly ReachRow[]): ReachRow[] {
 }
 
 /**
- * The largest group of those that already serve stays; of equal ones, that with the longest-serving node. Released nodes, which record
- * nothing, and then nodes on standby are added where they fit, so neither displaces a node.
+ * Chooses the largest group of serving nodes that can reach each other. In a tie, the group with the longest-serving node wins.
+ * Older versions, which record no links, and then nodes on standby join only if they can serve with every node chosen so far.
  */
 function establishedSide(nodes: readonly ReachRow[]): ReachRow[] {
   const ordered = nodes.toSorted(

@@ -14,7 +14,7 @@ export function environmentMethods(db: Database): EnvironmentMethods {
         on conflict (id) do update set used_at = greatest(environments.used_at, excluded.used_at)
         returning ${COLUMNS}
       `.execute(db);
-      if (!rows[0]) throw new Error('An insert returned no row.');
+      if (!rows[0]) throw new Error('internal error: PostgreSQL returned no row for the new environment');
       return rows[0];
     },
     async completeEnvironment(id, build, built, builder) {

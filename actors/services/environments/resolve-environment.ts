@@ -212,7 +212,10 @@ async function joinBuild(
     return result.type === 'ready' ? result : result.type === 'building' ? 'building' : null;
   }
   const epoch = services.epochs.get(partitionOf(row.build));
-  if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the build yet');
+  if (epoch === undefined)
+    throw new GridError('UNREACHABLE', 'the environment cannot be built while coordinators start or hand over their work', {
+      fix: 'try again in a few seconds',
+    });
   try {
     await services.store.createJob({ id: row.build, tenant, submittedBy, spec: await newBuild(), at }, epoch);
   } catch (error) {

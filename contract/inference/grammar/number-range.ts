@@ -70,7 +70,7 @@ function behindPoint(low: string, high: string): string {
   return /^0*$/.test(low) ? ` ("." ${digitsBetween(low, high, false)})?` : ` "." ${digitsBetween(low, high, false)}`;
 }
 
-/** The digit strings between two of equal length. Trailing zeros may be omitted. */
+/** A grammar for the fraction digits from `low` to `high`, which are equally long. Trailing zeros are optional: 25 to 50 matches 3. */
 function digitsBetween(low: string, high: string, mayEnd: boolean): string {
   const [first, last] = [Number(low[0]), Number(high[0])];
   const rest = low.length - 1;

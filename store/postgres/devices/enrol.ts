@@ -69,6 +69,6 @@ async function insertDevice(tx: Tx, token: Token & { hash: string }, device: New
     returning ${DEVICE_COLUMNS}
   `.execute(tx);
   const [record] = rows;
-  if (!record) throw new Error('An insert returned no row.');
+  if (!record) throw new Error(`internal error: PostgreSQL returned no row for the newly enrolled device ${device.id}`);
   return deviceRow(record);
 }
