@@ -1,7 +1,7 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import type { Services } from '#actors/services.ts';
-import { DEFAULT_SETTINGS, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
+import { DEFAULT_SETTINGS, minReplicasOf, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel } from '#contract/inference/models.ts';
 import { sortedNames } from '#contract/pools/pool-rules.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
@@ -55,6 +55,7 @@ export async function configureModel(
 
 function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
   const { sequences = before.sequences, kvCache = before.kvCache, aliases = before.aliases, keepLoaded = before.keepLoaded } = change;
+  const minReplicas = change.minReplicas ?? minReplicasOf({ ...before, keepLoaded });
   const values = Object.entries({ ...before.sampling, ...change.sampling }).filter(([, value]) => value !== null);
   const { trustedOnly = before.trustedOnly, sites = before.sites ?? [], pools = before.pools ?? [], split = before.split } = change;
   return {
@@ -63,7 +64,8 @@ function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
     sampling: SamplingDefaults.parse(Object.fromEntries(values)),
     ...((change.system ?? before.system) && { system: change.system ?? before.system }),
     aliases: [...new Set(aliases)],
-    keepLoaded,
+    keepLoaded: minReplicas > 0,
+    ...(minReplicas > 1 && { minReplicas }),
     ...((change.drafts ?? before.drafts) === false && { drafts: false }),
     ...(trustedOnly === true && { trustedOnly }),
     ...(sites.length > 0 && { sites: [...new Set(sites)] }),
@@ -74,7 +76,9 @@ function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
 
 /** @throws GridError BAD_REQUEST for a context, a number of sequences or a cache type that the model cannot have */
 export function checkLoadSettings(name: string, stored: Pick<StoredModelRow, 'header'> | undefined, change: ConfigureModel): void {
-  const { contextSize, kvCache = 'f16' } = change;
+  const { contextSize, kvCache = 'f16', minReplicas } = change;
+  if (minReplicas !== undefined && change.keepLoaded === (minReplicas === 0))
+    throw new GridError('BAD_REQUEST', 'keepLoaded and minReplicas contradict each other', { path: 'minReplicas', fix: 'give only one' });
   if (stored === undefined) {
     const path = (['contextSize', 'sequences', 'kvCache'] as const).find((key) => change[key] !== undefined);
     if (path === undefined) return;
@@ -84,6 +88,7 @@ export function checkLoadSettings(name: string, stored: Pick<StoredModelRow, 'he
     });
   }
   if (change.keepLoaded === true) checkLoadable(name, stored, 'keepLoaded');
+  if (minReplicas) checkLoadable(name, stored, 'minReplicas');
   const { contextLength, layout, purpose = 'text' } = stored.header;
   if (typeof contextSize === 'number' && contextSize > (contextLength ?? contextSize)) {
     throw new GridError('BAD_REQUEST', `the model supports a context of ${contextLength} tokens, not ${contextSize}`, {

@@ -19,7 +19,7 @@ export class PoolSize {
   /** Loads a model that is set to be kept loaded. */
   restoreKept(): void {
     const { hosts, replicas, splits } = this.#parts;
-    if (replicas.lacksKept && !replicas.grow(1) && !hosts.fitsWhole) splits.grow(true);
+    if (replicas.lacksKept && !replicas.grow(1) && !hosts.fitsWhole) splits.grow(replicas.open.length === 0);
   }
 
   /** Adds replicas while the queue is long, and removes one after a long time of low use. The devices' ledgers decide whether the memory is free. */

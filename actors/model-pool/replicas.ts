@@ -1,5 +1,5 @@
 import { MODEL_BARS, type ModelBar } from '#contract/agent/model-bars.ts';
-import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
+import { minReplicasOf, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import type { Services } from '#actors/services.ts';
 import { haveSamePools, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { Context } from '#runtime/actor/actor.ts';
@@ -236,22 +236,21 @@ export class Replicas {
     return true;
   }
 
-  /** Whether the model is to be kept loaded, and has no replica. */
+  /** Whether the model has fewer replicas than are to be kept loaded. */
   get lacksKept(): boolean {
-    return this.#hosts.settings.keepLoaded && this.open.length === 0 && !this.all.some(isComing);
+    return this.open.length + this.all.filter(isComing).length < minReplicasOf(this.#hosts.settings);
   }
 
-  /** Whether this is the last replica of a model that is to be kept loaded. The machine's user still has priority. */
+  /** Whether the model would have too few replicas without this one. The machine's user still has priority. */
   isKept(entry: Entry): boolean {
-    return (
-      this.#hosts.settings.keepLoaded && !entry.avoided && !entry.draining && this.open.every((other) => other === entry || other.avoided)
-    );
+    const others = this.open.filter((other) => other !== entry && !other.avoided && !other.retiring);
+    return !entry.avoided && !entry.draining && others.length < minReplicasOf(this.#hosts.settings);
   }
 
   shrink(): void {
     this.#suspended.clear();
     const entry = retired(this.open);
-    if (entry === undefined) return;
+    if (entry === undefined || this.isKept(entry)) return;
     this.#args.services.log.info({ model: this.#hosts.model.name, device: entry.device }, 'unloaded a replica that is no longer needed');
     entry.retiring = true;
     this.releaseDrained(entry);

@@ -55,6 +55,8 @@ export interface ModelSettings extends DeviceLimits {
   readonly aliases: readonly string[];
   /** Whether one replica stays loaded while the model is idle. */
   readonly keepLoaded: boolean;
+  /** How many replicas `keepLoaded` keeps at each coordinator, if more than one. */
+  readonly minReplicas?: number | undefined;
   /** Turns speculative decoding off. */
   readonly drafts?: false | undefined;
   /** The number of machines over which a load has split the model. It holds until the model is unloaded. */
@@ -63,12 +65,17 @@ export interface ModelSettings extends DeviceLimits {
 
 export const DEFAULT_SETTINGS: ModelSettings = { sequences: null, kvCache: 'f16', sampling: {}, aliases: [], keepLoaded: false };
 
+/** The number of replicas that stay loaded while the model is idle. */
+export function minReplicasOf({ keepLoaded, minReplicas = 1 }: ModelSettings): number {
+  return keepLoaded ? minReplicas : 0;
+}
+
 /** How an agent is to load a model. */
 export const LoadPlan = z.strictObject({
   kvCache: KvCache,
   /** Left out: the agent's own number for the model. */
   sequences: z.number().int().min(1).max(4096).optional(),
-  /** True if `sequences` is a setting of the model. Otherwise a loaded replica keeps its number. */
+  /** True if an admin has set `sequences`. If false, the agent does not reload a replica that has another number of sequences. */
   isFixed: z.boolean(),
   /** The model may take only this much of its GPUs; the rest of it goes to main memory. Left out: all of it fits. */
   gpuBytes: z.number().int().positive().optional(),

@@ -91,6 +91,8 @@ export const ConfigureModel = z.strictObject({
   /** Replaces all aliases. */
   aliases: z.array(ModelName).max(32).optional(),
   keepLoaded: z.boolean().optional(),
+  /** How many replicas stay loaded while the model is idle. It also sets `keepLoaded`. */
+  minReplicas: z.number().int().min(0).max(1_000).optional(),
   /** False turns speculative decoding off. */
   drafts: z.boolean().optional(),
   trustedOnly: z.boolean().optional(),

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { printJson, printTable } from '#bin/terminal/print.ts';
+import { note, printJson, printTable } from '#bin/terminal/print.ts';
 import { DEFAULT_SETTINGS, type SamplingDefaults } from '#contract/inference/model-settings.ts';
 import { ConfigureModel, type ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -11,7 +11,18 @@ import { clientOf, type GridOptions } from '../settings.ts';
 
 type SamplingKey = keyof SamplingDefaults;
 
-type SettingKey = 'context' | 'sequences' | 'kvCache' | 'system' | 'alias' | 'keepLoaded' | 'drafts' | 'trustedOnly' | 'sites' | 'pools';
+type SettingKey =
+  | 'context'
+  | 'sequences'
+  | 'kvCache'
+  | 'system'
+  | 'alias'
+  | 'keepLoaded'
+  | 'minReplicas'
+  | 'drafts'
+  | 'trustedOnly'
+  | 'sites'
+  | 'pools';
 type SetOptions = GridOptions & { readonly [Key in SamplingKey | SettingKey]?: string };
 
 const SAMPLING_FLAGS: Readonly<Record<SamplingKey, string>> = {
@@ -33,6 +44,7 @@ const FLAGS: Readonly<Record<string, readonly [flag: string, takes: string]>> = 
   system: ['--system', 'a text of at most 100,000 characters, or none'],
   aliases: ['--alias', 'up to 32 model names separated by commas, or none'],
   keepLoaded: ['--keep-loaded', 'on or off'],
+  minReplicas: ['--min-replicas', 'a number from 0 to 1000'],
   drafts: ['--drafts', 'on or off'],
   trustedOnly: ['--trusted-only', 'on or off'],
   sites: ['--sites', 'up to 64 site names separated by commas, or any'],
@@ -48,6 +60,7 @@ export function modelSettingsCommand(models: Command): void {
     .option('--system <text>', 'system prompt for conversations that do not begin with one, or none')
     .option('--alias <names>', 'further names for requests, separated by commas, or none; replaces the current aliases')
     .option('--keep-loaded <on|off>', 'keep one replica loaded while the model is idle')
+    .option('--min-replicas <n>', 'keep this many replicas loaded at each coordinator; requests may add more')
     .option('--drafts <on|off>', 'speculative decoding with drafts from the prompt, the output and the grammar; on by default')
     .option('--trusted-only <on|off>', 'run the model, whole or split, only on trusted devices')
     .option('--sites <names>', 'run the model only on devices of these sites, separated by commas, or any')
@@ -57,6 +70,7 @@ export function modelSettingsCommand(models: Command): void {
     const change = changeOf(options);
     const client = clientOf(options);
     const model = await (Object.keys(change).length === 0 ? client.model(name) : client.configureModel(name, change));
+    if (change.minReplicas) note('note: a device holds at most one replica; `corpgrid models` shows how many are loaded');
     if (options.json) printJson(model);
     else
       printTable(
@@ -75,7 +89,7 @@ export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<Model
     ...SAMPLING_KEYS.flatMap((key) => (sampling[key] === undefined ? [] : [`${SAMPLING_FLAGS[key]} ${sampling[key]}`])),
     ...(settings.system === undefined ? [] : [`--system ${JSON.stringify(settings.system.replace(/(?<=^.{40}).+/su, '…'))}`]),
     ...(aliases.length === 0 ? [] : [`--alias ${aliases.join(',')}`]),
-    ...(keepLoaded ? ['--keep-loaded on'] : []),
+    ...(keepLoaded ? [settings.minReplicas ? `--min-replicas ${settings.minReplicas}` : '--keep-loaded on'] : []),
     ...(drafts === false ? ['--drafts off'] : []),
     ...(trustedOnly === true ? ['--trusted-only on'] : []),
     ...(sites === undefined ? [] : [`--sites ${sites.join(',')}`]),
@@ -100,6 +114,7 @@ export function changeOf(options: Omit<SetOptions, keyof GridOptions>): Configur
     ...(options.system !== undefined && { system: options.system === 'none' ? '' : options.system }),
     ...(alias !== undefined && { aliases: alias === 'none' ? [] : alias.split(',') }),
     ...(keepLoaded !== undefined && { keepLoaded: switchOf(keepLoaded) }),
+    ...(options.minReplicas !== undefined && { minReplicas: numberOr(options.minReplicas, 'none', 0) }),
     ...(drafts !== undefined && { drafts: switchOf(drafts) }),
     ...(trustedOnly !== undefined && { trustedOnly: switchOf(trustedOnly) }),
     ...(sites !== undefined && { sites: sites === 'any' ? [] : sites.split(',') }),

@@ -17,8 +17,11 @@ function handlersOf<P extends Protocol>(protocol: P, some: Partial<Handlers<P>>)
   return { ...Object.fromEntries(protocol.kinds.map((kind) => [kind, () => {}])), ...some } as Handlers<P>;
 }
 
-/** A pool with one device, which records its messages and loads at once. */
-async function setUp({ system, host }: Stage): Promise<{ pool: ModelPoolRef; reported: string[]; ask: () => GenerationRef }> {
+/** A pool whose devices record their messages and load at once. */
+async function setUp(
+  { system, host }: Stage,
+  devices = ['a'],
+): Promise<{ pool: ModelPoolRef; reported: string[]; ask: () => GenerationRef }> {
   const reported: string[] = [];
   // The only query that a pool of offered models makes. No device is in quarantine.
   const services = { log: logRecord(), store: { reputations: () => Promise.resolve([]) } } as unknown as Services;
@@ -27,22 +30,24 @@ async function setUp({ system, host }: Stage): Promise<{ pool: ModelPoolRef; rep
   const pool = system.spawn({ id: 'pool', actor: modelPoolActor, restart: 'permanent', args });
   const actor = defineActor({
     protocol: DeviceProtocol,
-    start: () =>
+    start: (_context, device: string) =>
       handlersOf(DeviceProtocol, {
         loadModel({ needsBytes }) {
           reported.push(`load ${needsBytes}`);
-          pool.state({ device: 'a', state: 'ready', memoryBytes: 6 });
+          pool.state({ device, state: 'ready', memoryBytes: 6 });
         },
         unloadModel() {
           reported.push('unload');
-          pool.state({ device: 'a', state: 'unloaded', memoryBytes: 0 });
+          pool.state({ device, state: 'unloaded', memoryBytes: 0 });
         },
         keepModel: () => void reported.push('keep'),
       }),
   });
-  const ref: DeviceRef = system.spawn({ id: 'a', actor, restart: 'temporary', args: undefined });
-  serving.set('a', { device: 'a', name: 'a', ref, memoryBytes: 8, gpuBytes: 0, capacity: 2, draining: false, avoided: false });
-  pool.offered({ device: 'a', ref, capacity: 2 });
+  for (const device of devices) {
+    const ref: DeviceRef = system.spawn({ id: device, actor, restart: 'temporary', args: device });
+    serving.set(device, { device, name: device, ref, memoryBytes: 8, gpuBytes: 0, capacity: 2, draining: false, avoided: false });
+    pool.offered({ device, ref, capacity: 2 });
+  }
   let ids = 0;
   const ask = (): GenerationRef => {
     const generation = defineActor({
@@ -154,6 +159,20 @@ describe('a model that is kept loaded', () => {
       pool.configured(DEFAULT_SETTINGS);
       await stage.host.advance(60_000);
       expect(reported).toEqual(['load 7', 'keep', 'unload']);
+    });
+  });
+
+  it('has its minimum of replicas while idle, as far as there are devices', async () => {
+    await withSystem(async (stage) => {
+      const { pool, reported } = await setUp(stage, ['a', 'b', 'c', 'd']);
+      const ordersAt = async (minReplicas: number): Promise<string[]> => {
+        pool.configured({ ...DEFAULT_SETTINGS, keepLoaded: true, minReplicas });
+        await stage.host.advance(35 * 60_000);
+        return reported.splice(0);
+      };
+      expect(await ordersAt(3)).toEqual(['load 7', 'load 7', 'load 7']);
+      expect(await ordersAt(30)).toEqual(['load 7']);
+      expect(await ordersAt(2)).toEqual(['unload', 'unload']);
     });
   });
 

@@ -1,5 +1,6 @@
 <script lang="ts">
   import { kindOf } from '#contract/inference/model-kind.ts';
+  import { minReplicasOf } from '#contract/inference/model-settings.ts';
   import type { ModelReport } from '#contract/inference/models.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
@@ -87,7 +88,7 @@
     {#if !isSpeech}<FigureBand figures={figuresOf(model)} />{/if}
     <div class="columns">
       <div>
-        <Section title="Replicas" hint={isSpeech ? '' : `${count(model.replicas.filter(isLoaded).length)} loaded; their number follows the requests`}>
+        <Section title="Replicas" hint={isSpeech ? '' : `${count(model.replicas.filter(isLoaded).length)} loaded; their number follows the requests${model.settings.keepLoaded ? `, with a minimum of ${minReplicasOf(model.settings)} if enough devices fit` : ''}`}>
           {#if model.replicas.length > 0}
             <ReplicaTable replicas={model.replicas} onaction={mayLoad ? act : undefined} />
           {:else if isSpeech}

@@ -43,6 +43,7 @@
 </script>
 
 {#snippet fields()}
+  <NumberField label="Minimum replicas" name="minReplicas" hint="Each coordinator keeps this many loaded, one per device." min={0} max={1000} step={1} bind:value={values.minReplicas} />
   {#if model.stored}
     <div class="grid">
       <NumberField label="Context in tokens" name="contextSize" min={64} max={model.facts?.contextLength} step={1} placeholder="as fits" bind:value={values.contextSize} />
@@ -56,7 +57,6 @@
   </div>
   <TextField label="System prompt" name="system" rows={3} hint="For conversations that do not begin with one." bind:value={values.system} />
   <TextField label="Aliases" name="aliases" hint="Further names in requests, separated by commas." bind:value={values.aliases} />
-  <CheckField label="Keep one replica loaded" bind:checked={values.keepLoaded} />
   <CheckField label="Use drafts (speculative decoding)" bind:checked={values.drafts} />
   <TextField label="Sites" name="sites" hint="Only devices of these sites run the model. Separated by commas; empty for any." bind:value={values.sites} />
   <TextField label="Pools" name="pools" hint="Only devices of these pools run the model. Separated by commas; empty for any." bind:value={values.pools} />

@@ -1,4 +1,4 @@
-import type { ModelSettings } from '#contract/inference/model-settings.ts';
+import { minReplicasOf, type ModelSettings } from '#contract/inference/model-settings.ts';
 import { type ConfigureModel, ContextSize, type ModelReport } from '#contract/inference/models.ts';
 
 import { namesOf } from '../../parts/name-list.ts';
@@ -12,7 +12,7 @@ export interface SettingsValues {
   sampling: Record<SamplingKey, number | null>;
   system: string;
   aliases: string;
-  keepLoaded: boolean;
+  minReplicas: number | null;
   drafts: boolean;
   trustedOnly: boolean;
   sites: string;
@@ -20,7 +20,7 @@ export interface SettingsValues {
 }
 
 export function valuesOf({ contextSize, settings }: Pick<ModelReport, 'contextSize' | 'settings'>): SettingsValues {
-  const { sequences, kvCache, aliases, keepLoaded, drafts = true, trustedOnly = false, sites = [], pools = [] } = settings;
+  const { sequences, kvCache, aliases, drafts = true, trustedOnly = false, sites = [], pools = [] } = settings;
   const sampling = Object.fromEntries(SAMPLING_KEYS.map((key) => [key, settings.sampling[key] ?? null])) as SettingsValues['sampling'];
   return {
     contextSize,
@@ -29,7 +29,7 @@ export function valuesOf({ contextSize, settings }: Pick<ModelReport, 'contextSi
     sampling,
     system: settings.system ?? '',
     aliases: aliases.join(', '),
-    keepLoaded,
+    minReplicas: minReplicasOf(settings),
     drafts,
     trustedOnly,
     sites: sites.join(', '),
@@ -49,7 +49,7 @@ export function changeOf(before: SettingsValues, after: SettingsValues): Configu
     ...(sampling.length > 0 && { sampling: Object.fromEntries(sampling) }),
     ...(before.system !== after.system && { system: after.system }),
     ...(before.aliases !== after.aliases && { aliases: namesOf(after.aliases) }),
-    ...(before.keepLoaded !== after.keepLoaded && { keepLoaded: after.keepLoaded }),
+    ...(before.minReplicas !== after.minReplicas && { minReplicas: after.minReplicas ?? 0 }),
     ...(before.drafts !== after.drafts && { drafts: after.drafts }),
     ...(before.trustedOnly !== after.trustedOnly && { trustedOnly: after.trustedOnly }),
     ...(before.sites !== after.sites && { sites: after.sites.split(',').flatMap((site) => site.trim() || []) }),
