@@ -20,9 +20,9 @@ function sparkline(label: string, values: readonly number[], text: (value: numbe
 }
 
 /** CPU and memory as sparklines from zero to their peak, with their latest values. Empty without samples. */
-export function resourceLines(title: string, { times, cores, memoryBytes }: ResourceUse): string[] {
+export function resourceLines(title: string, { times, cores, memoryBytes }: ResourceUse, cpuUnit = 'cores'): string[] {
   const known = cores.filter((value) => value !== null);
-  const lines = [...sparkline('CPU   ', known, (value) => `${value.toFixed(2)} cores`), ...sparkline('memory', memoryBytes, sizeText)];
+  const lines = [...sparkline('CPU   ', known, (value) => `${value.toFixed(2)} ${cpuUnit}`), ...sparkline('memory', memoryBytes, sizeText)];
   return lines.length === 0
     ? []
     : [`${title}, the last ${durationText(Math.round(((times.at(-1) ?? 0) - (times[0] ?? 0)) / 1_000))}:`, ...lines];

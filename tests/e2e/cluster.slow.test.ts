@@ -121,8 +121,9 @@ describeRealGridUi('a new grid', (ui) => {
     await page
       .getByRole('region', { name: 'Waiting' })
       .getByRole('listitem')
-      .filter({ hasText: /large\s*unplaceable.*GPU/s })
+      .filter({ hasText: /large\s*unplaceable/ })
       .waitFor();
+    await page.getByText(/Job large is unplaceable.*GPU/).waitFor();
     await page.getByRole('region', { name: 'Running' }).getByRole('link', { name: 'long' }).waitFor();
     await page.getByRole('img', { name: /^Queue.*waiting: at most [1-9].*running or queued: at most 1/ }).waitFor();
     await page.getByRole('img', { name: /^Failures. attempts: at most 1/ }).waitFor();

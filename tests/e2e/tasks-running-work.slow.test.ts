@@ -66,13 +66,34 @@ describeRealGridUi('tasks with running work', (ui) => {
     await checkView(page, 'act-list');
     await page.getByRole('link', { name: 'split → sum → report' }).click();
     await page.getByRole('list', { name: 'Steps' }).getByText('waits for sum').waitFor();
+    await page.getByRole('heading', { name: 'split → sum → report' }).waitFor();
+    await page.getByRole('row', { name: /^split .*touch a b c.* done/ }).waitFor();
+    await checkView(page, 'act-pipeline');
+    await page.getByRole('link', { name: 'sum', exact: true }).click();
     await page.getByRole('heading', { name: 'Shard 1' }).waitFor();
     await page.getByRole('row', { name: /^1 b running desk [\d.]+ m?s$/ }).waitFor();
+    await page.getByRole('link', { name: 'Open the pipeline' }).click();
+    await button(page, 'Cancel 2 jobs').click();
+    await confirm(page, 'Keep the jobs');
+    expect((await sum.status()).state).toBe('running');
+    await button(page, 'Cancel 2 jobs').click();
+    await confirm(page, 'Cancel the jobs');
+    await page.getByRole('row', { name: /^sum .* cancelled/ }).waitFor();
+  });
+
+  it('read on the overview, once, why many jobs wait', async () => {
+    for (const n of [1, 2, 3, 4, 5]) await run(`payroll-${n}`, 'true', { constraints: { trusted: true } });
+    const page = await ui.open('/overview');
+    const item = page.getByRole('listitem').filter({ hasText: '5 jobs are unplaceable' });
+    const reason = await item.locator('span').innerText();
+    await page.getByRole('region', { name: 'Waiting' }).getByText('payroll-5, payroll-4, payroll-3 and 2 more').waitFor();
+    await checkView(page, 'act-overview');
+    expect((await page.getByRole('main').innerText()).split(reason)).toHaveLength(2);
   });
 
   it('watch the CPU and memory of a shard and of its device', async () => {
     // Short children do the work, so their CPU time must be counted after their end.
-    const script = `python3 -c 'import time; x = b"x" * 100 * 2**20; time.sleep(600)' & while :; do seq 2000000 | sha256sum >/dev/null; sleep 0.1; done`;
+    const script = `seq 500; python3 -c 'import time; x = b"x" * 100 * 2**20; time.sleep(600)' & while :; do seq 2000000 | sha256sum >/dev/null; sleep 0.1; done`;
     const job = await run('hungry', script);
     const page = await ui.open(`/jobs/${job.id}`);
     await page.getByRole('img', { name: /^Memory\. MiB: at most 1\d\d/ }).waitFor();
@@ -84,16 +105,18 @@ describeRealGridUi('tasks with running work', (ui) => {
       /running.*\non desk, the last .*\n +CPU +[▁-█]+ +[\d.]+ cores.*\n +memory +[▁-█]+ +1\d\d/,
     );
     await checkView(page, 'act-shard');
+    const curve = await page.getByRole('img', { name: /^CPU on desk/ }).boundingBox();
+    expect(curve && curve.y + curve.height, 'a long log does not push the curves out of the window').toBeLessThan(900);
     await job.cancel();
 
     await page.getByRole('link', { name: 'desk' }).first().click();
     await page
       .getByRole('region', { name: 'CPU and memory' })
-      .getByRole('img', { name: /^CPU load/ })
+      .getByRole('img', { name: /^Load average\. running or waiting processes/ })
       .waitFor();
     await checkView(page, 'act-device');
     expect((await sdk.devices.resources('desk')).memoryBytes.at(-1)).toBeGreaterThan(100 * 2 ** 20);
-    expect((await ui.grid.corpgrid('devices', 'desk')).stdout).toMatch(/CPU +[▁-█]+ .*\n +memory/);
+    expect((await ui.grid.corpgrid('devices', 'desk')).stdout).toMatch(/CPU +[▁-█]+ .*load average\n +memory/);
     const viewer = await connect({ url: ui.grid.url, key: (await ui.createKey({ name: 'vera', role: 'viewer' })).key });
     await expect(viewer.devices.resources('desk')).rejects.toMatchObject({ code: 'FORBIDDEN' });
   });
@@ -174,13 +197,16 @@ describeRealGridUi('tasks with running work', (ui) => {
     await checkView(page, 'act-failed');
   });
 
-  it('choose a builder, and see an image and its build', async () => {
+  it('choose a builder, see an image and its build, and delete it', async () => {
     const job = await run('in the image', 'echo hello', { environment: { image: `${registry.url.host}/shell:latest` } });
     const page = await ui.open('/jobs');
     await page.getByRole('row', { name: /in the image.*waits for the build of its environment \(job \w{8}\)/ }).waitFor();
     expect((await names(page)).filter((name) => name.startsWith('build '))).toEqual([]);
     const { environment } = await job.setPriority(9);
     expect((await ui.grid.client.job(environment?.build ?? '')).priority).toBe(9);
+    await page.goto(`${ui.grid.url}/overview`);
+    await page.getByRole('region', { name: 'Needs attention' }).locator('code', { hasText: 'corpgrid builders add' }).first().waitFor();
+    expect(await page.getByRole('main').innerText()).not.toContain('`');
     await page.keyboard.press('Control+k');
     await page.getByRole('dialog').getByRole('combobox').fill('builder');
     await page.keyboard.press('Enter');
@@ -197,6 +223,10 @@ describeRealGridUi('tasks with running work', (ui) => {
     await page.getByRole('link', { name: 'All builds' }).click();
     await page.getByRole('link', { name: /^build / }).click();
     await page.getByText('The build of an environment').waitFor();
+    await page.goto(`${ui.grid.url}/environments`);
+    await page.getByRole('button', { name: /^Delete .*shell/ }).click();
+    await confirm(page, 'Delete the environment');
+    await page.getByText('No environments yet').waitFor();
   });
 
   it('find a deployment, inspect an entity’s crash, and send it a message', async () => {
@@ -239,6 +269,14 @@ describeRealGridUi('tasks with running work', (ui) => {
     expect(await page.evaluate('navigator.clipboard.readText()')).toMatch(/\/v1[^]*"tiny"/);
     await button(page.locator('main header').first(), 'Unload').click();
     await replicas.getByText('0 loaded').waitFor();
+
+    await page.getByLabel('Minimum replicas').fill('2');
+    await button(page, 'Save settings').click();
+    await replicas.getByText(/1 loaded.*a minimum of 2/).waitFor();
+    const set = (...flags: string[]) => ui.grid.corpgrid('models', 'set', 'tiny', ...flags);
+    expect((await set('--keep-loaded', 'on')).stdout).toContain('--min-replicas 2');
+    expect((await set('--keep-loaded', 'off', '--min-replicas', '3')).stderr).toContain('contradict');
+    expect((await set('--min-replicas', '0')).stdout).toContain('defaults');
   });
 
   it('copy a line with the key by selecting it, and make a new machine a builder', async () => {

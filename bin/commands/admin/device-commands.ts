@@ -170,7 +170,7 @@ export function deviceCommands(program: Command): void {
         if (device.retired) print('retired: it was temporary, and its results stay valid');
         if (device.endsAt !== undefined) print(`its agent ends at ${new Date(device.endsAt).toISOString()}`);
         printRelease(device);
-        if (resources !== undefined) for (const line of resourceLines('load', resources)) print(line);
+        if (resources !== undefined) for (const line of resourceLines('load', resources, 'load average')) print(line);
         return printTrust(trust);
       }
       const all = await client.devices();

@@ -9,11 +9,11 @@
   import { reactive } from '../live/reactive.svelte.ts';
   import { counted } from '../parts/format.ts';
   import { useMay, useSession } from './context.ts';
-  import { deploymentHref, deviceHref, jobHref, modelHref } from './links.ts';
+  import { deploymentHref, deviceHref, jobHref, modelHref, scheduleHref } from './links.ts';
   import { type PaletteGroup, type PaletteItem, searchPalette } from './palette-search.ts';
   import { usePolled } from './polled.svelte.ts';
 
-  /** Finds pages, actions, jobs, deployments, devices and models. It is open for as long as it is rendered. */
+  /** Finds pages, actions, jobs, schedules, deployments, devices and models. It is open for as long as it is rendered. */
   interface Props {
     /** The pages and actions, which are listed before anything is typed. */
     commands: readonly PaletteGroup[];
@@ -26,6 +26,7 @@
   const jobs = reactive(session.jobs.view);
   const devices = reactive(session.devices.view);
   const deployments = usePolled(session.http.deployments, () => (may('GET /api/deployments') ? [] : null));
+  const schedules = usePolled(session.http.schedules, () => (may('GET /api/schedules') ? [] : null));
   const id = $props.id();
 
   let dialog: HTMLDialogElement;
@@ -44,7 +45,7 @@
     );
   });
 
-  const jobItems = $derived(jobs.current.rows.map((job): PaletteItem => ({ label: job.name, detail: `${jobStatus(job)} · ${job.id.slice(0, 8)}`, keywords: `${job.id} ${job.commandLine ?? ''}`, target: jobHref(job.id) })));
+  const jobItems = $derived(jobs.current.rows.map((job): PaletteItem => ({ label: job.name, detail: `${jobStatus(job)} · ${job.id.slice(0, 8)}`, keywords: `${job.id} ${job.commandLine ?? ''} ${job.schedule?.name ?? ''}`, target: jobHref(job.id) })));
   const deviceItems = $derived(devices.current.rows.map((device): PaletteItem => ({ label: device.name, detail: statusOf(device), keywords: `${device.id} ${device.site ?? ''}`, target: deviceHref(device.id) })));
   const modelItems = $derived(models.map(({ name }): PaletteItem => ({ label: name, target: modelHref(name) })));
 
@@ -55,6 +56,7 @@
     const isOtherJob = JobId.safeParse(text).success && !jobs.current.rows.some((job) => job.id === text);
     const resources = [
       { name: 'Jobs', items: isOtherJob ? [{ label: text, target: jobHref(text) }] : jobItems },
+      { name: 'Schedules', items: (schedules.value ?? []).map(({ name, tenant }) => ({ label: name, detail: tenant, target: scheduleHref(name, tenant) })) },
       { name: 'Deployments', items: (deployments.value ?? []).map(({ name, tenant }) => ({ label: name, detail: tenant, target: deploymentHref({ name, tenant }) })) },
       { name: 'Devices', items: deviceItems },
       { name: 'Models', items: modelItems },

@@ -6,6 +6,11 @@ export function jobHref(job: string, shard?: number): string {
   return `/jobs/${encodeURIComponent(job)}${shard === undefined ? '' : `?shard=${shard}`}`;
 }
 
+/** The page of one job, or of the pipeline whose steps these jobs are. */
+export function runHref(jobs: readonly string[]): string {
+  return `${jobHref(jobs[0] ?? '')}${jobs.length > 1 ? '/pipeline' : ''}`;
+}
+
 export function deviceHref(device: string): string {
   return `/devices/${encodeURIComponent(device)}`;
 }

@@ -14,6 +14,7 @@ export const PAGES: readonly Page[] = [
   { path: '/jobs/new', title: 'New job', needs: 'POST /api/jobs', load: () => import('../routes/jobs/new/NewJobPage.svelte'),
     commands: [{ label: 'Submit a job', href: '/jobs/new', needs: 'POST /api/jobs' }] },
   { path: '/jobs/:job', title: 'Job', needs: 'GET /api/jobs/:id', load: () => import('../routes/job/JobPage.svelte') },
+  { path: '/jobs/:job/pipeline', title: 'Pipeline', needs: 'GET /api/jobs/:id/pipeline', load: () => import('../routes/jobs/PipelinePage.svelte') },
   { path: '/schedules', title: 'Schedules', nav: { label: 'Schedules', key: 'c' }, needs: 'GET /api/schedules', load: () => import('../routes/schedules/SchedulesPage.svelte'),
     commands: [{ label: 'Schedule a job', href: '/jobs/new?schedule', needs: 'PUT /api/schedules/:name' }] },
   { path: '/schedules/:schedule', title: 'Schedule', needs: 'GET /api/schedules/:name', load: () => import('../routes/schedules/SchedulePage.svelte') },

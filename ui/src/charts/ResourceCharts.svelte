@@ -4,10 +4,10 @@
   import HistoryChart from '../routes/overview/HistoryChart.svelte';
 
   /** The CPU and memory use of a device or of an attempt. `cpu` is the title of the first chart. */
-  const { use, cpu }: { use: ResourceUse; cpu: string } = $props();
+  const { use, cpu, cpuUnit = 'cores' }: { use: ResourceUse; cpu: string; cpuUnit?: string } = $props();
   const unit = $derived(use.memoryBytes.some((bytes) => bytes > 2 ** 31) ? 'GiB' : 'MiB');
   const series = $derived({ cores: use.cores, memory: use.memoryBytes.map((bytes) => bytes / 2 ** (unit === 'GiB' ? 30 : 20)) });
-  const cpuChart = $derived({ title: cpu, lines: [{ series: 'cores', label: 'cores', colour: 'cobalt', filled: true }] } as const);
+  const cpuChart = $derived({ title: cpu, lines: [{ series: 'cores', label: cpuUnit, colour: 'cobalt', filled: true }] } as const);
   const memoryChart = $derived({ title: 'Memory', lines: [{ series: 'memory', label: unit, colour: 'sky', filled: true }] } as const);
 </script>
 

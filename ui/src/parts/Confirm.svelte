@@ -9,11 +9,13 @@
     title?: string;
     /** The label of the confirming button. */
     confirm: string;
+    /** The label of the button that closes the dialog. */
+    cancel?: string;
     look?: 'solid' | 'danger';
     onconfirm?: () => unknown;
     children: Snippet;
   }
-  const { title, confirm, look = 'danger', onconfirm, children: body }: Props = $props();
+  const { title, confirm, cancel = 'Cancel', look = 'danger', onconfirm, children: body }: Props = $props();
   let dialog: Dialog;
   let openings = $state(0);
   let asked = $state.raw<{ title: string; action: () => unknown }>();
@@ -34,7 +36,7 @@
 <Dialog bind:this={dialog} title={asked?.title ?? title ?? ''}>
   {#snippet children(close)}
     {#key openings}
-      <Form submit={confirm} {look} oncancel={close} onsubmit={() => Promise.resolve((asked?.action ?? onconfirm)?.()).then(close)}>{@render body()}</Form>
+      <Form submit={confirm} {look} {cancel} oncancel={close} onsubmit={() => Promise.resolve((asked?.action ?? onconfirm)?.()).then(close)}>{@render body()}</Form>
     {/key}
   {/snippet}
 </Dialog>

@@ -1,6 +1,6 @@
-/** Splits a message at code in backticks. */
+/** Splits a message at code in backticks. A backtick without a partner stays text. */
 export function codeParts(message: string): { text: string; code: boolean }[] {
-  return message.split('`').map((text, index) => ({ text, code: index % 2 === 1 }));
+  return message.split(/`([^`]+)`/).map((text, index) => ({ text, code: index % 2 === 1 }));
 }
 
 /** Capitalises and punctuates an error message, and splits it at code in backticks. */

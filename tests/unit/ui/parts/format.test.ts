@@ -86,6 +86,7 @@ describe('sentenceParts', () => {
       { text: ' makes a new one.', code: false },
     ]);
     expect(sentenceParts('the key is unknown')).toEqual([{ text: 'The key is unknown.', code: false }]);
+    expect(sentenceParts("no rule for `all'")).toEqual([{ text: "No rule for `all'.", code: false }]);
     expect(sentenceParts('Really?')).toEqual([{ text: 'Really?', code: false }]);
   });
 });

@@ -47,6 +47,16 @@ it('lists faults before warnings, and no job that is old, retried or merely wait
   );
 });
 
+it('gives a reason once for all jobs that have it', () => {
+  const lacking = (name: string, text: string): JobSummary => job(name, { waiting: { status: 'unplaceable', text } });
+  const jobs = [lacking('a', 'needs a GPU'), lacking('b', 'needs Windows'), lacking('c', 'needs a GPU')];
+  const items = attentionItems({ totals: fleetTotals([]), cells: [], jobs, models: [], deployments: [], missing: [], now: NOW });
+  expect(items.map(({ title, detail }) => [title, detail])).toEqual([
+    ['2 jobs are unplaceable', 'needs a GPU'],
+    ['Job b is unplaceable', 'needs Windows'],
+  ]);
+});
+
 it('shows neither an old value nor 0 for a time that was not recorded', () => {
   expect([headline([5, 7, null], false), headline([5, null, null], false)]).toEqual([7, null]);
   expect([headline([1, null, 2], true), headline([null], true)]).toEqual([3, null]);

@@ -29,7 +29,7 @@
     const load = loadShare(device);
     return [
       { label: 'Running shards', value: connected ? count(device.running - (device.suspended ?? 0)) : DASH, note: `of ${counted(device.slots ?? 0, 'slot')}${device.suspended ? `, ${count(device.suspended)} suspended` : ''}` },
-      { label: 'CPU load', value: loadText(load === null ? null : load * 100), note: 'of all programs on it' },
+      { label: 'Load average', value: loadText(load === null ? null : load * 100), note: 'per core; above 100 %, processes wait' },
       { label: 'Cores', value: count(device.cores), note: systemLabel(device) },
       { label: 'Memory', value: bytes(device.memoryBytes), note: device.gpus.length === 0 ? 'no GPU' : counted(device.gpus.length, 'GPU') },
     ].filter(({ value }) => value !== DASH);

@@ -57,7 +57,7 @@
     { name: 'Memory', sort: 'memory', number: true, width: '84px', className: 'desktop-only' },
     ...(has.gpus ? ([{ name: 'GPUs', sort: 'gpus', className: 'desktop-only' }] as const) : []),
     { name: 'Running', sort: 'running', number: true, width: '90px' },
-    { name: 'CPU load', sort: 'load', number: true, width: '92px', className: 'desktop-only' },
+    { name: 'Load average', sort: 'load', number: true, width: '120px', className: 'desktop-only' },
     { name: 'Load as a bar', hidden: true, width: '64px', className: 'desktop-only' },
     ...(has.models ? ([{ name: 'Models', className: 'desktop-only' }] as const) : []),
     { name: 'Last seen', sort: 'seen', number: true, width: '116px', className: 'wide' },

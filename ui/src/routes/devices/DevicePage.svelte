@@ -69,8 +69,8 @@
   {#if readProblem && !isMissing}<Problem problem={readProblem} title="The device could not be read." again={isTransient(readProblem)} />{/if}
   {#if device}
     <DeviceFacts {device} principal={trust.value?.principal} />
+    {#if resources.value?.times.length}<Section title="CPU and memory" hint="of the whole machine, since it connected"><ResourceCharts use={resources.value} cpu="Load average" cpuUnit={device.os === 'win32' ? 'busy cores' : 'running or waiting processes'} /></Section>{/if}
     {#if activity.value}<DeviceWork {device} activity={activity.value} />{/if}
-    {#if resources.value?.times.length}<Section title="CPU and memory" hint="of the whole machine, since it connected"><ResourceCharts use={resources.value} cpu="CPU load" /></Section>{/if}
     <DeviceHistory device={id} />
     {#if device.gpus.length > 0}<DeviceGpus gpus={device.gpus} jobBytes={activity.value?.gpuJobBytes ?? []} />{/if}
     {#if availability.value}<Section title="Availability" hint="the last 24 hours"><AvailabilityStrip spans={availability.value.spans} /></Section>{/if}

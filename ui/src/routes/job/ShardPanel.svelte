@@ -78,8 +78,8 @@
     {#if detail && !showsProof}<ProofNotice proof={view.proof} {detail} onlyFaults />{/if}
     {#if report?.entered}<p class="quiet">This shard was entered: a user ran a shell or a command in its sandbox.</p>{/if}
     <ShardShell {summary} {shard} isRunning={isCommand && detail?.attempts.some(({ state }) => state === 'leased' || state === 'suspect') === true} />
-    {@render children()}
     {#each isRunning && resources.value?.index === shard ? resources.value.attempts : [] as use}<ResourceCharts {use} cpu="CPU on {use.deviceName}" />{/each}
+    {@render children()}
   </div>
 </Section>
 <Confirm bind:this={restart} title="Restart shard {count(shard)}?" confirm="Restart the shard" onconfirm={() => http.restartShard(summary.id, shard)}>

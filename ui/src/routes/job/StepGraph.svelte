@@ -4,7 +4,7 @@
   import { blockerOf, heldBySteps, stepsBefore } from '#contract/api/step-status.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
-  import { jobHref } from '../../app/links.ts';
+  import { jobHref, runHref } from '../../app/links.ts';
   import { acceptedOf } from '../../charts/job-segments.ts';
   import Cell from '../../parts/Cell.svelte';
   import { count, counted } from '../../parts/format.ts';
@@ -14,18 +14,18 @@
   import { loaded } from './loaded.svelte.ts';
   import { BOX, layOutSteps } from './step-layout.ts';
 
-  /** The pipeline that a job is a step of, as a graph. It shows nothing for a job that stands alone. */
-  const { summary }: { summary: JobSummary } = $props();
+  /** The pipeline that a job is a step of, as a graph. It shows nothing for a job that stands alone. The pipeline's own page passes its `steps`. */
+  const { summary, steps }: { summary: JobSummary; steps?: readonly JobSummary[] } = $props();
   const { http } = useSession();
   const now = useNow();
   const REFRESH_MS = 2_000;
 
   let hasOpenSteps = $state(false);
   const pipeline = loaded(
-    () => `${summary.state} ${hasOpenSteps ? Math.floor(now.current / REFRESH_MS) : ''}`,
+    () => (steps ? null : `${summary.state} ${hasOpenSteps ? Math.floor(now.current / REFRESH_MS) : ''}`),
     () => http.pipeline(summary.id),
   );
-  const jobs = $derived((pipeline.value ?? []).map((job) => (job.id === summary.id ? summary : job)));
+  const jobs = $derived(steps ?? (pipeline.value ?? []).map((job) => (job.id === summary.id ? summary : job)));
   $effect(() => {
     hasOpenSteps = jobs.length > 1 && jobs.some(({ finishedAt }) => finishedAt === null);
   });
@@ -46,6 +46,7 @@
 
 {#if layout}
   <Section title="Pipeline" hint="A solid arrow passes output files; a dashed one only waits.">
+    {#snippet controls()}{#if !steps && jobs.length > 1}<a href={runHref(jobs.map(({ id }) => id))}>Open the pipeline</a>{/if}{/snippet}
     <div class="scroll">
       <div class="graph" style:width="{layout.width}px" style:height="{layout.height}px">
         <svg width={layout.width} height={layout.height} aria-hidden="true">
@@ -57,7 +58,7 @@
             {@const before = stepsBefore(job, jobs).map(({ name }) => name).join(', ')}
             {@const isBlocked = blockerOf(job, jobs) !== undefined}
             <li style:left="{x}px" style:top="{y}px" style:width="{BOX.width}px" style:height="{BOX.height}px">
-              <a href={jobHref(job.id)} aria-current={job.id === summary.id ? 'page' : undefined} title={before === '' ? job.name : `${job.name}, after ${before}`}>
+              <a href={jobHref(job.id)} aria-current={!steps && job.id === summary.id ? 'page' : undefined} title={before === '' ? job.name : `${job.name}, after ${before}`}>
                 <b><Cell kind={isBlocked ? 'blocked' : glyphOfJob(jobStatus(job))} /> {job.name}</b>
                 <span class:bad={job.state === 'failed' && !isBlocked}>{statusOf(job)}</span>
                 {#if noteOf(job) !== ''}<span>{noteOf(job)}</span>{/if}

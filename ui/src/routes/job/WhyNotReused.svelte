@@ -1,5 +1,6 @@
 <script lang="ts">
   import { useSession } from '../../app/context.ts';
+  import Sentence from '../../parts/Sentence.svelte';
   import { loaded } from './loaded.svelte.ts';
 
   /** For a job with `cache` that reused nothing. */
@@ -8,4 +9,4 @@
   const report = loaded(() => job, () => http.reuse(job));
 </script>
 
-{#if report.value?.why}<p class="quiet">No result was reused: {report.value.why}.</p>{/if}
+{#if report.value?.why}<p class="quiet">No result was reused: <Sentence text={report.value.why} isFragment />.</p>{/if}

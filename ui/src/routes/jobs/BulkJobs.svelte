@@ -35,7 +35,7 @@
 {#each actions as action (action.verb)}
   {#if action.targets.length > 0}<Button onclick={() => ((asked = action), dialog.open())}>{action.verb} {counted(action.targets.length, 'job')}</Button>{/if}
 {/each}
-<Confirm bind:this={dialog} title="{asked.verb} {counted(asked.targets.length, 'job')}?" confirm="{asked.verb} the jobs" look={asked.verb === 'Cancel' ? 'danger' : 'solid'} onconfirm={send}>
+<Confirm bind:this={dialog} title="{asked.verb} {counted(asked.targets.length, 'job')}?" confirm="{asked.verb} the jobs" cancel={asked.verb === 'Cancel' ? 'Keep the jobs' : 'Cancel'} look={asked.verb === 'Cancel' ? 'danger' : 'solid'} onconfirm={send}>
   <p>{asked.targets.slice(0, 10).map(({ name }) => name).join(', ')}{asked.targets.length > 10 ? ', …' : ''}</p>
   <p>{asked.verb === 'Cancel' ? 'Their shards without a result will not run. This cannot be undone.' : 'A new job runs each one’s shards without a result. The later steps of a pipeline do not start again.'}</p>
 </Confirm>

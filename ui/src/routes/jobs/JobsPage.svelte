@@ -4,7 +4,7 @@
   import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 
   import { useMay, useNow, useRouter, useSession } from '../../app/context.ts';
-  import { jobHref } from '../../app/links.ts';
+  import { runHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
@@ -21,6 +21,7 @@
   import { matchesSearch, noMatchText } from '../../parts/search.ts';
   import Problem from '../../parts/Problem.svelte';
   import SegmentBar from '../../parts/SegmentBar.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import { glyphOfJob } from '../../parts/state-glyphs.ts';
   import BulkJobs from './BulkJobs.svelte';
@@ -140,12 +141,12 @@
             {@const note = job.finishedAt === null ? jobStatusNote(job) : null}
             <tr>
               <td class="row-link">
-                {#if maySelect}<input type="checkbox" aria-label="Select {job.name}" bind:checked={() => isSelected(job), (on) => select([job], on)} />{/if}<a href={jobHref(job.id)} title={job.steps.length > 1 ? job.name : job.commandLine}>{job.name}</a>
+                {#if maySelect}<input type="checkbox" aria-label="Select {job.name}" bind:checked={() => isSelected(job), (on) => select([job], on)} />{/if}<a href={runHref(job.steps.map(({ id }) => id))} title={job.steps.length > 1 ? job.name : job.commandLine}>{job.name}</a>
                 <span class="id">{job.steps.length > 1 ? `${job.steps.length} steps` : job.id.slice(0, 8)}{job.inherited ? ' · retry' : ''}{job.priority ? ` · priority ${job.priority}` : ''}</span>
               </td>
               <td class="state" class:unplaceable={status === 'unplaceable'}><Cell kind={glyphOfJob(status)} />{status}</td>
               <td class="progress">
-                {#if note === null}<SegmentBar slim {segments} label={segmentsText(segments, labelsOf(job.state))} />{:else}<p class="note">{note.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/g, '$1')}</p>{/if}
+                {#if note === null}<SegmentBar slim {segments} label={segmentsText(segments, labelsOf(job.state))} />{:else}<p class="note"><Sentence text={note.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/g, '$1')} isFragment /></p>{/if}
               </td>
               <td class="n accepted">{count(acceptedOf(job.counts))} <span>of {count(job.shards)}{isGrowing(job) ? '+' : ''}<i>&nbsp;{job.shards === 1 ? 'shard' : 'shards'}</i></span></td>
               <td class="n took">{duration((job.finishedAt ?? now.current) - job.submittedAt)}</td>

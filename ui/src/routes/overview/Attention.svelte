@@ -3,6 +3,7 @@
   import Cell from '../../parts/Cell.svelte';
   import { count } from '../../parts/format.ts';
   import Section from '../../parts/Section.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
   import type { AttentionItem } from './attention.ts';
 
   const { items }: { items: readonly AttentionItem[] } = $props();
@@ -15,7 +16,7 @@
     {#each isUnfolded ? items : items.slice(0, MAX_FOLDED) as { key, tone, title, detail, href } (key)}
       <li>
         <Cell kind={tone === 'bad' ? 'failed' : 'retrying'} />
-        <p>{#if href === null}<b>{title}</b>{:else}<a {href}>{title}</a>{/if} <span>{detail ?? ''}</span></p>
+        <p>{#if href === null}<b>{title}</b>{:else}<a {href}>{title}</a>{/if} <span><Sentence text={detail ?? ''} isFragment /></span></p>
       </li>
     {/each}
   </ul>

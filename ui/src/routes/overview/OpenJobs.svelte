@@ -9,30 +9,36 @@
   import { count, counted, duration } from '../../parts/format.ts';
   import Section from '../../parts/Section.svelte';
   import SegmentBar from '../../parts/SegmentBar.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
+  import { groupByWait } from './attention.ts';
 
   /** The first jobs of a list, each with its progress or the reason why it waits. `children` are further list items. */
   const { title, jobs, empty, children }: { title: string; jobs: readonly JobSummary[]; empty: string | null; children?: Snippet } = $props();
   const MAX_LISTED = 6;
+  const MAX_NAMED = 3;
+  const groups = $derived(groupByWait(jobs));
 </script>
 
 <Section {title}>
   <ul>
-    {#each jobs.slice(0, MAX_LISTED) as job (job.id)}
+    {#each groups.slice(0, MAX_LISTED) as { job, all } (job.id)}
+      {@const note = jobStatusNote(job)}
       {@const status = jobStatus(job)}
       {@const secondsLeft = job.progress?.secondsLeft ?? null}
       <li>
-        <a href={jobHref(job.id)}>{job.name}</a>
+        <span>{#each all.slice(0, MAX_NAMED) as { id, name }, n (id)}{n === 0 ? '' : ', '}<a href={jobHref(id)}>{name}</a>{/each}{#if all.length > MAX_NAMED}{' '}and <a href="/jobs?state=waiting">{count(all.length - MAX_NAMED)} more</a>{/if}</span>
         {#if status === 'running' || status === 'sealing'}
           {@const segments = segmentsOf(job.counts)}
           <span>{count(acceptedOf(job.counts))} of {counted(job.shards, 'shard')}{soFar(job)}{secondsLeft === null ? '' : `, ${duration(secondsLeft * 1_000)} left`}</span>
           {#if !isGrowing(job)}<div><SegmentBar slim {segments} label={segmentsText(segments)} /></div>{/if}
         {:else}
           <span>{status}</span>
-          {#if jobStatusNote(job) !== null}<p>{jobStatusNote(job)}</p>{/if}
+          <!-- "Needs attention" says why a job is unplaceable. -->
+          {#if note !== null && status !== 'unplaceable'}<p><Sentence text={note} isFragment /></p>{/if}
         {/if}
       </li>
     {/each}
-    {#if jobs.length > MAX_LISTED}<li><a href="/jobs">{counted(jobs.length - MAX_LISTED, 'more job')}</a></li>{/if}
+    {#if groups.length > MAX_LISTED}<li><a href="/jobs">{counted(groups.slice(MAX_LISTED).flatMap(({ all }) => all).length, 'more job')}</a></li>{/if}
     {@render children?.()}
     {#if jobs.length === 0 && empty !== null}<li><span>{empty}</span></li>{/if}
   </ul>

@@ -3,6 +3,7 @@ import type { DeploymentSummary } from '#contract/api/deployments.ts';
 import { DEVICE_STATUSES, type DeviceStatus, type FleetTotals } from '#contract/api/device-status.ts';
 import { failureOfJob, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { groupBy } from '#contract/group-by.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 
 import { deploymentHref, jobHref, modelHref } from '../../app/links.ts';
@@ -67,15 +68,36 @@ function deviceItems({ totals, cells }: GridState): AttentionItem[] {
   return items;
 }
 
+/** Jobs that wait for the same reason form one group, and `job` is the first of them. Any other job is a group of its own. */
+export function groupByWait(jobs: readonly JobSummary[]): { job: JobSummary; all: JobSummary[] }[] {
+  const keyOf = (job: JobSummary): string =>
+    job.waiting && ['waiting', 'unplaceable'].includes(jobStatus(job)) ? `${jobStatus(job)} ${job.waiting.text}` : job.id;
+  return [...groupBy(jobs, keyOf).values()].flatMap((all) => (all[0] ? { job: all[0], all } : []));
+}
+
 function jobItems({ jobs, now }: GridState): AttentionItem[] {
   const retried = new Set(jobs.map((job) => job.inherited?.job));
+  const groupSizes = new Map(groupByWait(jobs).map(({ job, all }) => [job, all.length]));
   return jobs.flatMap((job): AttentionItem[] => {
     if ((job.finishedAt !== null && now - job.finishedAt > RECENT_MS) || retried.has(job.id)) return [];
     const item = { key: job.id, href: jobHref(job.id), detail: failureOfJob(job)?.message || jobStatusNote(job) };
     const status = jobStatus(job);
-    if (status === 'failed') return [{ ...item, tone: 'bad', title: `Job ${job.name} failed` }];
-    if (status === 'unplaceable') return [{ ...item, tone: 'warn', title: `Job ${job.name} is unplaceable` }];
-    return job.warning === undefined ? [] : [{ ...item, tone: 'warn', title: `Job ${job.name} has a warning`, detail: job.warning }];
+    const subject = `Job ${job.name}${job.schedule ? ` of the schedule ${job.schedule.name}` : ''}`;
+    if (status === 'failed') return [{ ...item, tone: 'bad', title: `${subject} failed` }];
+    if (status === 'unplaceable') {
+      const size = groupSizes.get(job) ?? 0;
+      if (size > 1)
+        return [
+          {
+            ...item,
+            tone: 'warn',
+            title: `${count(size)} jobs are unplaceable`,
+            href: `/jobs?find=unplaceable${job.isBuild ? '&state=builds' : ''}`,
+          },
+        ];
+      return size === 0 ? [] : [{ ...item, tone: 'warn', title: `${subject} is unplaceable` }];
+    }
+    return job.warning === undefined ? [] : [{ ...item, tone: 'warn', title: `${subject} has a warning`, detail: job.warning }];
   });
 }
 

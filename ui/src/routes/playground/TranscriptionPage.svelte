@@ -20,6 +20,7 @@
   import { saveFile } from '../../parts/save-file.ts';
   import Section from '../../parts/Section.svelte';
   import SelectField from '../../parts/SelectField.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import TextField from '../../parts/TextField.svelte';
   import RequestCode from './RequestCode.svelte';
@@ -105,7 +106,7 @@
             {/if}
           </div>
           {#if action.problem}<Problem problem={action.problem} />{/if}
-          {#each transcript?.warnings ?? [] as warning (warning)}<Notice tone="note" role="status"><p>{warning}</p></Notice>{/each}
+          {#each transcript?.warnings ?? [] as warning (warning)}<Notice tone="note" role="status"><p><Sentence text={warning} isFragment /></p></Notice>{/each}
           {#if transcript?.text}
             {@const done = transcript}
             <div class="row">

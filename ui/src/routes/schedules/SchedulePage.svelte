@@ -2,7 +2,7 @@
   import { dueText } from '#contract/schedules/schedules.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
-  import { jobHref } from '../../app/links.ts';
+  import { runHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
@@ -59,9 +59,9 @@
         <tbody>
           {#each runs as run (run.dueAt)}
             <tr>
-              <th scope="row"><a href={jobHref(run.jobs[0] ?? '')}>{dueText(run.dueAt, timeZone)}</a></th>
+              <th scope="row"><a href={runHref(run.jobs)}>{dueText(run.dueAt, timeZone)}</a></th>
               <td data-label="Status">{run.status}</td>
-              <td data-label="Warnings" class="wrap">{run.warnings.join('; ') || DASH}</td>
+              <td data-label="Warnings" class="wrap"><span><Sentence text={run.warnings.join('; ') || DASH} isFragment /></span></td>
             </tr>
           {:else}
             <tr><td colspan="3">It has no runs.</td></tr>

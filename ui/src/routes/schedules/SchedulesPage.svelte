@@ -3,13 +3,14 @@
   import { dueText, type ScheduleSummary } from '#contract/schedules/schedules.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
-  import { jobHref, scheduleHref } from '../../app/links.ts';
+  import { runHref, scheduleHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { DASH } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
 
   const [{ http }, router, may] = [useSession(), useRouter(), useMay()];
   const polled = usePolled(() => http.schedules(), () => [], 5_000);
@@ -30,10 +31,10 @@
         {#each polled.value as schedule (`${schedule.name} ${schedule.tenant}`)}
           {@const { name, tenant, cron, timeZone, state, reason, nextAt, lastRun, key } = schedule}
           <tr>
-            <th scope="row" class="wrap"><a href={scheduleHref(name, tenant)}>{name}</a>{#if reason}<p class="quiet">{reason}</p>{/if}{#each schedule.warnings as text, n (n)}<p class="quiet">Warning: {text}</p>{/each}</th>
+            <th scope="row" class="wrap"><a href={scheduleHref(name, tenant)}>{name}</a>{#if reason}<p class="quiet"><Sentence text={reason} isFragment /></p>{/if}{#each schedule.warnings as text, n (n)}<p class="quiet">Warning: <Sentence {text} isFragment /></p>{/each}</th>
             <td data-label="Times" class="wrap"><span><code>{cron}</code> {timeZone}</span></td>
             <td data-label="Next run" title="Missed times: {schedule.missed}. Overlap: {schedule.overlap}.">{state === 'active' ? dueText(nextAt, timeZone) : state}</td>
-            <td data-label="Last run" class="wrap">{#if lastRun?.status}<a href={jobHref(lastRun.jobs[0] ?? '')}>{lastRun.status}, {dueText(lastRun.dueAt, timeZone)}</a>{:else}{DASH}{/if}</td>
+            <td data-label="Last run" class="wrap">{#if lastRun?.status}<a href={runHref(lastRun.jobs)}>{lastRun.status}, {dueText(lastRun.dueAt, timeZone)}</a>{:else}{DASH}{/if}</td>
             <td data-label="Key" class="wrap">{key.name} ({tenant}){key.expiresAt ? `, until ${dueText(key.expiresAt, timeZone)}` : ''}</td>
             <td data-label="Notifies" class="wrap">{targetsText(schedule.notify) || DASH}</td>
             <td class="row-actions">{#if may('DELETE /api/schedules/:name')}<Button aria-label="Delete {name}" onclick={() => ((deleting = schedule), confirm.open())}>Delete</Button>{/if}</td>

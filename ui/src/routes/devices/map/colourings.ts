@@ -24,7 +24,7 @@ export interface Metric {
 
 // prettier-ignore
 export const METRICS: Readonly<Record<Exclude<Colouring, 'state'>, Metric>> = {
-  load: { label: 'CPU load', unit: '%', value: (cell) => cell.load, from: 0, to: 100, colour: 'verdigris' },
+  load: { label: 'Load average', unit: '%', value: (cell) => cell.load, from: 0, to: 100, colour: 'verdigris' },
   gpu: { label: 'GPU memory', unit: '%', value: (cell) => cell.gpuMemory, from: 0, to: 100, colour: 'sky' },
   temperature: {
     label: 'Temperature', unit: '°C', value: (cell) => cell.celsius, from: 30, to: 90, colour: 'copper',

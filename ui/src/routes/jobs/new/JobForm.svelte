@@ -17,6 +17,7 @@
   import Notice from '../../../parts/Notice.svelte';
   import Section from '../../../parts/Section.svelte';
   import SelectField from '../../../parts/SelectField.svelte';
+  import Sentence from '../../../parts/Sentence.svelte';
   import Tabs from '../../../parts/Tabs.svelte';
   import type { DroppedFile } from '../../../platform/mounted-files.ts';
   import { isCancellation } from '../../../worker/upload-task.ts';
@@ -124,7 +125,7 @@
       {#if notes?.length}
         <Notice tone="warn" role="alert">
           <p><b>Check this before you submit.</b></p>
-          {#each notes.slice(0, MAX_NOTES) as note}<p>{note}</p>{/each}
+          {#each notes.slice(0, MAX_NOTES) as note}<p><Sentence text={note} isFragment /></p>{/each}
           {#if notes.length > MAX_NOTES}<p>and {count(notes.length - MAX_NOTES)} more</p>{/if}
         </Notice>
       {/if}

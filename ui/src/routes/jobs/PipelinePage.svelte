@@ -1,0 +1,65 @@
+<script lang="ts">
+  import { failureOfJob, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+  import { heldBySteps } from '#contract/api/step-status.ts';
+
+  import { useMay, useNow, useSession } from '../../app/context.ts';
+  import { jobHref, scheduleHref } from '../../app/links.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
+  import { acceptedOf } from '../../charts/job-segments.ts';
+  import { isTransient } from '../../live/problem.ts';
+  import FigureBand from '../../parts/FigureBand.svelte';
+  import { clock, count, DASH, duration } from '../../parts/format.ts';
+  import Problem from '../../parts/Problem.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
+  import Skeleton from '../../parts/Skeleton.svelte';
+  import StepGraph from '../job/StepGraph.svelte';
+  import BulkJobs from './BulkJobs.svelte';
+  import { jobRows } from './job-rows.ts';
+
+  /** The whole pipeline that `job` is a step of. */
+  const { job }: { job: string } = $props();
+  const [{ http }, may, now] = [useSession(), useMay(), useNow()];
+  const polled = usePolled(http.pipeline, () => [job], 2_000);
+  const jobs = $derived(polled.value ?? []);
+  const [whole] = $derived(jobRows(jobs));
+  const MAX_NAMED_STEPS = 4;
+  const title = $derived(whole && whole.steps.length > MAX_NAMED_STEPS ? `${whole.steps[0]?.name} → … → ${whole.steps.at(-1)?.name}` : whole?.name);
+</script>
+
+<div class="page">
+  <header class="toolbar">
+    <div>
+      <p class="trail"><a href="/jobs">Jobs</a> / {#if whole?.schedule}A run of <a href={scheduleHref(whole.schedule.name, whole.tenant)}>{whole.schedule.name}</a>{:else}Pipeline{/if}</p>
+      <h1 tabindex="-1">{title ?? 'Pipeline'}</h1>
+    </div>
+    {#if whole && may('POST /api/jobs/:id/cancel')}<div class="end"><BulkJobs jobs={whole.steps} ondone={() => polled.refresh()} /></div>{/if}
+  </header>
+  {#if polled.problem}<Problem problem={polled.problem} title="The pipeline could not be read." again={isTransient(polled.problem)} />{/if}
+  {#if whole}
+    <FigureBand
+      figures={[
+        { label: 'State', value: jobStatus(whole), note: `submitted by ${whole.submittedBy}` },
+        { label: 'Steps done', value: count(whole.steps.filter(({ state }) => state === 'done').length), note: `of ${count(whole.steps.length)}` },
+        { label: 'Shards done', value: count(acceptedOf(whole.counts)), note: `of ${count(whole.shards)}${whole.steps.some((step) => step.shardsUnknown) ? ' so far' : ''}` },
+        { label: 'Duration', value: duration((whole.finishedAt ?? now.current) - whole.submittedAt), note: `from ${clock(whole.submittedAt, now.current)}` },
+      ]}
+    />
+    <StepGraph summary={whole} steps={jobs} />
+    <table class="data-table stacked">
+      <thead><tr><th scope="col" style:width="18%">Step</th><th scope="col">Command</th><th scope="col">State</th><th scope="col" class="n" style:width="140px">Ended</th></tr></thead>
+      <tbody>
+        {#each whole.steps as step (step.id)}
+          {@const note = step.finishedAt === null ? jobStatusNote(step) : failureOfJob(step)?.message}
+          <tr>
+            <th scope="row" class="row-link"><a href={jobHref(step.id)}>{step.name}</a></th>
+            <td data-label="Command" class="wrap"><code>{step.commandLine ?? DASH}</code></td>
+            <td data-label="State" class="wrap"><span><Sentence text={heldBySteps(step, jobs) ?? `${jobStatus(step)}${note ? `: ${note}` : ''}`} isFragment /></span></td>
+            <td data-label="Ended" class="n">{clock(step.finishedAt, now.current)}</td>
+          </tr>
+        {/each}
+      </tbody>
+    </table>
+  {:else if !polled.problem}
+    <Skeleton label="The pipeline is loading" />
+  {/if}
+</div>
