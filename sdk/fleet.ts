@@ -21,7 +21,7 @@ export interface Fleet {
      */
     create(name: string, options?: { readonly tenants?: readonly string[]; readonly restore?: boolean }): Promise<PoolSummary>;
     /** Replaces the tenants that the pool admits, or changes the `limits` of its devices; null removes a limit. */
-    set(name: string, change: { readonly tenants?: readonly string[] } & Pick<PoolChange, 'limits'>): Promise<PoolSummary>;
+    set(name: string, change: { readonly tenants?: readonly string[] } & Omit<PoolChange, 'tenants'>): Promise<PoolSummary>;
     add(name: string, devices: readonly string[]): Promise<void>;
     /** A device that is left in no pool gets the work of every tenant that is bound to none. */
     remove(name: string, devices: readonly string[]): Promise<void>;

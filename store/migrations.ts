@@ -53,6 +53,7 @@ import { Schedules } from './migrations/2026-12-31-schedules.ts';
 import { Suspensions } from './migrations/2026-12-31-suspensions.ts';
 import { UnattendedRuns } from './migrations/2026-12-31-unattended-runs.ts';
 import { Peers } from './migrations/2026-12-31-peers.ts';
+import { PoolSettings } from './migrations/2026-12-31-pool-settings.ts';
 import { EntityLifetimes } from './migrations/2026-12-31-entity-lifetimes.ts';
 import { PoolLimits } from './migrations/2026-12-28-pool-limits.ts';
 import { Notices } from './migrations/2026-12-31-notices.ts';
@@ -123,4 +124,5 @@ export const migrations = [
   { name: '2026-12-31-unattended-runs', class: UnattendedRuns },
   { name: '2026-12-31-suspensions', class: Suspensions },
   { name: '2026-12-31-retired-devices', class: RetiredDevices },
+  { name: '2026-12-31-pool-settings', class: PoolSettings },
 ];

@@ -1,5 +1,6 @@
 import type { LimitsChange } from '#contract/agent/machine-limits.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
+import type { PoolSettingsChange } from '#contract/pools/pool-settings.ts';
 
 import type { DeviceRow } from './rows.ts';
 
@@ -38,7 +39,7 @@ export interface PoolMethods {
   /** Returns false if the pool does not exist. */
   changePoolLimits(name: string, change: LimitsChange): Promise<boolean>;
   /** Returns false if the pool does not exist. */
-  setPoolPeers(name: string, peers: boolean): Promise<boolean>;
+  changePoolSettings(name: string, change: PoolSettingsChange): Promise<boolean>;
   /** Devices, tokens and tenants keep the name. Returns false if the pool does not exist. */
   deletePool(name: string): Promise<boolean>;
   /** An empty list ends the binding. */

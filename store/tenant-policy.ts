@@ -1,6 +1,7 @@
 import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import type { TenantStorage } from '#contract/data/storage.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+import { settingsAfter } from '#contract/setting.ts';
 
 import type { StoredTarget } from './notices.ts';
 
@@ -8,6 +9,10 @@ import type { StoredTarget } from './notices.ts';
 export type TenantPolicy = Omit<TenantSummary, 'name' | 'pools' | 'notify'> & { readonly notify?: readonly StoredTarget[] };
 
 export const DEFAULT_POLICY: TenantPolicy = { weight: 1, maxRunning: null, maxGpus: null };
+
+export function policyAfter(before: TenantPolicy, change: Partial<Record<keyof TenantPolicy, unknown>>): TenantPolicy {
+  return { ...DEFAULT_POLICY, ...settingsAfter(before, change) };
+}
 
 /** Tenant policies. A tenant without a stored policy has the default. */
 export interface TenantMethods extends StorageMethods {

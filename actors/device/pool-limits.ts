@@ -2,21 +2,9 @@ import { isDeepStrictEqual } from 'node:util';
 
 import type { AttemptSpec, ToAgent } from '#contract/agent/agent-link.ts';
 import { limitedBy } from '#contract/agent/limited-vitals.ts';
-import { forbidsOwnerAny, type LimitSet, limitsNothing } from '#contract/agent/machine-limits.ts';
+import { forbidsOwnerAny, type LimitSet, limitsNothing, MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Membership } from '#contract/pools/pool-rules.ts';
-import { BULK_LIMITS, LONG_SUSPENSIONS, STAY_AWAKE } from '#contract/agent/protocol-level.ts';
-import { EXEC } from '#contract/exec/exec.ts';
-
-const LATER_LIMITS = [
-  ['exec', EXEC],
-  ['paging', LONG_SUSPENSIONS],
-  ['suspendedMemoryMiB', LONG_SUSPENSIONS],
-  ['stayAwake', STAY_AWAKE],
-  ['bandwidthMbit', BULK_LIMITS],
-  ['metered', BULK_LIMITS],
-  ['modelsInUse', BULK_LIMITS],
-] as const;
 
 /**
  * The limits of one device's pools. An agent with the feature `machine-limits` enforces them, and repeats them in its vitals. Until then,
@@ -41,7 +29,8 @@ export class PoolLimits {
   assign({ pools, rules }: Membership): void {
     const sets: LimitSet[] = pools.map((pool) => ({ ...rules.limits?.get(pool), pool }));
     // An agent that does not know a limit would never repeat its set.
-    for (const [name, feature] of LATER_LIMITS) if (!this.#features.has(feature)) for (const set of sets) delete set[name];
+    for (const [name, { feature }] of Object.entries(MACHINE_SETTINGS))
+      if (feature !== null && !this.#features.has(feature)) for (const set of sets) delete set[name as keyof LimitSet];
     this.#sets = sets.filter((set) => !limitsNothing(set));
   }
 

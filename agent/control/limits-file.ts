@@ -2,7 +2,8 @@ import path from 'node:path';
 
 import { writeDurably } from '#agent/session/durable-file.ts';
 import { readPolledFile } from '#agent/session/polled-file.ts';
-import { limitsAfter, type LimitsChange, MachineLimits } from '#contract/agent/machine-limits.ts';
+import { type LimitsChange, MachineLimits } from '#contract/agent/machine-limits.ts';
+import { settingsAfter } from '#contract/setting.ts';
 
 export const UNREADABLE_LIMITS = 'its file limits.json cannot be read; set the limits again with `corpgrid agent set`';
 
@@ -20,7 +21,7 @@ export async function readLimits(folder: string): Promise<MachineLimits | null> 
 
 /** The limits survive a restart and a power cut. A change replaces a file that cannot be read, and then forbids `owner: any` unless it says otherwise. */
 export async function changeLimits(folder: string, change: LimitsChange): Promise<MachineLimits> {
-  const limits = MachineLimits.parse(limitsAfter((await readLimits(folder)) ?? { ownerAny: 'forbid' }, change));
+  const limits = MachineLimits.parse(settingsAfter((await readLimits(folder)) ?? { ownerAny: 'forbid' }, change));
   await writeDurably(fileIn(folder), JSON.stringify(limits));
   return limits;
 }

@@ -1,4 +1,4 @@
-/** The settings, without their prefix `CORPGRID_`. `npm run docs` compares them with the reference. */
+/** The settings, without their prefix `CORPGRID_`. Every command loads this, so it imports nothing. `npm run docs` checks it. */
 export const VARIABLE_NAMES = `
   URL KEY COMMAND CREDENTIALS PIN TLS TLS_CERT TLS_KEY OIDC_ISSUER OIDC_CLIENT_ID OIDC_CLIENT_SECRET OIDC_AUTH_METHOD
   OIDC_KEY_HOURS OIDC_REDIRECT_URL OIDC_ROLES OIDC_CLAIM OIDC_SCOPES TRUST_PROXY KEEP_EVENTS KEEP_DAYS KEEP_ANSWERS AUDIT_SHARE

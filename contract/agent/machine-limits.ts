@@ -1,78 +1,168 @@
 import { z } from 'zod';
 
+import type { EXEC } from '../exec/exec.ts';
 import { MAX_POOLS } from '../pools/pool-names.ts';
 import { Label } from '../primitives.ts';
+import { changeShape, NONE, ON_OFF, PERMISSION, type Setting, settingWords, storedShape } from '../setting.ts';
 import { describeHours, HOURS_EXAMPLE, hoursProblem } from './hours.ts';
+import { BULK_LIMITS, LONG_SUSPENSIONS, STAY_AWAKE } from './protocol-level.ts';
 
 /** The feature of an agent that enforces limits itself. It takes the message `limits`, and `about` in the command of an attempt. */
 export const MACHINE_LIMITS = 'machine-limits';
 
-export const MAX_LIMIT_CORES = 4096;
-export const MAX_LIMIT_MIB = 1024 ** 3;
-export const BANDWIDTH_MBIT = { min: 0.1, max: 1e6 };
+interface MachineSetting extends Setting {
+  /** A value without words limits nothing. A set that has only such values is not sent to agents. */
+  readonly words: NonNullable<Setting['words']>;
+  /** Sets the admin's limit in the configuration of a system package. */
+  readonly variable: string;
+  /** The agent feature that a pool's value needs. Null only for the limits that came with `MACHINE_LIMITS`. */
+  readonly feature: string | null;
+}
 
-const RATE = `expected Mbit/s from ${BANDWIDTH_MBIT.min} to ${BANDWIDTH_MBIT.max}, such as 20`;
-const CORES = `expected a whole number of cores from 1 to ${MAX_LIMIT_CORES}, such as 4`;
+const RATE = 'expected Mbit/s from 0.1 to 1000000, such as 20';
+const CORES = 'expected a whole number of cores from 1 to 4096, such as 4';
 const SIZE = 'expected a whole number of MiB, such as 8192';
-const MiB = z.number(SIZE).int(SIZE).min(1, SIZE).max(MAX_LIMIT_MIB, SIZE);
+const MAX_MIB = 1024 ** 3;
+export const OR_NONE = ', or none to remove the limit';
+const mibFrom = (min: number) =>
+  ({ kind: 'mib', schema: z.number(SIZE).int(SIZE).min(min, SIZE).max(MAX_MIB, SIZE), reset: NONE }) as const;
 
-/** What the grid may take of a machine, for shards and models together. An absent field sets no limit. */
-export const MachineLimits = z.object({
-  cores: z.number(CORES).int(CORES).min(1, CORES).max(MAX_LIMIT_CORES, CORES).optional(),
-  /** Main memory. */
-  memoryMiB: MiB.optional(),
-  /** The main memory that suspended attempts may keep. With 0 an attempt is released when it is suspended. */
-  suspendedMemoryMiB: z.number(SIZE).int(SIZE).min(0, SIZE).max(MAX_LIMIT_MIB, SIZE).optional(),
-  /** `forbid`: the agent moves no suspended attempt to swap. */
-  paging: z.enum(['allow', 'forbid']).optional(),
-  /** The size of the agent's caches and of its attempts' files, and the disk space that attempts may reserve. */
-  diskMiB: MiB.optional(),
-  /** The agent's transfers in each direction, in Mbit/s. */
-  bandwidthMbit: z.number(RATE).min(BANDWIDTH_MBIT.min, RATE).max(BANDWIDTH_MBIT.max, RATE).optional(),
-  /** Whether the machine takes work on a metered link. It does only if one of its sets allows that, and none forbids it. */
-  metered: z.enum(['allow', 'forbid']).optional(),
-  /** `forbid`: no model runs while the machine is in use or on battery, even if no other machine can serve it. */
-  modelsInUse: z.enum(['allow', 'forbid']).optional(),
-  /** When the machine works, in its local time, such as `Mon-Fri 19:00-07:00,Sat-Sun`. */
-  hours: z
-    .string()
-    .superRefine((hours, context) => {
+/** The settings that a machine's user, its admin and its pools can each give it. */
+export const MACHINE_SETTINGS = {
+  cores: {
+    kind: 'cores',
+    schema: z.number(CORES).int(CORES).min(1, CORES).max(4096, CORES),
+    reset: NONE,
+    flag: '--cores <n>',
+    help: `cores for shards and models${OR_NONE}`,
+    field: { label: 'Cores' },
+    words: (cores: number) => (cores === 1 ? '1 core' : `${cores} cores`),
+    variable: 'CORPGRID_LIMIT_CORES',
+    feature: null,
+  },
+  memoryMiB: {
+    ...mibFrom(1),
+    flag: '--memory <size>',
+    help: `main memory for shards and models, such as 8G${OR_NONE}`,
+    field: { label: 'Memory in GiB', hint: 'For shards and models together.' },
+    words: (mib: number) => `${mibWords(mib)} of memory`,
+    audit: 'memory in MiB',
+    variable: 'CORPGRID_LIMIT_MEMORY',
+    feature: null,
+  },
+  suspendedMemoryMiB: {
+    ...mibFrom(0),
+    flag: '--suspended-memory <size>',
+    help: `main memory that suspended shards may keep, such as 4G; 0 to keep no shard${OR_NONE}`,
+    field: { label: 'Memory of suspended shards in GiB', hint: 'With 0, a shard leaves when the device’s user returns.' },
+    words: (mib: number) => `${mib === 0 ? 'no' : `${mibWords(mib)} of`} memory for suspended work`,
+    audit: 'suspended memory in MiB',
+    variable: 'CORPGRID_LIMIT_SUSPENDED_MEMORY',
+    feature: LONG_SUSPENSIONS,
+  },
+  paging: {
+    ...PERMISSION,
+    flag: '--paging <choice>',
+    help: 'allow or forbid moving the memory of suspended shards to swap',
+    field: { label: 'Forbid moving suspended shards to swap' },
+    words: { forbid: 'no paging of suspended work' },
+    variable: 'CORPGRID_PAGING',
+    feature: LONG_SUSPENSIONS,
+  },
+  diskMiB: {
+    ...mibFrom(1),
+    flag: '--disk <size>',
+    help: `disk space for the caches and the files of running shards, such as 20G${OR_NONE}`,
+    field: { label: 'Disk in GiB', hint: 'For the caches and the files of running shards together.' },
+    words: (mib: number) => `${mibWords(mib)} of disk`,
+    audit: 'disk in MiB',
+    variable: 'CORPGRID_LIMIT_DISK',
+    feature: null,
+  },
+  bandwidthMbit: {
+    kind: 'mbit',
+    schema: z.number(RATE).min(0.1, RATE).max(1e6, RATE),
+    reset: NONE,
+    flag: '--bandwidth <rate>',
+    help: `speed of the agent’s downloads, and of its uploads, such as 20Mbit or 2MB/s${OR_NONE}`,
+    field: { label: 'Bandwidth in Mbit/s', hint: 'For each device’s downloads, and for its uploads.' },
+    words: (mbit: number) => `${mbit} Mbit/s`,
+    audit: 'bandwidth in Mbit/s',
+    variable: 'CORPGRID_LIMIT_BANDWIDTH',
+    feature: BULK_LIMITS,
+  },
+  /** The machine takes work on a metered link only if one of its sets allows that, and none forbids it. */
+  metered: {
+    ...PERMISSION,
+    reset: NONE,
+    flag: '--metered <choice>',
+    help: 'allow or forbid work on a metered network, or none; without an allow it is forbidden',
+    field: { label: 'Work on metered networks' },
+    options: { '': 'Only if the device’s user allows it', allow: 'Allow', forbid: 'Forbid' },
+    words: { allow: 'metered networks are allowed', forbid: 'no work on metered networks' },
+    variable: 'CORPGRID_METERED',
+    feature: BULK_LIMITS,
+  },
+  hours: {
+    kind: 'hours',
+    schema: z.string().superRefine((hours, context) => {
       const problem = hoursProblem(hours);
       if (problem !== null) context.addIssue({ code: 'custom', message: `${problem}; write hours like "${HOURS_EXAMPLE}"` });
-    })
-    .optional(),
-  /** `forbid`: a job with `constraints.owner: any` yields to the machine's user like every other job, and no model is loaded then. */
-  ownerAny: z.enum(['allow', 'forbid']).optional(),
-  /** `forbid`: nobody may run commands in the sandboxes of its shards. */
-  exec: z.enum(['allow', 'forbid']).optional(),
-  /** `on`: on mains power the machine does not sleep during its hours, even without work. Anyone's `off` overrides that. */
-  stayAwake: z.enum(['on', 'off']).optional(),
-});
+    }),
+    reset: NONE,
+    flag: '--hours <hours>',
+    help: `when to work, in the machine’s local time, such as '${HOURS_EXAMPLE}'${OR_NONE}`,
+    field: { label: 'Hours', hint: `In each device’s local time, such as ${HOURS_EXAMPLE}.`, placeholder: 'always' },
+    words: (hours: string) => `hours ${describeHours(hours)}`,
+    variable: 'CORPGRID_LIMIT_HOURS',
+    feature: null,
+  },
+  /** It applies only on mains power. Anyone's `off` overrides an `on`. */
+  stayAwake: {
+    ...ON_OFF,
+    flag: '--stay-awake <choice>',
+    help: `on to prevent idle sleep during its hours even without work, off to forbid that${OR_NONE}`,
+    field: { label: 'Keep devices awake at those times, even without work' },
+    words: { on: 'stays awake during its hours', off: 'may sleep when it has no work' },
+    variable: 'CORPGRID_STAY_AWAKE',
+    feature: STAY_AWAKE,
+  },
+  ownerAny: {
+    ...PERMISSION,
+    flag: '--owner-any <choice>',
+    help: 'allow or forbid jobs with `constraints.owner: any`, and the loading of models, while the machine is in use',
+    field: { label: 'Forbid jobs while a device is in use (owner: any)' },
+    words: { forbid: 'no jobs while in use (owner: any is forbidden)' },
+    variable: 'CORPGRID_OWNER_ANY',
+    feature: null,
+  },
+  modelsInUse: {
+    ...PERMISSION,
+    flag: '--models-in-use <choice>',
+    help: 'allow or forbid models while the machine is in use or on battery, even if no other can serve them',
+    field: { label: 'Forbid models while a device is in use or on battery' },
+    words: { forbid: 'no models while in use or on battery' },
+    variable: 'CORPGRID_MODELS_IN_USE',
+    feature: BULK_LIMITS,
+  },
+  exec: {
+    ...PERMISSION,
+    flag: '--exec <choice>',
+    help: 'allow or forbid `corpgrid exec` in the shards that the machine runs',
+    field: { label: 'Forbid shells and commands in running shards (exec)' },
+    words: { forbid: 'no exec in its shards' },
+    variable: 'CORPGRID_EXEC',
+    feature: 'exec' satisfies typeof EXEC,
+  },
+} satisfies Record<string, MachineSetting>;
+
+/** What the grid may take of a machine, for shards and models together. An absent field sets no limit. */
+export const MachineLimits = z.object(storedShape(MACHINE_SETTINGS));
 export type MachineLimits = z.infer<typeof MachineLimits>;
 
-const { shape } = MachineLimits;
-
 /** A change of limits. Omitted ones stay unchanged, and null removes one. */
-export const LimitsChange = z.strictObject({
-  cores: shape.cores.nullish(),
-  memoryMiB: shape.memoryMiB.nullish(),
-  suspendedMemoryMiB: shape.suspendedMemoryMiB.nullish(),
-  paging: shape.paging.nullish(),
-  diskMiB: shape.diskMiB.nullish(),
-  bandwidthMbit: shape.bandwidthMbit.nullish(),
-  metered: shape.metered.nullish(),
-  modelsInUse: shape.modelsInUse.nullish(),
-  hours: shape.hours.nullish(),
-  ownerAny: shape.ownerAny.nullish(),
-  exec: shape.exec.nullish(),
-  stayAwake: shape.stayAwake.nullish(),
-});
+export const LimitsChange = z.strictObject(changeShape(MACHINE_SETTINGS));
 export type LimitsChange = z.infer<typeof LimitsChange>;
-
-export function limitsAfter(before: MachineLimits, change: LimitsChange): MachineLimits {
-  const given = Object.entries(change).filter(([, value]) => value !== undefined);
-  return Object.fromEntries(Object.entries({ ...before, ...Object.fromEntries(given) }).filter(([, value]) => value !== null));
-}
 
 /** The limits of the machine's user; with `pool`, those of that pool's policy; with `admin`, those in a system package's configuration. */
 export const LimitSet = z.object({ ...MachineLimits.shape, pool: Label.optional(), admin: z.literal(true).optional() });
@@ -124,20 +214,5 @@ export function whoseLimits({ pool, admin }: LimitSet): string {
 
 /** One phrase for each limit. */
 export function limitWords(limits: MachineLimits): string[] {
-  const { cores, memoryMiB, suspendedMemoryMiB: kept, paging, diskMiB, hours } = limits;
-  const { ownerAny, exec, stayAwake, modelsInUse, bandwidthMbit, metered } = limits;
-  return [
-    ...(cores === undefined ? [] : [cores === 1 ? '1 core' : `${cores} cores`]),
-    ...(memoryMiB === undefined ? [] : [`${mibWords(memoryMiB)} of memory`]),
-    ...(kept === undefined ? [] : [`${kept === 0 ? 'no' : `${mibWords(kept)} of`} memory for suspended work`]),
-    ...(paging === 'forbid' ? ['no paging of suspended work'] : []),
-    ...(diskMiB === undefined ? [] : [`${mibWords(diskMiB)} of disk`]),
-    ...(hours === undefined ? [] : [`hours ${describeHours(hours)}`]),
-    ...(ownerAny === 'forbid' ? ['no jobs while in use (owner: any is forbidden)'] : []),
-    ...(modelsInUse === 'forbid' ? ['no models while in use or on battery'] : []),
-    ...(bandwidthMbit === undefined ? [] : [`${bandwidthMbit} Mbit/s`]),
-    ...(metered === undefined ? [] : [metered === 'allow' ? 'metered networks are allowed' : 'no work on metered networks']),
-    ...(exec === 'forbid' ? ['no exec in its shards'] : []),
-    ...(stayAwake === undefined ? [] : [stayAwake === 'on' ? 'stays awake during its hours' : 'may sleep when it has no work']),
-  ];
+  return settingWords(MACHINE_SETTINGS, limits).map(([, words]) => words);
 }

@@ -3,7 +3,9 @@ import { z } from 'zod';
 import { LimitsChange, MachineLimits } from '../agent/machine-limits.ts';
 import { PoolName, PoolNames } from '../pools/pool-names.ts';
 import { ALL_TENANTS } from '../pools/pool-rules.ts';
+import { POOL_SETTINGS } from '../pools/pool-settings.ts';
 import { DeviceId, Label } from '../primitives.ts';
+import { changeShape, storedShape } from '../setting.ts';
 import { TenantName } from './tenant-policy.ts';
 
 /** The most names in one request, so that its entry in the audit log has all of them. */
@@ -32,8 +34,7 @@ export const PoolChange = z.strictObject({
   tenants: Tenants.optional(),
   /** What the grid may take of each of its devices. Where the machine's user or another pool has set a limit too, the stricter applies. */
   limits: LimitsChange.optional(),
-  /** Its devices may serve chunks to each other. Each does so only if its agent runs with `--peers`. */
-  peers: z.boolean().optional(),
+  ...changeShape(POOL_SETTINGS),
 });
 export type PoolChange = z.infer<typeof PoolChange>;
 
@@ -65,8 +66,7 @@ export const PoolSummary = z.strictObject({
   builders: z.number().int(),
   /** Absent if it has none. */
   limits: MachineLimits.optional(),
-  /** Absent unless its devices may serve chunks to each other. */
-  peers: z.literal(true).optional(),
+  ...storedShape(POOL_SETTINGS),
 });
 export type PoolSummary = z.infer<typeof PoolSummary>;
 

@@ -2,40 +2,101 @@ import { z } from 'zod';
 
 import { HostPatterns } from '../jobs/host-pattern.ts';
 import { PoolNames } from '../pools/pool-names.ts';
+import { changeShape, type Settings, SWITCH, type ValuesOf } from '../setting.ts';
 import { type NoticeTarget, Notify } from './notices.ts';
 
 export const TenantName = z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'expected a name of lower-case letters, digits and -');
 
-/** The range of `cacheSeconds`: a minute to a year. */
-export const MIN_CACHE_SECONDS = 60;
-export const MAX_CACHE_SECONDS = 365 * 86_400;
+const YEAR_SECONDS = 365 * 86_400;
+const quotaUpTo = (max: number) => ({ kind: 'count', schema: z.number().int().min(0).max(max), reset: /^none$/ }) as const;
 
-export const MAX_STORAGE_BYTES = 2 ** 52;
+export const TENANT_SETTINGS = {
+  weight: {
+    kind: 'weight',
+    schema: z.number().min(0.001).max(1_000),
+    flag: '--weight <n>',
+    help: 'the tenant’s relative share of a fully used grid',
+    field: { label: 'Weight', hint: 'The tenant’s relative share of a fully used grid.', placeholder: '', required: true },
+  },
+  maxRunning: {
+    ...quotaUpTo(1_000_000),
+    flag: '--max-running <n>',
+    help: 'maximum concurrent attempts, or none',
+    field: { label: 'Max running', hint: 'Concurrent attempts.' },
+  },
+  maxGpus: {
+    ...quotaUpTo(100_000),
+    flag: '--max-gpus <n>',
+    help: 'maximum GPUs in use, or none',
+    field: { label: 'Max GPUs' },
+    audit: 'max GPUs',
+  },
+  storageBytes: {
+    ...quotaUpTo(2 ** 52),
+    kind: 'bytes',
+    flag: '--storage <size>',
+    help: 'maximum stored bytes, such as 500G, or none',
+    field: { label: 'Storage quota in GiB', hint: 'Inputs, results, logs, environments, deployments and files.' },
+    audit: 'storage quota in bytes',
+  },
+  /** The patterns of all hosts that its jobs may ask for. */
+  allowHosts: {
+    kind: 'hosts',
+    schema: HostPatterns,
+    flag: '--allow-host <host...>',
+    help: 'all hosts that its jobs may ask for, as HOST[:PORT], *.DOMAIN or * for any; or none',
+    field: {
+      label: 'Allowed hosts',
+      hint: 'Its jobs may ask for these hosts, on devices that allow them too. Separated by commas.',
+      placeholder: 'e.g. api.example.com, *.example.org:8443',
+    },
+    audit: 'allowed hosts',
+  },
+  /** Its work runs only in these pools. An empty list ends the binding. */
+  pools: {
+    kind: 'pools',
+    schema: PoolNames,
+    flag: '--pools <names>',
+    help: 'run its work only in these device pools, separated by commas; or any',
+    field: { label: 'Pools', hint: 'Its work runs only in these device pools. Separated by commas; empty for any.' },
+  },
+  /** How long machines keep the data of its jobs after its last use. Default: one day. */
+  cacheSeconds: {
+    kind: 'cacheTime',
+    schema: z.number().int().min(60).max(YEAR_SECONDS),
+    reset: /^default$/,
+    flag: '--cache-time <duration>',
+    help: 'how long devices keep its job data after the last use, such as 2h or 7d; or default, which is 1d',
+    field: { label: 'Cache time in hours', hint: 'How long devices keep job data after its last use.', placeholder: '24' },
+    audit: 'cached data kept for',
+  },
+  eraseAfterJob: {
+    ...SWITCH,
+    kind: 'toggle',
+    flag: '--erase-after-job',
+    help: 'devices erase the data of each of its jobs when the job ends',
+    helpOfNo: 'they keep it for the cache time',
+    field: { label: 'Erase from devices when a job ends' },
+  },
+  forbidExec: {
+    ...SWITCH,
+    kind: 'ban',
+    flag: '--exec <choice>',
+    help: 'allow or forbid `corpgrid exec` in the shards of its jobs',
+    field: { label: 'Forbid shells and commands in running shards (exec)' },
+  },
+} satisfies Settings;
 
-/** The body of `PUT /api/tenants/NAME`: a tenant's quotas, and its weight in a full grid. Omitted fields stay unchanged. */
+/** The body of `PUT /api/tenants/NAME`. Omitted fields stay unchanged, null restores a default, and a list replaces the stored one. */
 export const PolicyChange = z.strictObject({
-  weight: z.number().min(0.001).max(1_000).optional(),
-  maxRunning: z.number().int().min(0).max(1_000_000).nullable().optional(),
-  maxGpus: z.number().int().min(0).max(100_000).nullable().optional(),
-  /** The quota of stored bytes. Null: no limit. */
-  storageBytes: z.number().int().min(0).max(MAX_STORAGE_BYTES).nullable().optional(),
-  /** How long machines keep the data of its jobs after its last use. Null: the default, one day. */
-  cacheSeconds: z.number().int().min(MIN_CACHE_SECONDS).max(MAX_CACHE_SECONDS).nullable().optional(),
-  /** Machines erase the data of each of its jobs when the job ends. */
-  eraseAfterJob: z.boolean().optional(),
-  /** Nobody may run commands in the shards of its jobs. */
-  forbidExec: z.boolean().optional(),
-  /** Replaces the hosts that the tenant's jobs may ask for. */
-  allowHosts: HostPatterns.optional(),
-  /** Replaces the pools to which its work is bound. An empty list ends the binding. */
-  pools: PoolNames.optional(),
+  ...changeShape(TENANT_SETTINGS),
   /** Replaces the targets that get the notices of all its jobs and schedules. */
   notify: Notify.optional(),
 });
 export type PolicyChange = z.input<typeof PolicyChange>;
 
-/** One tenant in the response of `GET /api/tenants`. */
-export interface TenantSummary {
+/** One tenant in the response of `GET /api/tenants`. An optional setting is absent while it has its default. */
+export interface TenantSummary extends Omit<ValuesOf<typeof TENANT_SETTINGS>, 'maxRunning' | 'maxGpus'> {
   readonly name: string;
   /** A tenant with weight 2 gets twice as much as one with weight 1, while both have work waiting. */
   readonly weight: number;
@@ -43,16 +104,5 @@ export interface TenantSummary {
   readonly maxRunning: number | null;
   /** The maximum number of GPUs in use; null for no limit. */
   readonly maxGpus: number | null;
-  /** The quota of stored bytes; absent for no limit. */
-  readonly storageBytes?: number;
-  /** How long machines keep the data of its jobs after its last use; absent for the default, one day. */
-  readonly cacheSeconds?: number;
-  /** The end of each of its jobs orders an erasure. */
-  readonly eraseAfterJob?: true;
-  readonly forbidExec?: true;
-  /** The patterns of hosts that its jobs may ask for; absent if there are none. */
-  readonly allowHosts?: readonly string[];
-  /** Its work runs only in these pools. Absent if it is not bound. */
-  readonly pools?: readonly string[];
   readonly notify?: readonly NoticeTarget[];
 }

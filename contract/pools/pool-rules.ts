@@ -5,6 +5,7 @@
  */
 
 import type { MachineLimits } from '../agent/machine-limits.ts';
+import type { PoolSettings } from './pool-settings.ts';
 
 /** In the tenants of a pool, it stands for all tenants. */
 export const ALL_TENANTS = '*';
@@ -16,8 +17,8 @@ export interface PoolRules {
   readonly bound: ReadonlyMap<string, readonly string[]>;
   /** The limits of the pools that have any; absent if none has. */
   readonly limits?: ReadonlyMap<string, MachineLimits>;
-  /** The pools whose devices may serve chunks to each other, sorted; absent if there are none. */
-  readonly peers?: readonly string[];
+  /** The same for their settings. */
+  readonly settings?: ReadonlyMap<string, PoolSettings>;
 }
 
 /** The rules of a grid without pools. */

@@ -1,5 +1,9 @@
+import { MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import type { AuditEvent } from '#contract/api/access.ts';
 import type { AuditAct } from '#contract/api/audit-acts.ts';
+import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
+import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
+import { mapSettings } from '#contract/setting.ts';
 
 import { type Phrase, phraseOf } from './audit-phrases.ts';
 
@@ -18,19 +22,10 @@ const FAILURES: Readonly<Record<number, string>> = {
 };
 
 /** The settings whose field's name does not read well. Null: the sentence has it, or it tells a reader nothing. */
-const LABELS: Readonly<Record<string, string | null>> = {
+const LABELS: Readonly<Record<string, string | null | undefined>> = {
   ttlSeconds: 'valid for',
   graceSeconds: 'grace period',
-  cacheSeconds: 'cached data kept for',
-  allowHosts: 'allowed hosts',
-  storageBytes: 'storage quota in bytes',
-  maxGpus: 'max GPUs',
-  memoryMiB: 'memory in MiB',
-  stayAwake: 'stay awake',
-  paging: 'paging',
-  suspendedMemoryMiB: 'suspended memory in MiB',
-  bandwidthMbit: 'bandwidth in Mbit/s',
-  diskMiB: 'disk in MiB',
+  ...mapSettings({ ...TENANT_SETTINGS, ...POOL_SETTINGS, ...MACHINE_SETTINGS }, ({ audit }) => audit),
   kvCache: 'KV cache',
   coreHour: 'per core-hour',
   gpuHour: 'per GPU-hour',

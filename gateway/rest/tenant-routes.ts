@@ -9,7 +9,7 @@ import { PolicyChange, TenantName, type TenantSummary } from '#contract/api/tena
 import type { TenantStorage } from '#contract/data/storage.ts';
 import { GridError } from '#runtime/errors.ts';
 import { poolsField } from '#store/pools.ts';
-import { DEFAULT_POLICY, type TenantPolicy } from '#store/tenant-policy.ts';
+import { DEFAULT_POLICY, policyAfter, type TenantPolicy } from '#store/tenant-policy.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { authenticate, bearerOf, parse, reportScope, requireAdmin } from '../http/requests.ts';
@@ -36,21 +36,9 @@ export function tenantRoutes(app: FastifyInstance, { tenants, services, placemen
     const bound = (await services.store.poolRules()).bound.get(name);
     await requirePools(services.store, change.pools, bound);
     const before = (await services.store.tenantPolicies()).get(name) ?? DEFAULT_POLICY;
-    const { allowHosts = before.allowHosts ?? [] } = change;
-    const { cacheSeconds = before.cacheSeconds ?? null, eraseAfterJob = before.eraseAfterJob ?? false } = change;
-    const { storageBytes = before.storageBytes ?? null, forbidExec = before.forbidExec ?? false } = change;
-    const notify = change.notify ? await storeTargets(services, name, change.notify, host.clock.wall(), allowHosts) : (before.notify ?? []);
-    const policy = {
-      weight: change.weight ?? before.weight,
-      maxRunning: change.maxRunning === undefined ? before.maxRunning : change.maxRunning,
-      maxGpus: change.maxGpus === undefined ? before.maxGpus : change.maxGpus,
-      ...(storageBytes !== null && { storageBytes }),
-      ...(cacheSeconds !== null && { cacheSeconds }),
-      ...(notify.length > 0 && { notify }),
-      ...(eraseAfterJob && { eraseAfterJob }),
-      ...(forbidExec && { forbidExec }),
-      ...(allowHosts.length > 0 && { allowHosts: [...new Set(allowHosts)] }),
-    };
+    const { pools: _pools, allowHosts = before.allowHosts ?? [], ...settings } = change;
+    const notify = change.notify && (await storeTargets(services, name, change.notify, host.clock.wall(), allowHosts));
+    const policy = policyAfter(before, { ...settings, notify, allowHosts: [...new Set(allowHosts)] });
     await services.store.setTenantPolicy(name, policy, host.clock.wall());
     if (typeof change.storageBytes === 'number') await measureStorage(services, name, host.clock.wall());
     placement.policiesChanged();

@@ -2,15 +2,24 @@ import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { VARIABLE_NAMES } from '#bin/advice/variable-names.ts';
+import { adminLimitsOf } from '#bin/commands/agent/system-agent.ts';
 import { DEFAULT_URL, ROOT } from '#bin/commands/settings.ts';
+import { MACHINE_SETTINGS, OR_NONE } from '#contract/agent/machine-limits.ts';
+import type { Setting } from '#contract/setting.ts';
 
 import { table } from './markdown.ts';
 
 interface Variable {
   readonly meaning: string;
-  readonly default?: string;
+  readonly default?: string | undefined;
   /** The flag that overrides it. */
   readonly flag?: string;
+}
+
+function adminLimit(name: string, { flag, help, kind, reset }: Setting): Variable {
+  const preset = Reflect.get(adminLimitsOf({}), name) as string | undefined;
+  const meaning = `The admin’s \`${flag.replace(/ .*/, '')}\`: ${help.replace(OR_NONE, '')}`;
+  return { meaning, default: preset ?? (kind === 'permission' && reset === undefined ? 'allow' : undefined) };
 }
 
 /** Every environment variable that configures the product, by the process that reads it. `checkVariables` compares it with the source. */
@@ -144,21 +153,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
   },
   'Debian package and MSI': {
     CORPGRID_OPTIONS: { meaning: 'Options of `corpgrid agent`, in the [configuration file](../operate/roll-out.md#settings)' },
-    CORPGRID_LIMIT_CORES: { meaning: 'The admin’s limit on cores, which the machine’s user cannot raise' },
-    CORPGRID_LIMIT_MEMORY: { meaning: 'The same for main memory, such as `8G`' },
-    CORPGRID_LIMIT_SUSPENDED_MEMORY: { meaning: 'The same for the memory that suspended shards keep; 0 keeps no shard' },
-    CORPGRID_LIMIT_DISK: { meaning: 'The same for the caches' },
-    CORPGRID_LIMIT_BANDWIDTH: { meaning: 'The same for the agent’s transfers, such as `20Mbit`' },
-    CORPGRID_METERED: { meaning: '`allow` or `forbid` work on a metered network. If it is unset, the user or a pool can allow that' },
-    CORPGRID_MODELS_IN_USE: { meaning: '`forbid`: no model runs while the machine is in use or on battery', default: 'allow' },
-    CORPGRID_LIMIT_HOURS: { meaning: 'When the machine may work, such as `Mon-Fri 19:00-07:00,Sat-Sun`' },
-    CORPGRID_STAY_AWAKE: { meaning: '`on`: on mains power the machine does not sleep during its hours, even without work' },
-    CORPGRID_PAGING: { meaning: '`forbid`: the agent moves no suspended shard to swap', default: 'allow' },
-    CORPGRID_EXEC: { meaning: '`forbid`: nobody may use `corpgrid exec` in the shards of this machine', default: 'allow' },
-    CORPGRID_OWNER_ANY: {
-      meaning: '`allow`: jobs with `constraints.owner: any` may run, and models may load, while the machine is in use',
-      default: 'forbid',
-    },
+    ...Object.fromEntries(Object.entries(MACHINE_SETTINGS).map(([name, setting]) => [setting.variable, adminLimit(name, setting)])),
   },
   Launcher: {
     CORPGRID_CACHE_DIR: {
@@ -186,7 +181,7 @@ const DESTRUCTURED = /\{([A-Z0-9_, ]+)\} = (?:process\.)?env/g;
 
 /** @throws if the product reads a variable that the table lacks, or the table has one that the source does not mention */
 function checkVariables(): void {
-  const source = globSync('{runtime,store,actors,gateway,coordinator,agent,sdk,bin}/**/*.{ts,js}', {
+  const source = globSync('{runtime,contract/agent,store,actors,gateway,coordinator,agent,sdk,bin}/**/*.{ts,js}', {
     cwd: ROOT,
     exclude: (name) => path.basename(name) === 'node_modules',
   })

@@ -6,6 +6,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { escapeXml } from '#bin/service/service.ts';
+import { MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 import { agentPackageContents } from '#runtime/release/package-files.ts';
 
@@ -26,22 +27,8 @@ const UPGRADE_CODE = '{6F1D3B52-8C47-4E0A-9B65-2A7C41D9E8F3}';
 
 /** The properties that become lines of agent.conf. */
 const SETTINGS = [
-  ...[
-    'URL',
-    'PIN',
-    'TOKEN',
-    'OPTIONS',
-    'LIMIT_CORES',
-    'LIMIT_MEMORY',
-    'LIMIT_SUSPENDED_MEMORY',
-    'STAY_AWAKE',
-    'LIMIT_DISK',
-    'LIMIT_HOURS',
-    'LIMIT_BANDWIDTH',
-    'METERED',
-    'MODELS_IN_USE',
-    'OWNER_ANY',
-  ].map((name) => `CORPGRID_${name}`),
+  ...['URL', 'PIN', 'TOKEN', 'OPTIONS'].map((name) => `CORPGRID_${name}`),
+  ...Object.values(MACHINE_SETTINGS).map(({ variable }) => variable),
   'HTTPS_PROXY',
   'NO_PROXY',
 ];

@@ -1,6 +1,7 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
+import type { PoolSettings } from '#contract/pools/pool-settings.ts';
 
 /** A group of devices that gets only the work of certain tenants. Its members are in `devices.pools`. */
 export const Pool = defineEntity({
@@ -13,8 +14,8 @@ export const Pool = defineEntity({
     createdAt: p.bigint('number'),
     /** What the grid may take of each of its devices; null without limits. */
     limits: p.json<MachineLimits>().nullable(),
-    /** Its devices may serve chunks to each other. */
-    peers: p.boolean().default(false),
+    /** Its settings that differ from their defaults, such as `peers`; null without any. */
+    settings: p.json<PoolSettings>().nullable(),
   },
 });
 

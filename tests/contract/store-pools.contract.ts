@@ -28,16 +28,18 @@ export function storePoolsContract(open: OpenStore): void {
 
     it('have peers only after an admin has switched them on, and not after their deletion', async () => {
       const { store } = await Scene.open(open);
-      expect(await store.setPoolPeers('a', true)).toBe(false);
+      expect(await store.changePoolSettings('a', { peers: true })).toBe(false);
       for (const name of ['b', 'a', 'c']) await store.createPool(name, [], 1);
       const before = await store.poolSnapshot(FIRST_STAMP);
-      expect(before?.rules.peers).toBeUndefined();
-      for (const name of ['b', 'a']) await store.setPoolPeers(name, true);
-      expect((await store.poolSnapshot(before?.stamp ?? ''))?.rules.peers).toEqual(['a', 'b']);
-      await store.setPoolPeers('a', false);
+      expect(before?.rules.settings).toBeUndefined();
+      for (const name of ['b', 'a']) await store.changePoolSettings(name, { peers: true });
+      expect((await store.poolSnapshot(before?.stamp ?? ''))?.rules.settings).toEqual(
+        new Map(['a', 'b'].map((name) => [name, { peers: true }])),
+      );
+      await store.changePoolSettings('a', { peers: false });
       await store.deletePool('b');
       await store.createPool('b', [], 1);
-      expect((await store.poolRules()).peers).toBeUndefined();
+      expect((await store.poolRules()).settings).toBeUndefined();
     });
 
     it('are created once, and leave their name with devices and tenants when they are deleted', async () => {

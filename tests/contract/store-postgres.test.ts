@@ -150,6 +150,16 @@ it('existing deployments get their size and no limits', async () => {
   });
 });
 
+it('pools keep their peers when these are migrated into their settings', async () => {
+  const { orm, close } = await databases.empty();
+  onTestFinished(close);
+  await orm.migrator.up({ to: '2026-12-31-peers' });
+  const db = orm.em.fork().getKysely<unknown>();
+  await sql`insert into pools (name, tenants, created_at, peers) values ('a', '[]', 1, true), ('b', '[]', 1, false)`.execute(db);
+  await migrate(orm);
+  expect((await createPostgresStore(orm).poolRules()).settings).toEqual(new Map([['a', { peers: true }]]));
+});
+
 it('measures the skew between a clock and the database', async () => {
   const { orm, close } = await databases.fresh();
   onTestFinished(close);

@@ -35,7 +35,7 @@ interface Tracked {
 
 /** The pools of a device in which an admin has switched peers on. */
 export function peerPoolsOf({ pools, rules }: Membership): string[] {
-  return pools.filter((pool) => rules.peers?.includes(pool) === true);
+  return pools.filter((pool) => rules.settings?.get(pool)?.peers === true);
 }
 
 /** Chooses the peers of this coordinator's devices, and signs their tickets. It stores nothing: a new session reports its objects again. */

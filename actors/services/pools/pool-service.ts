@@ -49,12 +49,12 @@ export class PoolService {
     return this.#find(name);
   }
 
-  async change(name: string, { tenants, limits, peers }: PoolChange): Promise<PoolSummary> {
+  async change(name: string, { tenants, limits, ...settings }: PoolChange): Promise<PoolSummary> {
     const { store } = this.#args;
     const hasNewLimits = limits !== undefined && (await store.changePoolLimits(name, limits));
     const hasNewTenants = tenants !== undefined && (await store.setPoolTenants(name, tenants));
-    const hasNewPeers = peers !== undefined && (await store.setPoolPeers(name, peers));
-    if (hasNewLimits || hasNewTenants || hasNewPeers) await this.#apply();
+    const hasNewSettings = Object.keys(settings).length > 0 && (await store.changePoolSettings(name, settings));
+    if (hasNewLimits || hasNewTenants || hasNewSettings) await this.#apply();
     return this.#find(name);
   }
 

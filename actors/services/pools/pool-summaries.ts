@@ -22,7 +22,7 @@ export function poolSummaries(rules: PoolRules, devices: readonly DeviceRow[], t
       trusted: own.filter(({ trusted }) => trusted).length,
       builders: own.filter(({ builder }) => builder).length,
       ...(limits && { limits }),
-      ...(rules.peers?.includes(name) === true && { peers: true as const }),
+      ...rules.settings?.get(name),
     };
   });
 }

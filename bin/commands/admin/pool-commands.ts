@@ -1,15 +1,18 @@
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 
 import { limitLines } from '#bin/terminal/agent-status-lines.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import type { DeletedPool, PoolSummary } from '#contract/api/pools.ts';
 import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
+import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
+import { settingWords } from '#contract/setting.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
 import { withGrid } from '../jobs/job-commands.ts';
-import { limitChangeOf, type LimitOptions, withLimitOptions } from '../limit-options.ts';
 import { parseNames } from '../name-lists.ts';
+import { changeOf, withSettings } from '../setting-options.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
 const TENANTS = 'the tenants whose work its devices get, separated by commas; * for all, or none';
@@ -28,8 +31,7 @@ function printPools(pools: readonly PoolSummary[]): void {
     ]),
   );
   for (const { name, limits } of pools) if (limits !== undefined) print(limitLines([{ ...limits, pool: name }]).join('\n'));
-  for (const { name, peers } of pools)
-    if (peers) print(`peers in pool ${name}: on; a device serves the others if its agent runs with --peers PORT`);
+  for (const pool of pools) for (const [name, words] of settingWords(POOL_SETTINGS, pool)) print(`${name} in pool ${pool.name}: ${words}`);
 }
 
 /** Admitting a tenant does not keep its work in the pool, and a mistyped tenant is no error, so the admin is told of both. */
@@ -84,27 +86,21 @@ export function poolCommands(program: Command): void {
       else await printAdmission(client, pool);
     });
 
-  withLimitOptions(
-    withGrid(
-      pools
-        .command('set')
-        .argument('<name>')
-        .description('change a pool, or the limits of each of its devices; omitted settings are unchanged'),
-    ),
-  )
-    .option('--tenants <names>', TENANTS)
-    .addOption(new Option('--peers <switch>', 'let its devices serve chunks to each other').choices(['on', 'off']))
-    .action(async (name: string, options: GridOptions & LimitOptions & { tenants?: string; peers?: 'on' | 'off' }) => {
-      const limits = limitChangeOf(options);
-      const client = clientOf(options);
-      const pool = await client.changePool(name, {
-        ...(options.tenants !== undefined && { tenants: parseNames(options.tenants, 'none') }),
-        ...(Object.keys(limits).length > 0 && { limits }),
-        ...(options.peers !== undefined && { peers: options.peers === 'on' }),
-      });
-      if (options.json) printJson(pool);
-      else await printAdmission(client, pool);
+  const set = pools
+    .command('set <name>')
+    .description('change a pool, or the limits of each of its devices; omitted settings are unchanged');
+  withSettings(withGrid(set), MACHINE_SETTINGS).option('--tenants <names>', TENANTS);
+  withSettings(set, POOL_SETTINGS).action(async (name: string, options: GridOptions & { tenants?: string }) => {
+    const limits = changeOf(MACHINE_SETTINGS, options);
+    const client = clientOf(options);
+    const pool = await client.changePool(name, {
+      ...(options.tenants !== undefined && { tenants: parseNames(options.tenants, 'none') }),
+      ...(Object.keys(limits).length > 0 && { limits }),
+      ...changeOf(POOL_SETTINGS, options),
     });
+    if (options.json) printJson(pool);
+    else await printAdmission(client, pool);
+  });
 
   const about = {
     add: 'put devices into a pool; they stop the work that their pools do not allow',

@@ -11,14 +11,14 @@ import { openStateFolder } from '#agent/session/state-folder.ts';
 import { bytesWords, limitLines, statusLines } from '#bin/terminal/agent-status-lines.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
-import { limitsNothing } from '#contract/agent/machine-limits.ts';
+import { limitsNothing, MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
 import { findLocalAgent, type LocalAgent, type LocalOptions, notRunning, resumeCommand } from './find-local-agent.ts';
-import { limitChangeOf, type LimitOptions } from '../limit-options.ts';
+import { changeOf } from '../setting-options.ts';
 
 const NO_REPLY = 'the agent does not answer: it is starting, frozen or of an older version, or its disk is full';
 
@@ -66,8 +66,8 @@ export async function showStatus(options: LocalOptions): Promise<void> {
   if (!agent.isRunning) throw notRunning(agent.folder);
 }
 
-export async function setLimits(options: LocalOptions & LimitOptions): Promise<void> {
-  const change = limitChangeOf(options);
+export async function setLimits(options: LocalOptions): Promise<void> {
+  const change = changeOf(MACHINE_SETTINGS, options);
   const agent = await findLocalAgent(options.state);
   const { name, device, folder } = agent;
   const before = await readLimits(folder);

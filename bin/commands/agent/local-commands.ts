@@ -1,7 +1,9 @@
 import type { Command } from 'commander';
 
+import { MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
+
 import { type LocalOptions, meansSystemAgent, USUAL_FOLDERS } from './find-local-agent.ts';
-import { type LimitOptions, withLimitOptions } from '../limit-options.ts';
+import { withSettings } from '../setting-options.ts';
 import { pauseAgent, resumeAgent } from './pause-commands.ts';
 import { askSystemAgent } from './system-agent.ts';
 
@@ -27,9 +29,10 @@ export function localCommands(agent: Command): void {
   local('status', 'show what this machine does for the grid and why, its limits, its disk use and what it has contributed').action(
     onAgent(async (options) => (await import('./control-agent.ts')).showStatus(options)),
   );
-  withLimitOptions(
+  withSettings(
     local('set', 'limit what the grid takes of this machine, at once and permanently; without options, show the limits'),
-  ).action(onAgent(async (options: LocalOptions & LimitOptions) => (await import('./control-agent.ts')).setLimits(options)));
+    MACHINE_SETTINGS,
+  ).action(onAgent(async (options) => (await import('./control-agent.ts')).setLimits(options)));
   local('clean', 'delete the cached job files, environments and models that no running work uses').action(
     onAgent(async (options) => (await import('./control-agent.ts')).cleanCaches(options)),
   );

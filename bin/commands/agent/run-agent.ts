@@ -20,7 +20,7 @@ import { TEMPORARY_TOKEN } from '#contract/agent/temporary-token.ts';
 
 import { type AccessOptions, ownerAccessOf } from '../access-options.ts';
 import { installForSandbox } from './install-for-sandbox.ts';
-import { parseChoice } from '../limit-options.ts';
+import { parseChoice } from '../setting-options.ts';
 import { peerPortOf } from './peer-port.ts';
 import { parseLevel, parseWhole, version } from '../settings.ts';
 import { adminLimitsOf, CONFIGURATION_FILE } from './system-agent.ts';

@@ -6,13 +6,14 @@ import { json } from 'node:stream/consumers';
 import { z } from 'zod';
 
 import { note, shown } from '#bin/terminal/print.ts';
-import { limitsAfter, type MachineLimits } from '#contract/agent/machine-limits.ts';
+import { MACHINE_SETTINGS, type MachineLimits } from '#contract/agent/machine-limits.ts';
+import { settingsAfter } from '#contract/setting.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { WIN } from '#runtime/os/windows/declarations.ts';
 import { askPipe } from '#runtime/os/windows/pipes.ts';
 import { ownsSystemFolder, SYSTEM_FOLDER } from '#runtime/programs/locations.js';
 
-import { limitChangeOf, type LimitOptions } from '../limit-options.ts';
+import { changeOf, optionOf } from '../setting-options.ts';
 
 /** What the CLI knows about the agent of a system package, which runs as a user of its own (deploy/debian, deploy/windows). */
 
@@ -36,27 +37,13 @@ export const WAITS_FOR_ADMIN = 78;
 const ControlReply = z.object({ code: z.int(), stdout: z.string(), stderr: z.string() });
 export type ControlReply = z.infer<typeof ControlReply>;
 
-const LIMIT_VARIABLES: Readonly<Record<keyof LimitOptions, string>> = {
-  cores: 'CORPGRID_LIMIT_CORES',
-  memory: 'CORPGRID_LIMIT_MEMORY',
-  paging: 'CORPGRID_PAGING',
-  suspendedMemory: 'CORPGRID_LIMIT_SUSPENDED_MEMORY',
-  disk: 'CORPGRID_LIMIT_DISK',
-  bandwidth: 'CORPGRID_LIMIT_BANDWIDTH',
-  metered: 'CORPGRID_METERED',
-  modelsInUse: 'CORPGRID_MODELS_IN_USE',
-  hours: 'CORPGRID_LIMIT_HOURS',
-  ownerAny: 'CORPGRID_OWNER_ANY',
-  exec: 'CORPGRID_EXEC',
-  stayAwake: 'CORPGRID_STAY_AWAKE',
-};
-
 /** The limits in the configuration file. @throws GridError BAD_CONFIGURATION */
 export function adminLimitsOf(environment: NodeJS.ProcessEnv): MachineLimits {
   let limits: MachineLimits = { ownerAny: 'forbid' };
-  for (const [option, variable] of Object.entries(LIMIT_VARIABLES)) {
+  for (const setting of Object.values(MACHINE_SETTINGS)) {
+    const [option, { variable }] = [optionOf(setting), setting];
     try {
-      if (environment[variable]) limits = limitsAfter(limits, limitChangeOf({ [option]: environment[variable] }));
+      if (environment[variable]) limits = settingsAfter(limits, changeOf(MACHINE_SETTINGS, { [option]: environment[variable] }));
     } catch (cause) {
       const comment = environment[variable]?.includes('#') === true ? '; a comment needs a line of its own' : '';
       throw new GridError('BAD_CONFIGURATION', messageOf(cause), {

@@ -6,7 +6,9 @@ import { addAbortSignal, type Readable } from 'node:stream';
 import { z } from 'zod';
 
 import { COMMAND_MS, type ControlReply } from '#bin/commands/agent/system-agent.ts';
+import { optionOf } from '#bin/commands/setting-options.ts';
 import { EXIT } from '#bin/terminal/print.ts';
+import { MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
 /**
@@ -32,25 +34,11 @@ const Text = z
   .regex(/^\P{Cc}*$/u)
   .optional();
 const json = z.literal(true).optional();
+const limits = Object.fromEntries(Object.values(MACHINE_SETTINGS).map((setting) => [optionOf(setting), Text]));
 const Request = z.discriminatedUnion('command', [
   z.strictObject({ command: z.enum(['status', 'resume', 'clean']), json }),
   z.strictObject({ command: z.literal('pause'), json, for: Text }),
-  z.strictObject({
-    command: z.literal('set'),
-    json,
-    cores: Text,
-    memory: Text,
-    suspendedMemory: Text,
-    paging: Text,
-    disk: Text,
-    bandwidth: Text,
-    metered: Text,
-    modelsInUse: Text,
-    hours: Text,
-    ownerAny: Text,
-    exec: Text,
-    stayAwake: Text,
-  }),
+  z.strictObject({ command: z.literal('set'), json, ...limits }),
 ]);
 
 const REFUSED: ControlReply = {

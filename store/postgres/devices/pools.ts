@@ -2,6 +2,8 @@ import { sql } from 'kysely';
 
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
+import type { PoolSettings } from '#contract/pools/pool-settings.ts';
+import { settingsAfter } from '#contract/setting.ts';
 
 import { FIRST_STAMP, type PoolMethods, poolsAfter, poolsField } from '../../pools.ts';
 import { storableText } from '../../rules/storable-text.ts';
@@ -11,7 +13,7 @@ interface RulesRecord {
   admitted: [string, string[]][];
   bound: [string, string[]][];
   limits: [string, MachineLimits][] | null;
-  peers: string[] | null;
+  settings: [string, PoolSettings][] | null;
 }
 
 interface SnapshotRecord extends RulesRecord {
@@ -23,11 +25,14 @@ const RULES = sql`
   (select coalesce(json_agg(json_build_array(name, tenants) order by name collate "C"), '[]') from pools) as admitted,
   (select coalesce(json_agg(json_build_array(tenant, pools) order by tenant collate "C"), '[]') from pool_bindings) as bound,
   (select json_agg(json_build_array(name, limits)) from pools where limits is not null) as limits,
-  (select json_agg(name order by name collate "C") from pools where peers) as peers
+  (select json_agg(json_build_array(name, settings)) from pools where settings is not null) as settings
 `;
 
 function rulesOf(record: RulesRecord | undefined): PoolRules {
-  const optional = { ...(record?.limits && { limits: new Map(record.limits) }), ...(record?.peers && { peers: record.peers }) };
+  const optional = {
+    ...(record?.limits && { limits: new Map(record.limits) }),
+    ...(record?.settings && { settings: new Map(record.settings) }),
+  };
   return { admitted: new Map(record?.admitted), bound: new Map(record?.bound), ...optional };
 }
 
@@ -44,6 +49,15 @@ export function poolMethods(db: Database): PoolMethods {
         insert into pool_stamp (id, stamp) values ('grid', gen_random_uuid()::text) on conflict (id) do update set stamp = excluded.stamp
       `.execute(tx);
       return change(tx);
+    });
+  }
+
+  function changeColumn(column: 'limits' | 'settings', name: string, change: object): Promise<boolean> {
+    return stamped(async (tx) => {
+      const { rows } = await sql<{ old: object | null }>`select ${sql.ref(column)} as old from pools where name = ${name}`.execute(tx);
+      const json = JSON.stringify(settingsAfter(rows[0]?.old ?? {}, change));
+      await sql`update pools set ${sql.ref(column)} = nullif(${json}::jsonb, '{}') where name = ${name}`.execute(tx);
+      return rows.length === 1;
     });
   }
 
@@ -75,18 +89,8 @@ export function poolMethods(db: Database): PoolMethods {
         `.execute(tx);
         return rows.length === 1;
       }),
-    changePoolLimits: (name, change) =>
-      stamped(async (tx) => {
-        const { rows } = await sql`
-          update pools set limits = nullif(jsonb_strip_nulls(coalesce(limits, '{}') || ${JSON.stringify(change)}::jsonb), '{}')
-          where name = ${name} returning name
-        `.execute(tx);
-        return rows.length === 1;
-      }),
-    setPoolPeers: (name, peers) =>
-      stamped(
-        async (tx) => (await sql`update pools set peers = ${peers} where name = ${name} returning name`.execute(tx)).rows.length === 1,
-      ),
+    changePoolLimits: (name, change) => changeColumn('limits', name, change),
+    changePoolSettings: (name, change) => changeColumn('settings', name, change),
     deletePool: (name) =>
       stamped(async (tx) => (await sql`delete from pools where name = ${name} returning name`.execute(tx)).rows.length === 1),
     bindTenant: (tenant, pools) =>

@@ -1,5 +1,5 @@
-import { limitsAfter } from '#contract/agent/machine-limits.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
+import { settingsAfter } from '#contract/setting.ts';
 
 import { type PoolMethods, poolsAfter, poolsField } from '#store/pools.ts';
 import { storableText } from '#store/rules/storable-text.ts';
@@ -7,7 +7,7 @@ import type { MemoryDevice, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
 export function poolMethods(connection: Connection, tables: Tables): PoolMethods {
-  const { pools, poolBindings, poolLimits, poolPeers, poolStamp } = tables;
+  const { pools, poolBindings, poolLimits, poolSettings, poolStamp } = tables;
 
   function stamped<T>(what: string, change: (tx: Transaction) => T | Promise<T>): Promise<T> {
     return connection.transaction(what, async (tx) => {
@@ -19,10 +19,23 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
     });
   }
 
+  function changeIn(tx: Transaction, table: Map<string, object>, name: string, change: object): boolean {
+    if (!pools.has(name)) return false;
+    const values = settingsAfter(table.get(name) ?? {}, change);
+    if (Object.keys(values).length > 0) tx.put(table, name, values);
+    else if (table.has(name)) tx.remove(table, name);
+    return true;
+  }
+
   function rules(): PoolRules {
     const byName = (table: ReadonlyMap<string, readonly string[]>) => new Map([...table].sort(([a], [b]) => (a < b ? -1 : 1)));
-    const peers = poolPeers.size > 0 && { peers: sortedNames(poolPeers.keys()) };
-    return { admitted: byName(pools), bound: byName(poolBindings), ...(poolLimits.size > 0 && { limits: new Map(poolLimits) }), ...peers };
+    const settings = poolSettings.size > 0 && { settings: new Map(poolSettings) };
+    return {
+      admitted: byName(pools),
+      bound: byName(poolBindings),
+      ...(poolLimits.size > 0 && { limits: new Map(poolLimits) }),
+      ...settings,
+    };
   }
 
   return {
@@ -45,26 +58,14 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
         if (pools.has(name)) tx.put(pools, name, sortedNames(tenants));
         return pools.has(name);
       }),
-    changePoolLimits: (name, change) =>
-      stamped('changePoolLimits', (tx) => {
-        if (!pools.has(name)) return false;
-        const limits = limitsAfter(poolLimits.get(name) ?? {}, change);
-        if (Object.keys(limits).length > 0) tx.put(poolLimits, name, limits);
-        else if (poolLimits.has(name)) tx.remove(poolLimits, name);
-        return true;
-      }),
-    setPoolPeers: (name, peers) =>
-      stamped('setPoolPeers', (tx) => {
-        if (pools.has(name) && peers) tx.put(poolPeers, name, true);
-        else if (poolPeers.has(name)) tx.remove(poolPeers, name);
-        return pools.has(name);
-      }),
+    changePoolLimits: (name, change) => stamped('changePoolLimits', (tx) => changeIn(tx, poolLimits, name, change)),
+    changePoolSettings: (name, change) => stamped('changePoolSettings', (tx) => changeIn(tx, poolSettings, name, change)),
     deletePool: (name) =>
       stamped('deletePool', (tx) => {
         const exists = pools.has(name);
         if (exists) tx.remove(pools, name);
         if (poolLimits.has(name)) tx.remove(poolLimits, name);
-        if (poolPeers.has(name)) tx.remove(poolPeers, name);
+        if (poolSettings.has(name)) tx.remove(poolSettings, name);
         return exists;
       }),
     bindTenant: (tenant, names) =>

@@ -1,4 +1,5 @@
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
+import type { PoolSettings } from '#contract/pools/pool-settings.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
 import type { Prices } from '#contract/api/usage-totals.ts';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
@@ -127,7 +128,7 @@ export interface Tables {
   readonly pools: Map<string, readonly string[]>;
   readonly poolBindings: Map<string, readonly string[]>;
   readonly poolLimits: Map<string, MachineLimits>;
-  readonly poolPeers: Map<string, true>;
+  readonly poolSettings: Map<string, PoolSettings>;
   readonly poolStamp: { stamp: string };
   /** The last stamp issued. It is not rolled back. */
   poolStamps: number;
@@ -222,7 +223,7 @@ export function emptyTables(): Tables {
     pools: new Map(),
     poolBindings: new Map(),
     poolLimits: new Map(),
-    poolPeers: new Map(),
+    poolSettings: new Map(),
     poolStamp: { stamp: FIRST_STAMP },
     poolStamps: 0,
     formerKeys: [],

@@ -7,8 +7,9 @@ import { beforeEach, expect, it, vi } from 'vitest';
 import { readLimits } from '#agent/control/limits-file.ts';
 import { writeMembership } from '#agent/session/enrol.ts';
 import { cleanCaches, setLimits, showStatus } from '#bin/commands/agent/control-agent.ts';
-import { limitChangeOf } from '#bin/commands/limit-options.ts';
+import { changeOf } from '#bin/commands/setting-options.ts';
 import { limitLines } from '#bin/terminal/agent-status-lines.ts';
+import { MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 async function stoppedAgent(): Promise<string> {
@@ -35,7 +36,17 @@ it('changes only the limits that are named, and removes one with none', async ()
 
 it('reads a bandwidth in bits or in bytes', () => {
   const rates = ['20Mbit', '20 Mbps', '20Mb/s', '2.5MB/s', '2.5M', '100kbit/s', '1MiB/s', '1Gbit', 'none'];
-  expect(rates.map((bandwidth) => limitChangeOf({ bandwidth }).bandwidthMbit)).toEqual([20, 20, 20, 20, 20, 0.1, 8.389, 1000, null]);
+  expect(rates.map((bandwidth) => changeOf(MACHINE_SETTINGS, { bandwidth }).bandwidthMbit)).toEqual([
+    20,
+    20,
+    20,
+    20,
+    20,
+    0.1,
+    8.389,
+    1000,
+    null,
+  ]);
 });
 
 it.each([

@@ -2,25 +2,27 @@
   import { untrack } from 'svelte';
 
   import type { PoolSummary } from '#contract/api/pools.ts';
+  import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 
   import { useSession } from '../../app/context.ts';
   import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
   import { namesOf } from '../../parts/name-list.ts';
   import TextField from '../../parts/TextField.svelte';
+  import SettingFields from './SettingFields.svelte';
 
-  /** Edits the tenants that a pool admits and its peers, or creates a pool if `pool` is null. */
+  /** Edits the tenants that a pool admits and its settings, or creates a pool if `pool` is null. */
   const { pool, onsaved, onclose }: { pool: PoolSummary | null; onsaved: () => void; onclose: () => void } = $props();
   const { http } = useSession();
 
   let name = $state('');
   let restore = $state(false);
   let admitted = $state(untrack(() => pool?.tenants.join(', ') ?? ''));
-  let peers = $state(untrack(() => pool?.peers === true));
+  let fields = $state<SettingFields<typeof POOL_SETTINGS>>();
 
   async function save(): Promise<void> {
     const tenants = namesOf(admitted);
-    await (pool === null ? http.createPool({ name: name.trim(), tenants, restore }) : http.changePool(pool.name, { tenants, peers }));
+    await (pool === null ? http.createPool({ name: name.trim(), tenants, restore }) : http.changePool(pool.name, { tenants, ...fields?.change() }));
     onsaved();
     onclose();
   }
@@ -30,5 +32,5 @@
   {#if pool === null}<TextField label="Name" name="name" hint="Lower-case letters, digits and hyphens." required maxlength={40} bind:value={name} />{/if}
   <TextField label="Admitted tenants" name="tenants" hint="Separated by commas, or * for all. To keep a tenant’s work in the pool, also set its pools under Tenants." bind:value={admitted} />
   {#if pool === null}<CheckField label="Restore the devices and tokens of a deleted pool of this name" name="restore" bind:checked={restore} />{/if}
-  {#if pool !== null}<CheckField label="Let its devices serve data to each other, if their agents run with --peers" name="peers" bind:checked={peers} />{/if}
+  {#if pool !== null}<SettingFields bind:this={fields} settings={POOL_SETTINGS} values={pool} />{/if}
 </Form>

@@ -1,0 +1,14 @@
+import { type ChangeOf, type Settings, SWITCH, type ValuesOf } from '../setting.ts';
+
+/** The settings that only a pool has. The coordinator reads them in `PoolRules.settings`; agents do not get them. */
+export const POOL_SETTINGS = {
+  peers: {
+    ...SWITCH,
+    flag: '--peers <switch>',
+    help: 'let its devices serve chunks to each other',
+    field: { label: 'Let its devices serve data to each other, if their agents run with --peers' },
+    words: { true: 'on; a device serves the others if its agent runs with --peers PORT' },
+  },
+} satisfies Settings;
+export type PoolSettings = ValuesOf<typeof POOL_SETTINGS>;
+export type PoolSettingsChange = ChangeOf<typeof POOL_SETTINGS>;
