@@ -53,7 +53,7 @@ export class Availability {
     if (vitals !== undefined) this.applyVitals(vitals);
     const isDue = context.clock.now() - this.#reportedAt >= REPORT_AGAIN_MS;
     if (isDue) this.#reportedAt = context.clock.now();
-    if (isDue || vitals !== undefined) attempts.reportSuspensions(isDue);
+    if (isDue || vitals !== undefined) attempts.heldReports.sendSuspensions(isDue);
     inference.models.beat(message);
     args.placement().condition({ ...id, vitals: vitals ?? null, load, memoryFreeBytes });
     renewLease();

@@ -6,7 +6,7 @@ import type {
   FailedFilesEvent,
   LeaseEvent,
   PlacedLease,
-} from '#actors/job/jobs.protocol.ts';
+} from '#actors/job/job-events.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';

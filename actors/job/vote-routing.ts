@@ -9,7 +9,8 @@ import { isHandedOver } from '#store/stale-epoch.ts';
 
 import type { JobRef } from './job.protocol.ts';
 import { isFinal } from './job.state.ts';
-import type { JobsProtocol, IncomingVote, IncomingVotes } from './jobs.protocol.ts';
+import type { IncomingVote, IncomingVotes } from './job-events.ts';
+import type { JobsProtocol } from './jobs.protocol.ts';
 
 /** How long a vote waits for its job to start. Its agent sends it again after this time. */
 const JOB_START = { timeoutMs: 60_000 };

@@ -1,4 +1,5 @@
-import type { JobRoutes, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import type { PlacedLease } from '#actors/job/job-events.ts';
+import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { Services } from '#actors/services.ts';
 import { singleTimer } from '#actors/single-timer.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';

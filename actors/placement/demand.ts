@@ -7,7 +7,7 @@ import { hasCmdQuotes } from '#contract/jobs/cmd-line.ts';
 import { inputSizesOf, needsChunks } from '#contract/data/job-sizes.ts';
 import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { needsProcessTree } from '#contract/jobs/spec/kind-rules.ts';
-import { classByOf, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
+import { isVerified, classByOf, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { isLongCommand } from '#contract/jobs/process-fields.ts';
 import { environmentsOf, needsLinux, systemsOf } from '#contract/jobs/job-systems.ts';
 import { type KernelNeeds, kernelNeedsOf } from '#contract/jobs/kernels/kernel-needs.ts';
@@ -24,7 +24,6 @@ import { type JobScope, jobScopeOf } from '#contract/pools/job-scope.ts';
 import { MIB } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { programOf } from '#store/program.ts';
-import { isVerified } from '#actors/services/scheduling/job-rules.ts';
 import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 
 /** The resources and properties that one attempt of a job needs from its machine. */

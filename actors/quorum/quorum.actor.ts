@@ -1,5 +1,5 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import type { OutputOffer } from '#actors/job/jobs.protocol.ts';
+import type { OutputOffer } from '#actors/job/job-events.ts';
 import type { Services } from '#actors/services.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { comparatorOf, maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';

@@ -1,4 +1,4 @@
-import type { IncomingVotes } from '#actors/job/jobs.protocol.ts';
+import type { IncomingVotes } from '#actors/job/job-events.ts';
 import { needsDistinctOwners } from '#contract/jobs/spec/trust.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
 import { isTemporary } from '#store/principal.ts';

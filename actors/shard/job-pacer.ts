@@ -1,13 +1,13 @@
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { withSample } from '#actors/services/scheduling/durations.ts';
 import { HOUR_MS, MINUTE_MS } from '#actors/services/scheduling/estimates.ts';
-import { allowsCopies, isInteractive, isSuspendedTooLong, isVerified } from '#actors/services/scheduling/job-rules.ts';
+import { allowsCopies, isInteractive, isSuspendedTooLong } from '#actors/services/scheduling/job-rules.ts';
 import { type Plan, planJob, type PlannedAttempt } from '#actors/services/scheduling/plan.ts';
 import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
 import { transferAllowanceMs } from '#contract/data/job-sizes.ts';
 import type { Context, Timer } from '#runtime/actor/actor.ts';
 import { OVERTAKEN } from '#store/history.ts';
-import { quorumOf } from '#contract/jobs/spec/trust.ts';
+import { isVerified, quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import type { EndArgs } from './end-committer.ts';
 import type { LiveAttempts } from './live-attempts.ts';

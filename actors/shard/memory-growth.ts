@@ -1,5 +1,5 @@
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
-import type { AttemptEvent } from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent } from '#actors/job/job-events.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { adaptsMemory, grownLimit, limitBefore } from '#actors/services/scheduling/memory.ts';
 import { mibWords } from '#contract/agent/machine-limits.ts';

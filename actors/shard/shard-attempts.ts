@@ -1,4 +1,4 @@
-import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/job-events.ts';
 import { allowsRepetition, followsSuspension } from '#actors/services/scheduling/job-rules.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
 import { MAX_FAILURE_TEXT } from '#contract/jobs/failure.ts';

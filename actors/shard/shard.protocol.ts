@@ -1,11 +1,4 @@
-import type {
-  AttemptEvent,
-  AttemptRecall,
-  AttemptReport,
-  CheckpointEvent,
-  FailedFilesEvent,
-  PlacedLease,
-} from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent, AttemptRecall, AttemptReport, CheckpointEvent, FailedFilesEvent, PlacedLease } from '#actors/job/job-events.ts';
 import type { Fence } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';

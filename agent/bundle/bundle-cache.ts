@@ -37,35 +37,50 @@ export interface BundleCacheOptions {
   readonly admit?: Admit;
 }
 
+/**
+ *   absent ──▶ downloading | linking ──▶ complete, or unchecked after an interruption
+ *   unchecked ──its hash is right──▶ complete
+ *   any state ──evicted or set aside──▶ absent, or unchecked if its folder cannot be moved
+ *
+ * The entries of an earlier run of the agent start as `unchecked`. While an entry is `linking`, an attempt downloads into its own file,
+ * which counts among the files of running shards.
+ */
+type State = 'absent' | 'downloading' | 'linking' | 'unchecked' | 'complete';
+
+/**
+ * Attempts mount a `tree`. A `source` only gives chunks to peers and later downloads. A `spare` is a source that neither has needed yet, so
+ * it is the first to go when the disk is short.
+ */
+type Role = 'tree' | 'source' | 'spare';
+
 interface Cached {
   readonly name: string;
+  state: State;
+  role: Role;
   readonly size: number;
   usedAt: number;
   users: number;
   /** One for each user that mounts its files, which then have these modification times. All are equal. */
   readonly stamps: string[];
-  /** It is on the disk, or being downloaded. */
-  isStored: boolean;
   /** Null until this process has downloaded or verified it. */
   tree: Promise<Tree> | null;
   /** Its chunk list, once that has been read. */
   note?: Promise<Listed | null> | undefined;
   /** Aborted when its files go, so that peers no longer get them. */
   removal?: AbortController | undefined;
-  /** It only spares a later download some chunks, so it is the first to go when the disk is short. */
-  isSpare?: boolean;
 }
 
 /**
  * A cached bundle is the folder `SHA256-SIZE`, with the files that kept-object.ts names. A further copy ends in `.N`. A folder that ends in
  * `.kept-N` is only a source of chunks: an interrupted download, a shard's own input, or an object that was fetched for peers.
  */
-const NAME = /^[0-9a-f]{64}-(\d+)(?:\.(?:kept-)?\d+)?$/;
+const NAME = /^[0-9a-f]{64}-(\d+)(?:\.(kept-)?\d+)?$/;
 const TOUCH_EVERY_MS = 60_000;
 /** The most entries from which one download takes chunks. */
 const MAX_BASES = 4;
 
 const objectOf = (name: string): string => name.replace(/\..*/, '');
+const isStored = ({ state }: Cached): boolean => state !== 'absent' && state !== 'linking';
 
 /** Extracts a file set into the new folder `target` while it downloads, and checks its SHA-256. After a failure the caller removes the folder. */
 export async function fetchTree(
@@ -128,7 +143,7 @@ export class BundleCache implements SharedCache {
     const held: Cached[] = [];
     const stamped: Cached[] = [];
     const hold = (body: Body, copy: number): Cached => {
-      const cached = this.#entryOf(body, copy === 0 ? '' : `.${copy}`);
+      const cached = this.#entryOf(`${body.sha256}-${body.size}${copy === 0 ? '' : `.${copy}`}`, body.size, 'tree');
       cached.users += 1;
       held.push(cached);
       return cached;
@@ -173,7 +188,7 @@ export class BundleCache implements SharedCache {
     use: (folder: string) => Promise<T>,
   ): Promise<T> {
     const cached = await this.#download(path.join(file.folder, file.name), body, transfer, file.mode);
-    if (cached?.isStored !== true || process.platform !== 'linux') return use(file.folder);
+    if (cached === undefined || !isStored(cached) || process.platform !== 'linux') return use(file.folder);
     cached.users += 1;
     try {
       // An overlay would show the cache's hard link, and programs such as gzip refuse a file that has one.
@@ -200,11 +215,16 @@ export class BundleCache implements SharedCache {
     if (body.size <= this.#options.maxBytes && transfer.peers?.has(body.sha256) === false) await this.#keep(body, listed, transfer);
   }
 
-  #entryOf({ sha256, size }: Body, ending = `.kept-${process.hrtime.bigint()}`): Cached {
-    const name = `${sha256}-${size}${ending}`;
-    const cached = this.#cached.get(name) ?? { name, size, usedAt: 0, users: 0, stamps: [], isStored: false, tree: null };
+  #entryOf(name: string, size: number, role: Role, state: State = 'absent'): Cached {
+    const cached = this.#cached.get(name) ?? { name, size, role, state, usedAt: 0, users: 0, stamps: [], tree: null };
     this.#cached.set(name, cached);
     return cached;
+  }
+
+  /** The caller is its first user. */
+  #newSource({ sha256, size }: Body, role: Role, state: State): Cached {
+    const cached = this.#entryOf(`${sha256}-${size}.kept-${process.hrtime.bigint()}`, size, role, state);
+    return Object.assign(cached, { users: 1, usedAt: this.#options.now() });
   }
 
   #placeOf({ name }: Cached): string {
@@ -222,7 +242,7 @@ export class BundleCache implements SharedCache {
 
   async bytes(): Promise<number> {
     await this.#openOnce();
-    return [...this.#cached.values()].reduce((sum, { size, isStored }) => sum + (isStored ? size : 0), 0);
+    return [...this.#cached.values()].filter(isStored).reduce((sum, { size }) => sum + size, 0);
   }
 
   async entries(): Promise<CacheEntry[]> {
@@ -232,7 +252,7 @@ export class BundleCache implements SharedCache {
     };
     return Array.from(this.#cached.values(), (cached) => ({
       name: objectOf(cached.name),
-      usedAt: cached.isSpare === true ? 0 : cached.usedAt,
+      usedAt: cached.role === 'spare' ? 0 : cached.usedAt,
       evict: () => evict(cached),
     }));
   }
@@ -248,18 +268,12 @@ export class BundleCache implements SharedCache {
     const { folder } = this.#options;
     await mkdir(folder, { recursive: true, mode: 0o700 });
     for (const name of await readdir(folder)) {
-      const [, size] = NAME.exec(name) ?? [];
+      const [, size, kept] = NAME.exec(name) ?? [];
       if (size === undefined) await rm(path.join(folder, name), { recursive: true, force: true });
-      else
-        this.#cached.set(name, {
-          name,
-          size: Number(size),
-          usedAt: (await stat(path.join(folder, name))).mtimeMs,
-          users: 0,
-          stamps: [],
-          isStored: true,
-          tree: null,
-        });
+      else {
+        const { mtimeMs } = await stat(path.join(folder, name));
+        this.#entryOf(name, Number(size), kept === undefined ? 'tree' : 'source', 'unchecked').usedAt = mtimeMs;
+      }
     }
   }
 
@@ -276,7 +290,9 @@ export class BundleCache implements SharedCache {
       if (cached.tree === shared) cached.tree = null;
     }
     cached.tree = this.#load(cached, body, transfer);
-    return this.#touch(cached, await cached.tree);
+    const tree = await cached.tree;
+    cached.state = 'complete';
+    return this.#touch(cached, tree);
   }
 
   async #touch(cached: Cached, tree: Tree): Promise<Tree> {
@@ -297,7 +313,7 @@ export class BundleCache implements SharedCache {
     const copies = await this.#prepare(wanted, listed, true);
     const early = path.join(place, KEPT.earlyListing);
     try {
-      wanted.isStored = true;
+      wanted.state = 'downloading';
       const source = { body, listed, copies, file: this.#fileOf(wanted) };
       const tree = await fetchTree(source, path.join(place, KEPT.files), transfer, (entries) => writeFile(early, encodeListing(entries)));
       await rename(early, path.join(place, KEPT.listing));
@@ -312,26 +328,28 @@ export class BundleCache implements SharedCache {
   /** Downloads an object as one file: into the cache, or into the file of an attempt, to which the cache links. */
   async #keep(body: Body, listed: Listed, transfer: Transfer, own?: { target: string; mode: number | undefined }): Promise<Cached> {
     await this.#openOnce();
-    const cached = Object.assign(this.#entryOf(body), { users: 1, usedAt: this.#options.now(), isSpare: listed.use === undefined });
+    const cached = this.#newSource(body, listed.use === undefined ? 'spare' : 'source', 'absent');
     const [kept, fits] = [path.join(this.#placeOf(cached), KEPT.object), body.size <= this.#options.maxBytes];
     let stays = false;
     try {
       const copies = await this.#prepare(cached, listed, fits);
       await requireRoom(body.size, () => diskOf(this.#options.folder));
       await using handle = await open(own?.target ?? kept, 'wx', own?.mode ?? 0o600);
-      // Until the download ends, a linked file counts among those of running shards. Some file systems have no links.
-      cached.isStored = own === undefined;
+      cached.state = own === undefined ? 'downloading' : 'linking';
+      // Some file systems have no links.
       stays = own === undefined || (await link(own.target, kept).then(() => true, () => false)); // prettier-ignore
       const file = stays ? this.#fileOf(cached) : undefined;
       await receive({ body, listed, copies, file }, transfer, (bytes) => appendObject(body, handle, transfer, bytes));
       stays &&= fits;
       if (stays) await this.#supersede(cached);
+      cached.state = 'complete';
       return cached;
     } catch (error) {
+      cached.state = 'unchecked';
       stays &&= mayResume(error);
       throw error;
     } finally {
-      Object.assign(cached, { users: 0, isStored: true });
+      cached.users = 0;
       if (!stays) await this.#evict(cached);
     }
   }
@@ -340,7 +358,7 @@ export class BundleCache implements SharedCache {
   async #prepare(wanted: Cached, listed: Listed | null, trims: boolean): Promise<NonNullable<Wanted['copies']>> {
     const { folder, admit, now } = this.#options;
     const bases = listed === null ? [] : await this.#basesOf(listed);
-    for (const { cached } of bases) Object.assign(cached, { usedAt: now(), isSpare: false });
+    for (const { cached } of bases) Object.assign(cached, { usedAt: now(), role: cached.role === 'spare' ? 'source' : cached.role });
     if (trims) await this.#trim(bases.map(({ cached }) => cached));
     await admit?.(wanted.size);
     await this.#evictUntil(async () => hasRoom(wanted.size, await diskOf(folder)));
@@ -351,7 +369,7 @@ export class BundleCache implements SharedCache {
 
   async #basesOf({ list: wanted, scope }: Listed): Promise<{ readonly cached: Cached; readonly list: Listed['list'] }[]> {
     const found = [];
-    for (const cached of [...this.#cached.values()].filter(({ isStored }) => isStored)) {
+    for (const cached of [...this.#cached.values()].filter(isStored)) {
       const note = await (cached.note ??= readNote(this.#placeOf(cached), cached.size));
       if (note?.scope === scope) found.push({ cached, list: note.list, overlap: overlapOf(wanted, note.list) });
     }
@@ -364,15 +382,15 @@ export class BundleCache implements SharedCache {
     const place = this.#placeOf(cached);
     forget(cached);
     if (!keeps || (await readNote(place, body.size)) === null) return rm(place, { recursive: true, force: true });
-    const rest = Object.assign(this.#entryOf(body), { users: 1, usedAt: this.#options.now(), isStored: true, isSpare: true });
+    const rest = this.#newSource(body, 'spare', 'unchecked');
     await rename(place, this.#placeOf(rest)).finally(() => (rest.users = 0));
   }
 
   /** A download has ended, so the earlier ones of its object and its bases are no longer needed. */
   async #supersede(done: Cached): Promise<void> {
     for (const cached of this.#cached.values()) {
-      const isEarlier = cached.name.startsWith(`${objectOf(done.name)}.kept-`) && cached.users === 0;
-      if (isEarlier && cached.isStored) await this.#evict(cached);
+      const isEarlier = cached.role !== 'tree' && objectOf(cached.name) === objectOf(done.name) && cached.users === 0;
+      if (isEarlier && isStored(cached)) await this.#evict(cached);
     }
     await this.#trim([]);
   }
@@ -401,7 +419,7 @@ export class BundleCache implements SharedCache {
     cached.tree = evicted;
     await evicted.catch(() => {});
     // The entry stays until its files are gone, because an erasure relies on that.
-    if (!(await moved)) return void (cached.isStored = true);
+    if (!(await moved)) return void (cached.state = 'unchecked');
     for (const each of this.#discards.add(discarded)) {
       await rm(each, { recursive: true, force: true });
       this.#discards.delete(each);
@@ -413,7 +431,7 @@ export class BundleCache implements SharedCache {
 /** The entry's files are about to go. */
 function forget(cached: Cached): void {
   cached.removal?.abort();
-  Object.assign(cached, { isStored: false, note: undefined, removal: undefined });
+  Object.assign(cached, { state: 'absent', note: undefined, removal: undefined });
 }
 
 /** The cached tree if it still gives the bundle's bytes, or null. */

@@ -7,45 +7,34 @@ import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
 import { fenceText, type Fence, MIB } from '#contract/primitives.ts';
-import { CROWDED } from '#contract/agent/auto-memory.ts';
 
 import { AttemptQueue } from './attempt-queue.ts';
 import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
+import { createMemoryReview, type MeasuredAttempt } from './memory-review.ts';
+import { Paging } from './paging.ts';
 import { Preemption, RELEASED_FOR } from './preemption.ts';
 import type { SessionArgs } from './session-args.ts';
 import type { RunningShard, SessionContext } from './session.protocol.ts';
 import type { AttemptName, Uplink } from './uplink.ts';
-import { crowdedOut, excessOf, isOverReservation, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
+import { excessOf, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
 import { WorkerSeats } from './worker-seats.ts';
-import { NEEDED_MEMORY, toRelease } from './kept-memory.ts';
-import { mayPageOut, Paging } from './paging.ts';
 
 /** Why a paused machine hands work back. */
 export function pauseReason({ outsideHours }: Vitals): string {
   return outsideHours === true ? 'its machine is outside its hours' : 'its machine was paused by its owner';
 }
 
-interface Held {
-  readonly command: AttemptSpec;
+interface Held extends MeasuredAttempt {
   readonly lease: WorkerLease | undefined;
   /** Undefined while the attempt is too far back in the queue to fetch its files. */
   ref?: AttemptRef;
-  /** Undefined until the attempt starts, and if the coordinator does not accept released attempts. */
-  preemption?: Preemption;
   /** Wall clock, ms. */
   startedAt?: number;
   /** Counted in heartbeats, because some clocks continue during sleep. */
   ranMs?: number;
   suspendedAt?: number;
   hasCheckpoint?: true;
-  /** Its process has ended. Packing and hashing its result can take minutes beside a user, and a pause must not discard it. */
-  isFinishing?: true;
-  process?: RunningProcess;
-  /** Of its last suspension. */
-  paging?: Paging;
-  /** From the last sample of its process. */
-  memoryBytes?: number;
   /** It was entered, and its job verifies results: no vote, failure or checkpoint of it may reach the grid. */
   runsAgain?: boolean;
 }
@@ -67,6 +56,7 @@ interface Parts {
  */
 export class SessionAttempts {
   readonly seats: WorkerSeats;
+  readonly memory: ReturnType<typeof createMemoryReview>;
   /** The agent is stopping. Its vitals show a pause meanwhile. */
   isStopping = false;
   readonly #context: SessionContext;
@@ -76,8 +66,6 @@ export class SessionAttempts {
   readonly #queue = new AttemptQueue<Held>();
   readonly #signer: VoteSigner;
   readonly #owner: AttemptOwner;
-  /** At the last review of suspended attempts. */
-  #freeBytes: number | null = null;
 
   constructor(context: SessionContext, args: SessionArgs, parts: Parts) {
     const { self } = context;
@@ -103,6 +91,11 @@ export class SessionAttempts {
       freeBytes: () => args.readLoad().memoryFreeBytes,
       mayKeep: (command) => this.#mayWork(command),
       after: (ms, run) => context.after(ms, run),
+    });
+    this.memory = createMemoryReview(args, parts.heartbeat, {
+      running: () => this.#queue.running(),
+      has: (fence) => this.has(fence),
+      release: (command, reason) => this.release(command, reason),
     });
     this.#owner = {
       checkpoint: (message) => void self.checkpoint(message),
@@ -279,7 +272,7 @@ export class SessionAttempts {
     }
     for (const job of this.#queue.jobs()) this.#advance(job);
     this.#parts.heartbeat.reportSuspended();
-    this.reviewSuspended();
+    this.memory.reviewSuspended();
   }
 
   /** The fence numbers of the suspended attempts that the coordinator is told of. @param delayed those whose inputs wait */
@@ -290,42 +283,8 @@ export class SessionAttempts {
     return kept.map(({ command }) => command.fence.seq);
   }
 
-  /** Releases the suspended attempts whose memory may not be kept. Memory that the user needs does not wait for a checkpoint. */
-  reviewSuspended(): void {
-    const suspended = this.#queue.running().filter(({ preemption, isFinishing }) => preemption?.kept != null && !isFinishing);
-    if (suspended.length === 0) return void (this.#freeBytes = null);
-    const [{ capabilities, readLoad }, { vitals }] = [this.#args, this.#parts.heartbeat];
-    const machine = { ...capabilities, vitals, freeBytes: readLoad().memoryFreeBytes || null, earlierFreeBytes: this.#freeBytes };
-    this.#freeBytes = machine.freeBytes;
-    const freeShare = vitals.owner === 'present' ? (machine.freeBytes ?? Infinity) / machine.memoryBytes : 1;
-    const kept = suspended.flatMap(({ command, preemption, memoryBytes, process, paging }) => {
-      if (preemption?.kept == null) return [];
-      const bytes = memoryBytes ?? reservedBy([command]).memoryMiB * MIB;
-      // A checkpoint's handler may still be running.
-      if (process?.isPaused?.() === true && mayPageOut(command, vitals)) paging?.review(process.sandbox?.(), freeShare);
-      const residentBytes = paging?.residentBytes;
-      return { ...preemption.kept, command, preemption, bytes, residentBytes, gpus: command.gpus?.map(({ index }) => index) ?? [] };
-    });
-    for (const { attempt, reason } of toRelease(kept, machine)) {
-      // One that is still ending is chosen again, so that no other is released for the same memory.
-      if (!this.has(attempt.command.fence)) continue;
-      if (reason === NEEDED_MEMORY) this.release(attempt.command, reason);
-      else attempt.preemption.leave(reason);
-    }
-  }
-
   #pauseReason(): string {
     return this.isStopping ? 'its agent was stopped' : pauseReason(this.#parts.heartbeat.vitals);
-  }
-
-  /** An attempt that is still ending is chosen again, so that no other is released for the same memory. */
-  #measured(held: Held, bytes: number): void {
-    // Paging does not make a suspended attempt smaller.
-    held.memoryBytes = Math.max(bytes, held.preemption?.isSuspended === true ? (held.memoryBytes ?? 0) : 0);
-    if (!isOverReservation(held)) return;
-    const memoryMiB = Math.min(ceilingsOf(this.#parts.heartbeat.vitals.limits).memoryMiB, this.#args.capabilities.memoryBytes / MIB);
-    for (const { command } of crowdedOut(this.#queue.running(), memoryMiB, this.#args.readLoad().memoryFreeBytes || Infinity))
-      if (this.has(command.fence)) this.release(command, CROWDED);
   }
 
   #leaseFor({ fence, process }: AttemptSpec): WorkerLease | undefined {
@@ -393,7 +352,7 @@ export class SessionAttempts {
     const { command } = held;
     const { fence, job, shard } = command;
     const onStarted = (process: RunningProcess): void => void (held.process = process);
-    const onMemory = (bytes: number): void => this.#measured(held, bytes);
+    const onMemory = (bytes: number): void => this.memory.measured(held, bytes);
     const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
     const isLeaving = (): boolean => held.preemption?.isLeaving === true || this.#parts.drain.closing;
     const onCollect = (): void => void (held.isFinishing = true);

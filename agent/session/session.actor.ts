@@ -45,7 +45,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
     },
     tick(ms) {
       attempts.countRunTime(ms);
-      attempts.reviewSuspended();
+      attempts.memory.reviewSuspended();
       void args.journal.tidy(uplink.isConnected ? results.outbox.uploading() : []);
       if (uplink.isConnected) results.outbox.send();
     },

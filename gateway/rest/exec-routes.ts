@@ -3,7 +3,7 @@ import { z } from 'zod';
 
 import { requireJob } from '#actors/job/require-job.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import { runsAgainIfEntered } from '#contract/exec/entered.ts';
+import { isVerified } from '#contract/jobs/spec/trust.ts';
 import { type ExecRefusal, ExecRequest, type ExecStarted, ExecStep } from '#contract/exec/exec.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { FULL_SANDBOX_HINT } from '#contract/pools/own-sandbox.ts';
@@ -82,7 +82,7 @@ export function execRoutes(app: FastifyInstance, { tenants, jobs, deviceService,
     const { device, index, fence } = await findRunning(id, shards);
     // The mark is durable before the command can change anything.
     if (!job.entered?.some(({ attempt }) => attempt === fence.seq)) await jobs.markEntered(id, { shard: index, attempt: fence.seq });
-    const [session, runsAgain] = [`${device}.${randomId()}`, runsAgainIfEntered(job.spec)];
+    const [session, runsAgain] = [`${device}.${randomId()}`, isVerified(job.spec)];
     const deviceName = (await store.findDevice(device))?.name ?? device;
     const answer = await deviceService.exec(device, { fence, start: { ...command, session: nameOf(session, by), runsAgain } });
     if (answer === null || answer.pending === true || answer.refusal !== undefined) refuse(answer?.refusal ?? 'offline');

@@ -1,10 +1,9 @@
-import type { AttemptEvent, AttemptReport, IncomingVote, JobRoutes } from '#actors/job/jobs.protocol.ts';
+import type { AttemptEvent, IncomingVote } from '#actors/job/job-events.ts';
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
-import { type AgentHello, type FromAgent, type AttemptSpec, objectsOfAttempt, type ToAgent } from '#contract/agent/agent-link.ts';
+import { type FromAgent, type AttemptSpec, objectsOfAttempt, type ToAgent } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, type AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { type CallMessage, LEASE_TERMS, type LeaseReport, WORKER_LEASES } from '#contract/agent/lease-link.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
-import type { Vitals } from '#contract/agent/vitals.ts';
 import { type InputSpace, inputsBlock } from '#contract/data/job-sizes.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import { fenceText, type Fence, MIB, type ObjectRef } from '#contract/primitives.ts';
@@ -14,7 +13,6 @@ import type { LeasedAttempt } from '#store/open-work.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { AttemptRow } from '#store/rows.ts';
 import { REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
-import { hasUser, suspensionOf } from '#actors/services/scheduling/estimates.ts';
 import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 
 import { commandFor, lacksChunks, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
@@ -22,8 +20,9 @@ import { attemptEndOf, isCrowdedOut } from './attempt-ends.ts';
 import { AwaitedCommands, type Grant } from './awaited-commands.ts';
 import { type CommandBatcher, createCommandBatcher } from './command-batcher.ts';
 import { type DeviceGate, NOT_ALLOWED } from '../device-gate.ts';
-import type { DeviceRef, StopOrder, VoteOutcome } from '../device.protocol.ts';
+import type { StopOrder, VoteOutcome } from '../device.protocol.ts';
 import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
+import { createHeldReports, type ReportingSession } from './held-reports.ts';
 import { ReportRelay } from './report-relay.ts';
 import { SeenEpochs } from '../seen-epochs.ts';
 import { createVoteRelay, type VoteRelay } from './vote-relay.ts';
@@ -36,18 +35,12 @@ const MAX_UNLEASED_STOPS = 4_096;
 type AttemptMessage = Extract<FromAgent, { type: 'vote' | 'votes' | 'offer' | 'attemptReport' | 'checkpoint' | 'offerFailedFiles' }>;
 type EndMessage = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
 
-export interface DeviceAttemptsOptions {
-  readonly self: DeviceRef;
-  readonly sessionEpoch: number;
-  readonly hello: AgentHello;
+export interface DeviceAttemptsOptions extends ReportingSession {
   readonly features: ReadonlySet<string>;
   /** The device's identity, which accompanies its votes. */
   readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from' | 'trusted'>;
   readonly gate: () => DeviceGate;
-  readonly vitals: () => Vitals;
   readonly isConnected: () => boolean;
-  readonly wall: () => number;
-  readonly jobs: () => JobRoutes;
   readonly placement: () => PlacementRef;
   readonly send: (message: ToAgent) => void;
   readonly after: (ms: number, run: () => void) => unknown;
@@ -64,6 +57,7 @@ export interface DeviceAttemptsOptions {
  *   awaited, held ──the device may no longer have the job──▶ released
  */
 export class DeviceAttempts {
+  readonly heldReports: ReturnType<typeof createHeldReports>;
   readonly #options: DeviceAttemptsOptions;
   readonly #held: HeldAttempts;
   readonly #awaited = new AwaitedCommands();
@@ -75,15 +69,13 @@ export class DeviceAttempts {
   readonly #batcher: CommandBatcher;
   readonly #votes: VoteRelay;
   readonly #reports: ReportRelay | null;
-  /** The fence numbers that the agent last listed as suspended. */
-  #suspended: ReadonlySet<number>;
 
   constructor(options: DeviceAttemptsOptions) {
     const { self, sessionEpoch, hello, features, voter, jobs, placement, send, after } = options;
     const { device } = voter;
     this.#options = options;
-    this.#suspended = new Set(hello.vitals.suspended);
     this.#held = new HeldAttempts(hello.held);
+    this.heldReports = createHeldReports(options, this.#held);
     this.#epochs = new SeenEpochs(hello.epochs);
     this.#batcher = createCommandBatcher({ features, send, after });
     this.#reports = features.has(ATTEMPT_REPORTS) ? new ReportRelay(device, jobs) : null;
@@ -111,7 +103,7 @@ export class DeviceAttempts {
     const { hello, jobs } = this.#options;
     const atAgent = new Set(hello.held.map(fenceText));
     const found = leased.map((attempt) => ({
-      ...this.#reportOf(attempt),
+      ...this.heldReports.reportOf(attempt),
       ranMs: hello.ranMs?.[attempt.fence.seq],
       held: atAgent.has(fenceText(attempt.fence)),
     }));
@@ -126,23 +118,7 @@ export class DeviceAttempts {
   /** The session has resumed, and its attempts may have become suspect meanwhile. The agent has ended the leases of workers. */
   returned(): void {
     this.#awaitAdoption();
-    this.#report(this.#held.all().filter(({ isLease }) => isLease !== true));
-  }
-
-  /**
-   * Reports the attempts that were suspended or resumed. With `again` it also reports the long ones, because a report or a stop
-   * can be lost between coordinators.
-   */
-  reportSuspensions(again: boolean): void {
-    const before = this.#suspended;
-    this.#suspended = new Set(this.#options.vitals().suspended);
-    if (before.size + this.#suspended.size === 0 && !again) return;
-    const held = this.#held
-      .all()
-      .filter(({ fence, voted, isLease }) => (voted !== true || this.#held.isUploading(fence)) && isLease !== true);
-    const due = held.filter(({ fence: { seq }, isLong }) => (again && isLong === true) || before.has(seq) !== this.#suspended.has(seq));
-    this.#report(due, true);
-    if (again) for (const attempt of held) attempt.isLong = true;
+    this.heldReports.send(this.#held.all().filter(({ isLease }) => isLease !== true));
   }
 
   /**
@@ -205,7 +181,7 @@ export class DeviceAttempts {
 
   /** The commands are sent by the next `flush`. */
   run(commands: readonly AttemptSpec[]): void {
-    const { features, jobs, onChange, gate, vitals, placement, hello } = this.#options;
+    const { features, jobs, onChange } = this.#options;
     const heldBefore = this.#held.size;
     for (const command of commands) {
       const { fence, job, shard: index } = command;
@@ -215,40 +191,11 @@ export class DeviceAttempts {
         continue;
       }
       const { scope, isLease, isRecalled, memory, ...granted } = grant;
-      if (!gate().allows(scope)) {
-        this.#free([fence], 'none');
-        jobs().attempt({ job, index, fence, event: 'released', reason: NOT_ALLOWED });
-        continue;
-      }
-      if (lacksChunks(command, features)) {
-        this.#free([fence], 'needsChunks');
-        jobs().attempt({ job, index, fence, event: 'released', reason: 'the agent of the device is too old for an input above 4 GiB' });
-        continue;
-      }
-      if (!features.has(REGULAR_INPUTS) && command.needsRegularInputs?.includes(hello.capabilities.os) === true) {
-        this.#free([fence], 'needsRegularInputs');
-        jobs().attempt({
-          job,
-          index,
-          fence,
-          event: 'released',
-          reason: 'the agent of the device is too old to give these inputs as regular, writable files',
-        });
-        continue;
-      }
-      // Placement does not know the inputs of an open job's shards.
-      const space = inputSpaceOf(command);
-      if (inputsBlock(vitals(), space, 0) !== null) {
-        placement().tooLarge({ job, index, space });
-        this.#free([fence], 'none');
-        jobs().attempt({ job, index, fence, event: 'released', reason: 'the device has too little disk space for the inputs' });
-        continue;
-      }
-      // A command that the agent cannot parse would end the session, and with it every attempt on the device.
-      const refusal = refusalOf(command, features);
+      const refusal = this.#refuse(command, scope);
       if (refusal !== null) {
-        this.#free([fence], 'failed');
-        jobs().attempt({ job, index, fence, event: 'failed', reason: refusal });
+        const [outcome, reason] = refusal;
+        this.#free([fence], outcome);
+        jobs().attempt({ job, index, fence, event: outcome === 'failed' ? 'failed' : 'released', reason });
         continue;
       }
       this.#hold({ job, index, fence, scope, memory, ...(isLease && { isLease }) });
@@ -258,6 +205,23 @@ export class DeviceAttempts {
       this.#batcher.run(commandFor({ ...order, ...granted, ...memoryFields(command, memory) }, features));
     }
     if (this.#held.size !== heldBefore) onChange(heldBefore);
+  }
+
+  #refuse(command: AttemptSpec, scope: JobScope): [AttemptOutcome, reason: string] | null {
+    const { features, gate, vitals, placement, hello } = this.#options;
+    if (!gate().allows(scope)) return ['none', NOT_ALLOWED];
+    if (lacksChunks(command, features)) return ['needsChunks', 'the agent of the device is too old for an input above 4 GiB'];
+    if (!features.has(REGULAR_INPUTS) && command.needsRegularInputs?.includes(hello.capabilities.os) === true)
+      return ['needsRegularInputs', 'the agent of the device is too old to give these inputs as regular, writable files'];
+    // Placement does not know the inputs of an open job's shards.
+    const space = inputSpaceOf(command);
+    if (inputsBlock(vitals(), space, 0) !== null) {
+      placement().tooLarge({ job: command.job, index: command.shard, space });
+      return ['none', 'the device has too little disk space for the inputs'];
+    }
+    // A command that the agent cannot parse would end the session, and with it every attempt on the device.
+    const refusal = refusalOf(command, features);
+    return refusal === null ? null : ['failed', refusal];
   }
 
   flush(): void {
@@ -366,7 +330,7 @@ export class DeviceAttempts {
   /** A job has restarted: reports its attempts, and repeats the messages that it has not answered. */
   reportTo(job: string): void {
     if (this.#held.size === 0) return;
-    if (this.#options.isConnected()) this.#report(this.#held.all().filter((attempt) => attempt.job === job));
+    if (this.#options.isConnected()) this.heldReports.send(this.#held.all().filter((attempt) => attempt.job === job));
     this.#votes.repeat(job);
   }
 
@@ -379,17 +343,6 @@ export class DeviceAttempts {
   #awaitAdoption(): void {
     const jobs = new Set(this.#held.all().flatMap(({ job, isLease }) => (isLease === true ? [] : job)));
     for (const job of jobs) this.#options.placement().returned({ job, device: this.#options.voter.device });
-  }
-
-  #report(attempts: readonly HeldAttempt[], isRoutine = false): void {
-    if (attempts.length > 0) this.#options.jobs().report(attempts.map((attempt) => ({ ...this.#reportOf(attempt), isRoutine })));
-  }
-
-  #reportOf({ job, index, fence }: AttemptReport['attempt']): AttemptReport {
-    const { self, voter, sessionEpoch, vitals, wall } = this.#options;
-    const suspension = this.#suspended.has(fence.seq) ? suspensionOf(vitals(), wall()) : undefined;
-    const session = { device: voter.device, sessionEpoch };
-    return { attempt: { job, index, fence }, held: true, device: self, session, hasUser: hasUser(vitals()), suspension };
   }
 
   #reported(message: AttemptReportMessage): void {

@@ -1,4 +1,5 @@
-import type { IncomingVote, JobRoutes } from '#actors/job/jobs.protocol.ts';
+import type { IncomingVote } from '#actors/job/job-events.ts';
+import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
 import type { VoteMessage, VotesMessage } from '#contract/agent/agent-link.ts';
 import type { Fence } from '#contract/primitives.ts';
 

@@ -1,7 +1,6 @@
 import { MAX_SUSPENSION_MS } from '#contract/agent/agent-link.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import { MINUTE_MS } from './estimates.ts';
 
@@ -11,11 +10,6 @@ const MIN_NOTICED_MS = 1_000;
 /** Callers wait for the job's attempts, so they move at once instead of being suspended. */
 export function isInteractive({ deployment, open }: JobSpec): boolean {
   return deployment !== undefined || open?.calls !== undefined;
-}
-
-/** Whether the job checks the results of devices against each other. */
-export function isVerified(spec: JobSpec): boolean {
-  return quorumOf(spec) > 1 || maxErrorOf(spec) !== null;
 }
 
 /** Whether two attempts of a shard may run at once on purpose. */

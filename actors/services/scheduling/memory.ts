@@ -1,8 +1,8 @@
 import { DEFAULT_RUN_MIB, hasAutoMemory } from '#contract/agent/auto-memory.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { quorumOf } from '#contract/jobs/spec/trust.ts';
+import { isVerified, quorumOf } from '#contract/jobs/spec/trust.ts';
 
-import { allowsRepetition, isVerified } from './job-rules.ts';
+import { allowsRepetition } from './job-rules.ts';
 
 /**
  * The memory of shards without a given limit. All sizes are in MiB.

@@ -55,3 +55,8 @@ export function quorumOf({ quorum, trust }: TrustFields & { readonly quorum: num
   if (trust === undefined) return quorum;
   return 'maxError' in trust ? 1 : trust.quorum;
 }
+
+/** Whether the job checks the results of devices against each other. */
+export function isVerified(spec: TrustFields & { readonly quorum: number }): boolean {
+  return quorumOf(spec) > 1 || maxErrorOf(spec) !== null;
+}

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 
-import { runsAgainIfEntered, wasEntered } from '#contract/exec/entered.ts';
+import { wasEntered } from '#contract/exec/entered.ts';
+import { isVerified } from '#contract/jobs/spec/trust.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 
 const checkpoint = { everySeconds: 60 };
@@ -12,7 +13,7 @@ it.each([
   [{ quorum: 1, checkpoint, trust: { maxError: 0.01 } }, true, [5]],
 ])('marks an entered attempt, and those that may resume from its checkpoint: %j', (fields, runsAgain, marked) => {
   const job = { spec: fields as unknown as JobSpec, entered: [{ shard: 3, attempt: 5 }] };
-  expect(runsAgainIfEntered(job.spec)).toBe(runsAgain);
+  expect(isVerified(job.spec)).toBe(runsAgain);
   expect([4, 5, 6].filter((seq) => wasEntered(job, 3, { seq }))).toEqual(marked);
   expect(wasEntered(job, 2, { seq: 6 })).toBe(false);
 });

@@ -1,0 +1,47 @@
+import type { AttemptReport } from '#actors/job/job-events.ts';
+import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
+import { hasUser, suspensionOf } from '#actors/services/scheduling/estimates.ts';
+import type { AgentHello } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+
+import type { DeviceRef } from '../device.protocol.ts';
+import type { HeldAttempt, HeldAttempts } from './held-attempts.ts';
+
+export interface ReportingSession {
+  readonly self: DeviceRef;
+  readonly sessionEpoch: number;
+  readonly hello: AgentHello;
+  readonly voter: { readonly device: string };
+  readonly vitals: () => Vitals;
+  readonly wall: () => number;
+  readonly jobs: () => JobRoutes;
+}
+
+/** Tells jobs which of their attempts a device holds, and which of those are suspended. */
+export function createHeldReports({ self, sessionEpoch, hello, voter, vitals, wall, jobs }: ReportingSession, attempts: HeldAttempts) {
+  /** The fence numbers that the agent last listed as suspended. */
+  let suspended = new Set(hello.vitals.suspended);
+
+  function reportOf({ job, index, fence }: AttemptReport['attempt']): AttemptReport {
+    const suspension = suspended.has(fence.seq) ? suspensionOf(vitals(), wall()) : undefined;
+    const session = { device: voter.device, sessionEpoch };
+    return { attempt: { job, index, fence }, held: true, device: self, session, hasUser: hasUser(vitals()), suspension };
+  }
+
+  function send(held: readonly HeldAttempt[], isRoutine = false): void {
+    if (held.length > 0) jobs().report(held.map((attempt) => ({ ...reportOf(attempt), isRoutine })));
+  }
+
+  /** Reports what was suspended or resumed. `again` adds the long attempts, because a report or a stop can be lost between coordinators. */
+  function sendSuspensions(again: boolean): void {
+    const before = suspended;
+    suspended = new Set(vitals().suspended);
+    if (before.size + suspended.size === 0 && !again) return;
+    const held = attempts.all().filter(({ fence, voted, isLease }) => (voted !== true || attempts.isUploading(fence)) && isLease !== true);
+    const due = held.filter(({ fence: { seq }, isLong }) => (again && isLong === true) || before.has(seq) !== suspended.has(seq));
+    send(due, true);
+    if (again) for (const attempt of held) attempt.isLong = true;
+  }
+
+  return { reportOf, send, sendSuspensions };
+}
