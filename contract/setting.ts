@@ -26,7 +26,7 @@ export type Settings = Readonly<Record<string, Setting>>;
 
 /** `allow` or `forbid`, and `on` or `off`. They are stored as these words. */
 type Choice = 'permission' | 'onOff';
-/** Booleans, whose flags are `--name on|off`, `--name forbid|allow`, and `--name` or `--no-name`. Only true is stored. */
+/** Booleans. Their flags take `on|off`, take `forbid|allow`, and have a negated form, in this order. Only true is stored. */
 type YesNo = 'switch' | 'ban' | 'toggle';
 
 export const NONE = /^none$/i;
