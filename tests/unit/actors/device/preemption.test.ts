@@ -111,7 +111,7 @@ async function setUp(stage: Stage, watches: (() => void)[]): Promise<Scene> {
       memoryBytes: 2 ** 33,
       sequences: 4,
     };
-    const row = { id: name, name, publicKey: 'ab'.repeat(32), state: 'present', capabilities, lastSeenAt: 0 };
+    const row = { id: name, name, principal: name, publicKey: 'ab'.repeat(32), state: 'present', capabilities, lastSeenAt: 0 };
     const args = {
       services,
       session: { device: row, sessionEpoch: 1, attempts: [] },

@@ -67,7 +67,7 @@ export function session(
   const ended: AttemptEvent[] = [];
   const capabilities = { kinds: ['inference'], gpus: [], models: [], features, slots: 0, memoryBytes: 100, ...has };
   const hello = { capabilities, vitals, held: held.map(({ fence }) => fence), heldGpus, epochs } as unknown as AgentHello; // a machine of few words
-  const row = { id: 'dev-one', name: 'one', publicKey: 'ab'.repeat(32), state, capabilities, lastSeenAt: 0 };
+  const row = { id: 'dev-one', name: 'one', principal: 'dev-one', publicKey: 'ab'.repeat(32), state, capabilities, lastSeenAt: 0 };
   const args = {
     services: { log: logRecord(), presence: { set: async () => {}, remove: async () => {} } },
     session: { device: row, sessionEpoch: 1, attempts: held },
