@@ -66,6 +66,12 @@ const rules = [
     to: { pathNot: '^contract/|^runtime/(identity/canonical|files/(glob|relative-path))\\.ts$|(^|/)node_modules/zod/' },
   },
   {
+    name: 'clients-load-no-declarations',
+    comment: 'Clients import only the types of contract/routes, because loading every schema would slow down their start.',
+    from: { path: inside(['sdk', 'bin', 'ui', 'agent']) },
+    to: { path: '^contract/routes/', dependencyTypesNot: ['type-only'] },
+  },
+  {
     name: 'actors-use-protocols',
     comment: 'An actor imports only the protocol and the types of another actor. The coordinator injects the definitions.',
     from: { path: '^actors/([^/]+)/' },

@@ -1,9 +1,10 @@
 import { existsSync } from 'node:fs';
+import { maxHeaderSize } from 'node:http';
 import type { Socket } from 'node:net';
 import path from 'node:path';
 
 import fastifyStatic from '@fastify/static';
-import { fastify, type FastifyInstance, type FastifyRequest } from 'fastify';
+import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
@@ -17,7 +18,6 @@ import { GridError } from '#runtime/errors.ts';
 import { AuditLog } from './access/audit-log.ts';
 import { guardRoutes } from './access/guard-routes.ts';
 import type { GatewayArgs } from './context.ts';
-import { AUDIO_ROUTES } from './dialects/openai/audio.ts';
 import { dialectRoutes, resumeStream, sendDialectError } from './dialects/routes.ts';
 import { archiveRoutes } from './downloads/archive-routes.ts';
 import { execRoutes } from './rest/exec-routes.ts';
@@ -28,9 +28,11 @@ import { routedUrl } from './http/api-paths.ts';
 import { holdLargeBodies } from './http/hold-large-bodies.ts';
 import { limitBodies, MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from './http/limits.ts';
 import { listenRefusal } from './http/listen-refusal.ts';
+import { checkProtocol, refuseUnparsed } from './http/protocol-errors.ts';
 import { readOn } from './http/read-on.ts';
 import { recheckKeyOnWrites } from './http/recheck-key.ts';
 import { authenticate, bearerOf, causeOf, sendProblem } from './http/requests.ts';
+import { createRouter, routeOf, type Serve } from './http/router.ts';
 import { addSecurityHeaders, UI_HEADERS } from './http/security-headers.ts';
 import { AdmissionControl } from './inference/admission.ts';
 import { KeptStreams } from './inference/kept-streams.ts';
@@ -56,7 +58,7 @@ import { logRoutes } from './rest/log-routes.ts';
 import { modelRoutes } from './rest/model-routes.ts';
 import { storedModelRoutes } from './rest/stored-model-routes.ts';
 import { noticeRoutes } from './rest/notice-routes.ts';
-import { objectRoutes, RELAYED_UPLOAD } from './rest/object-routes.ts';
+import { objectRoutes } from './rest/object-routes.ts';
 import { receiptRoutes } from './rest/receipt-routes.ts';
 import { secretRoutes } from './rest/secret-routes.ts';
 import { scheduleRoutes } from './rest/schedule-routes.ts';
@@ -67,11 +69,7 @@ import { usageRoutes } from './rest/usage-routes.ts';
 import { openAgentSocket } from './sockets/agent-socket.ts';
 import { openJobSocket } from './sockets/job-socket.ts';
 import { Transcriber } from './transcription/transcriber.ts';
-import { CHUNKED_UPLOAD, uploadRoutes } from './uploads/upload-routes.ts';
-
-const OBJECTS = '/objects/*';
-/** These uploads are never held in memory, and their routes check the signature or the key before they read. */
-const STREAMED_UPLOADS = new Set<string | undefined>([OBJECTS, RELAYED_UPLOAD, CHUNKED_UPLOAD, ...AUDIO_ROUTES]);
+import { uploadRoutes } from './uploads/upload-routes.ts';
 
 export interface Gateway {
   readonly port: number;
@@ -87,27 +85,33 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   const args = { ...given, jobs: withoutPrivateJobs(given.jobs) };
   const { tls } = args;
   const app: FastifyInstance = fastify({
-    https: tls === undefined ? null : { cert: tls.cert, key: tls.key },
+    ...(tls === undefined ? { http: { requireHostHeader: false } } : { https: { cert: tls.cert, key: tls.key, requireHostHeader: false } }),
     bodyLimit: MAX_JSON_BYTES,
     genReqId: args.randomId,
     requestIdHeader: false,
     forceCloseConnections: true,
     logger: false,
-    return503OnClosing: true,
+    return503OnClosing: false,
     rewriteUrl: routedUrl,
-    routerOptions: { maxParamLength: 200 },
+    // The schema of a route limits its parameters, and names the field in its error.
+    routerOptions: { maxParamLength: maxHeaderSize },
+    clientErrorHandler: refuseUnparsed,
+    frameworkErrors(_error, request, reply) {
+      // No hook runs for an address that the router cannot decode.
+      addSecurityHeaders(request, reply.header('x-request-id', request.id), tls);
+      void refuseUnrouted(reply, new GridError('BAD_REQUEST', 'the address is not a valid URL', { fix: 'encode a % as %25' }));
+    },
   });
   app.setErrorHandler(async (error, request, reply) => {
     logDefect(args, error, request.method, request.url, request.id);
     await sendProblem(reply, request, await causeOf(error, args));
   });
+  checkProtocol(app);
   limitBodies(app);
   const hold = holdLargeBodies(MAX_BUFFERED_BODY_BYTES);
   // The hook uses a callback, because a promise for each request would cost more than the hook itself.
   app.addHook('onRequest', (request, reply, done) => {
-    // PostgreSQL refuses U+0000, so any query with it would fail.
-    if (request.url.includes('%00')) return done(new GridError('BAD_REQUEST', 'the address contains U+0000'));
-    if (isSmall(request) || STREAMED_UPLOADS.has(request.routeOptions.url)) return done();
+    if (isSmall(request) || routeOf(request)?.streamed) return done();
     authenticate(args.tenants, bearerOf(request))
       .then(() => hold(request, reply))
       .then(() => done(), done);
@@ -123,42 +127,43 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
     done();
   });
 
-  coordinatorRoutes(app, args);
-  healthRoutes(app, args);
-  openApiRoute(app, args);
-  serveObjects(app, args);
-  enrolRoute(app, args);
-  joinRoutes(app, args);
-  objectRoutes(app, args);
-  uploadRoutes(app, args);
+  const serve = createRouter(app, args);
+  coordinatorRoutes(app, serve, args);
+  healthRoutes(serve, args);
+  openApiRoute(serve, args);
+  serveObjects(serve, args);
+  enrolRoute(serve, args);
+  joinRoutes(app, serve, args);
+  objectRoutes(serve, args);
+  uploadRoutes(app, serve, args);
   const jobUpdates = new JobUpdates(args);
-  jobRoutes(app, args, jobUpdates);
-  jobOutputRoutes(app, args);
-  openJobRoutes(app, args);
-  execRoutes(app, args);
-  deploymentRoutes(app, args);
-  scheduleRoutes(app, args);
-  archiveRoutes(app, args);
-  erasureRoutes(app, args);
-  tableRoute(app, args);
-  deviceRoutes(app, args);
-  poolRoutes(app, args);
-  environmentRoutes(app, args);
-  historyRoutes(app, args);
-  modelRoutes(app, args);
-  storedModelRoutes(app, args);
-  logRoutes(app, args);
-  adminRoutes(app, args);
-  whoamiRoute(app, args);
-  signInRoutes(app, args);
-  eventRoutes(app, args, audit);
-  tenantRoutes(app, args);
-  secretRoutes(app, args);
-  noticeRoutes(app, args);
-  usageRoutes(app, args);
-  receiptRoutes(app, args);
-  trustRoutes(app, args);
-  actorRoutes(app, args);
+  jobRoutes(serve, args, jobUpdates);
+  jobOutputRoutes(serve, args);
+  openJobRoutes(serve, args);
+  execRoutes(serve, args);
+  deploymentRoutes(app, serve, args);
+  scheduleRoutes(serve, args);
+  archiveRoutes(serve, args);
+  erasureRoutes(serve, args);
+  tableRoute(serve, args);
+  deviceRoutes(serve, args);
+  poolRoutes(serve, args);
+  environmentRoutes(serve, args);
+  historyRoutes(serve, args);
+  modelRoutes(serve, args);
+  storedModelRoutes(serve, args);
+  logRoutes(serve, args);
+  adminRoutes(serve, args);
+  whoamiRoute(serve, args);
+  signInRoutes(serve, args);
+  eventRoutes(serve, args, audit);
+  tenantRoutes(serve, args);
+  secretRoutes(serve, args);
+  noticeRoutes(serve, args);
+  usageRoutes(serve, args);
+  receiptRoutes(serve, args);
+  trustRoutes(serve, args);
+  actorRoutes(serve, args);
   // All dialects share the rate limits and the resumable streams.
   const streams = new KeptStreams(args.host);
   app.addHook('onClose', async () => streams.close());
@@ -217,21 +222,14 @@ function logDefect({ services }: GatewayArgs, error: unknown, method: string, ur
   else services.log.error({ error, method, url: where, requestId }, 'request failed');
 }
 
-function serveObjects(app: FastifyInstance, { serveObject, devices }: GatewayArgs): void {
+function serveObjects(serve: Serve, { serveObject, devices }: GatewayArgs): void {
   if (serveObject === undefined) return;
-  // The body is a stream of up to gigabytes: Fastify must not read it, so these URLs get a context of their own.
-  void app.register(async (scope) => {
-    scope.removeAllContentTypeParsers();
-    scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
-    scope.route({
-      method: ['GET', 'HEAD', 'PUT'],
-      url: OBJECTS,
-      async handler(request, reply) {
-        reply.hijack();
-        await serveObject(request.raw, reply.raw, (reader) => devices.mayRead(parseReader(reader), SLOW_ASK));
-      },
+  for (const method of ['GET', 'PUT'] as const) {
+    serve(`${method} /objects/*`, async ({ request, reply }) => {
+      reply.hijack();
+      await serveObject(request.raw, reply.raw, (reader) => devices.mayRead(parseReader(reader), SLOW_ASK));
     });
-  });
+  }
 }
 
 async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
@@ -257,7 +255,14 @@ async function serveUi(app: FastifyInstance, folder: string): Promise<void> {
     if (built && wantsPage && !request.url.startsWith('/api/') && !request.url.startsWith('/v1/')) return reply.sendFile('index.html');
     const address = request.url.split('?')[0] ?? '';
     const problem = managementRefusal(address) ?? new GridError('NOT_FOUND', `there is no route ${request.method} ${address}`);
-    if (!request.url.startsWith('/v1/') && !isOllamaUrl(address)) return sendProblem(reply, request, problem);
-    return sendDialectError(reply, problem);
+    return refuseUnrouted(reply, problem);
   });
+}
+
+/** A client of the model API expects its own form of errors, also for a URL that has no route. */
+async function refuseUnrouted(reply: FastifyReply, problem: GridError): Promise<void> {
+  const { request } = reply;
+  await (request.url.startsWith('/v1/') || isOllamaUrl(request.url)
+    ? sendDialectError(reply, problem)
+    : sendProblem(reply, request, problem));
 }

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-/** docs/operate/users.md says what each role may do; gateway/access/permissions.ts decides it. */
+/** docs/operate/users.md says what each role may do; the declaration of each route decides it. */
 export const ROLES = ['admin', 'submitter', 'inference', 'viewer', 'auditor'] as const;
 export const Role = z.enum(ROLES);
 export type Role = z.infer<typeof Role>;

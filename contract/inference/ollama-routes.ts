@@ -1,6 +1,6 @@
 /** The routes of Ollama's API. They share `/api` with the grid's REST API. */
 
-export const OLLAMA_MODEL_LISTS = ['GET /api/version', 'GET /api/tags', 'GET /api/ps', 'POST /api/show', 'POST /api/pull'];
+const OLLAMA_MODEL_LISTS = ['GET /api/version', 'GET /api/tags', 'GET /api/ps', 'POST /api/show', 'POST /api/pull'];
 export const OLLAMA_ROUTES = [...OLLAMA_MODEL_LISTS, 'POST /api/chat', 'POST /api/generate', 'POST /api/embed', 'POST /api/embeddings'];
 
 /** Whether one of these routes has the URL's path, for any method. */

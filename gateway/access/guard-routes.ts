@@ -9,6 +9,7 @@ import type { Store } from '#store/store.ts';
 import type { GatewayArgs } from '../context.ts';
 import { clientAddress } from '../http/client-address.ts';
 import { bearerOf, whenClosed } from '../http/requests.ts';
+import { routeNameOf } from '../http/router.ts';
 import type { Answered } from './audit-entry.ts';
 import type { AuditLog } from './audit-log.ts';
 import { changesState, denial, takesKey } from './permissions.ts';
@@ -54,9 +55,8 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
 
   // With callbacks, which keep a completion with a cached key free of promises.
   app.addHook('preParsing', (request, reply, _payload, done) => {
-    const { url } = request.routeOptions;
-    if (url === undefined) return done();
-    const action = `${request.method === 'HEAD' ? 'GET' : request.method} ${url}`;
+    if (request.is404) return done();
+    const action = routeNameOf(request);
     const draft = changesState(action) ? { action, parameter: Object.values(request.params as Record<string, string>)[0] } : undefined;
     if (draft !== undefined) {
       drafts.set(request, draft);

@@ -3,7 +3,8 @@ import type { FastifyInstance, FastifyReply } from 'fastify';
 import { ASK } from '#actors/ask-deadlines.ts';
 import { acceptMislabelledJson } from '#gateway/http/limits.ts';
 import { allowOrigins } from '#gateway/http/origins.ts';
-import { authenticate, bearerOf, causeOf, serverRefusal } from '#gateway/http/requests.ts';
+import { causeOf, serverRefusal } from '#gateway/http/requests.ts';
+import { createRouter, type Serve } from '#gateway/http/router.ts';
 import type { StreamingContext } from '#gateway/inference/completion.ts';
 import type { StreamResumer } from '#gateway/inference/dialect.ts';
 import { retryHeaders } from '#gateway/inference/http-reply.ts';
@@ -38,7 +39,8 @@ export const resumeStream: StreamResumer = (state, model) => resumeOpenAiStream(
 export function dialectRoutes(app: FastifyInstance, context: StreamingContext, transcriber: Transcriber): void {
   const { args } = context;
   void app.register(async (scope) => {
-    allowOrigins(scope, args.allowedOrigins);
+    const serve = createRouter(scope, args);
+    allowOrigins(scope, serve, args.allowedOrigins);
     acceptMislabelledJson(scope);
     scope.addHook('onRequest', (request, reply, done) => {
       // On the raw response, because most responses bypass Fastify.
@@ -55,28 +57,25 @@ export function dialectRoutes(app: FastifyInstance, context: StreamingContext, t
       await sendDialectError(reply, known ?? (await causeOf(error, args)));
       if (reply.statusCode === 500) args.services.log.error({ error, requestId: request.id }, 'model API request failed');
     });
-    modelRoutes(scope, context);
-    streamRoutes(scope, context);
-    openaiRoutes(scope, context);
-    audioRoutes(scope, context, transcriber);
-    anthropicRoutes(scope, context);
-    ollamaRoutes(scope, context);
+    modelRoutes(serve, context);
+    streamRoutes(serve, context);
+    openaiRoutes(scope, serve, context);
+    audioRoutes(scope, serve, context, transcriber);
+    anthropicRoutes(serve, context);
+    ollamaRoutes(serve, context);
   });
 }
 
-function modelRoutes(scope: FastifyInstance, context: StreamingContext): void {
-  const { tenants, models } = context.args;
-  scope.get('/v1/models', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
+function modelRoutes(serve: Serve, context: StreamingContext): void {
+  const { models } = context.args;
+  serve('GET /v1/models', async ({ query, by, request }) => {
     const list = withAliases(await models.names(undefined, ASK), by);
-    if (wantsAnthropic(request)) return modelPage(list, request.query);
+    if (wantsAnthropic(request)) return modelPage(list, query);
     return modelList(list.map(([name, found]) => modelObject(name, found)));
   });
 
   // Not every client percent-encodes the slash in a model name.
-  scope.get<{ Params: { '*': string } }>('/v1/models/*', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { '*': model } = request.params;
+  serve('GET /v1/models/*', async ({ params: { '*': model }, by, request }) => {
     const found = await requireModel(context, by, model);
     return wantsAnthropic(request) ? modelInfo(model, found) : modelObject(model, found);
   });

@@ -2,15 +2,12 @@ import { createHmac, timingSafeEqual } from 'node:crypto';
 import { PassThrough, type Transform } from 'node:stream';
 import { createGzip } from 'node:zlib';
 
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import type { JobSummary } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, tenantScope, whenClosed } from '../http/requests.ts';
-import { ById } from '../rest/job-routes.ts';
+import { whenClosed } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 
 /** A browser cannot send a key with a download, so it asks for a signed link first. */
 const LINK_TTL_SECONDS = 60;
@@ -20,9 +17,6 @@ const MAX_DOWNLOADS_PER_TENANT = 4;
 const STALL_MS = 300_000;
 /** One write to zlib per tar block would cost more than the compression does. */
 const BATCH_BYTES = 256 * 1024;
-
-export const ArchiveFormat = z.object({ format: z.enum(['tar.gz', 'zip']).default('tar.gz') });
-export const SignedLink = ArchiveFormat.extend({ e: z.string().max(20).default(''), sig: z.string().max(100).default('') });
 
 function checkFinished({ id, state }: JobSummary): void {
   if (state === 'done' || state === 'failed' || state === 'cancelled') return;
@@ -62,7 +56,7 @@ function batchWriter(
 }
 
 /** The results of a job as one archive. */
-export function archiveRoutes(app: FastifyInstance, { tenants, jobs, services, host }: GatewayArgs): void {
+export function archiveRoutes(serve: Serve, { jobs, services, host }: GatewayArgs): void {
   /** The running downloads, each with its job's tenant. */
   const downloads = new Map<Transform, string>();
 
@@ -81,10 +75,8 @@ export function archiveRoutes(app: FastifyInstance, { tenants, jobs, services, h
     return createHmac('sha256', secret).update(`corpgrid.archive.v1\n${job}\n${expires}`).digest();
   }
 
-  app.get('/api/jobs/:id/archive', async (request, reply) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const job = await jobs.summary(parse(ById, request.params).id, tenantScope(by));
-    const { format } = parse(ArchiveFormat, request.query);
+  serve('GET /api/jobs/:id/archive', async ({ params, query: { format }, scope, reply }) => {
+    const job = await jobs.summary(params.id, scope);
     checkFinished(job);
     checkCapacity(job);
     const expires = String(Math.floor(host.clock.wall() / 1_000) + LINK_TTL_SECONDS);
@@ -94,39 +86,41 @@ export function archiveRoutes(app: FastifyInstance, { tenants, jobs, services, h
       .send({ url: `/api/archives/${job.id}?e=${expires}&sig=${signature}${format === 'zip' ? '&format=zip' : ''}` });
   });
 
-  app.get('/api/archives/:id', { exposeHeadRoute: false }, async (request, reply) => {
-    const { id } = parse(ById, request.params);
-    const { e: expires, sig, format } = parse(SignedLink, request.query);
-    const [given, expected] = [Buffer.from(sig, 'base64url'), await signatureOf(id, expires)];
-    if (given.length !== expected.length || !timingSafeEqual(given, expected) || host.clock.wall() >= Number(expires) * 1_000) {
-      throw new GridError('FORBIDDEN', 'this download link has expired or was altered', { fix: 'start the download again' });
-    }
-    const job = await jobs.summary(id, null);
-    checkFinished(job);
-    const { archiveFolderOf, ResultsArchive } = await import('./results-archive.ts');
-    checkCapacity(job);
+  serve(
+    'GET /api/archives/:id',
+    async ({ params: { id }, query: { e: expires, sig, format }, reply }) => {
+      const [given, expected] = [Buffer.from(sig, 'base64url'), await signatureOf(id, expires)];
+      if (given.length !== expected.length || !timingSafeEqual(given, expected) || host.clock.wall() >= Number(expires) * 1_000) {
+        throw new GridError('FORBIDDEN', 'this download link has expired or was altered', { fix: 'start the download again' });
+      }
+      const job = await jobs.summary(id, null);
+      checkFinished(job);
+      const { archiveFolderOf, ResultsArchive } = await import('./results-archive.ts');
+      checkCapacity(job);
 
-    const body = format === 'zip' ? new PassThrough() : createGzip({ level: 1 });
-    const { write, flush } = batchWriter(body, () => host.scheduler.after(STALL_MS, () => void reply.raw.destroy()));
-    downloads.set(body, job.tenant);
-    whenClosed(reply.raw, () => {
-      downloads.delete(body);
-      body.destroy();
-    });
-    new ResultsArchive({ jobs, objects: services.objects }, job, write, format)
-      .write()
-      .then(flush)
-      .then(() => body.end())
-      .catch((error: unknown) => {
-        if (body.destroyed) return;
-        services.log.warn({ job: id, error }, 'a results archive was cut off');
-        // A broken connection makes the client report a failed download. An error response would be saved as the archive.
-        reply.raw.destroy();
+      const body = format === 'zip' ? new PassThrough() : createGzip({ level: 1 });
+      const { write, flush } = batchWriter(body, () => host.scheduler.after(STALL_MS, () => void reply.raw.destroy()));
+      downloads.set(body, job.tenant);
+      whenClosed(reply.raw, () => {
+        downloads.delete(body);
+        body.destroy();
       });
-    return reply
-      .type(format === 'zip' ? 'application/zip' : 'application/gzip')
-      .header('cache-control', 'no-store')
-      .header('content-disposition', `attachment; filename*=UTF-8''${encodeURIComponent(archiveFolderOf(job))}.${format}`)
-      .send(body);
-  });
+      new ResultsArchive({ jobs, objects: services.objects }, job, write, format)
+        .write()
+        .then(flush)
+        .then(() => body.end())
+        .catch((error: unknown) => {
+          if (body.destroyed) return;
+          services.log.warn({ job: id, error }, 'a results archive was cut off');
+          // A broken connection makes the client report a failed download. An error response would be saved as the archive.
+          reply.raw.destroy();
+        });
+      return reply
+        .type(format === 'zip' ? 'application/zip' : 'application/gzip')
+        .header('cache-control', 'no-store')
+        .header('content-disposition', `attachment; filename*=UTF-8''${encodeURIComponent(archiveFolderOf(job))}.${format}`)
+        .send(body);
+    },
+    { exposeHeadRoute: false },
+  );
 }

@@ -2,6 +2,8 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 
 import { isServedOllamaUrl } from '#contract/inference/ollama-routes.ts';
 
+import type { Serve } from './router.ts';
+
 /** How long a browser may cache the response to a preflight request. */
 const REMEMBER_SECONDS = 600;
 
@@ -10,7 +12,7 @@ const REMEMBER_SECONDS = 600;
  *
  * @param allowed origins such as `https://app.example`, or `*` for any. With none, browsers block all other origins
  */
-export function allowOrigins(scope: FastifyInstance, allowed: readonly string[]): void {
+export function allowOrigins(scope: FastifyInstance, serve: Serve, allowed: readonly string[]): void {
   if (allowed.length === 0) return;
   scope.addHook('onRequest', (request, reply, done) => {
     const { origin } = request.headers;
@@ -22,14 +24,17 @@ export function allowOrigins(scope: FastifyInstance, allowed: readonly string[])
     reply.raw.setHeader('vary', 'origin');
     done();
   });
-  scope.options('/v1/*', async (request, reply) => preflight(request, reply));
+  serve('OPTIONS /v1/*', ({ request, reply }) => preflight(request, reply));
   // The grid's REST API is also below `/api`, and stays closed to other origins.
-  scope.options('/api/*', async (request, reply) => (isServedOllamaUrl(request.url) ? preflight(request, reply) : reply.code(404).send()));
+  serve('OPTIONS /api/*', ({ request, reply }) => {
+    if (isServedOllamaUrl(request.url)) return preflight(request, reply);
+    reply.callNotFound();
+    return reply;
+  });
 }
 
 function preflight({ headers }: FastifyRequest, reply: FastifyReply): FastifyReply {
   return reply
-    .code(204)
     .headers({
       'access-control-allow-methods': 'GET, POST, DELETE',
       'access-control-allow-headers': headers['access-control-request-headers'] ?? 'authorization, content-type',

@@ -4,17 +4,11 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 
 import { bearerOf } from './requests.ts';
+import { routeOf } from './router.ts';
 
 const READS = new Set(['GET', 'HEAD', 'OPTIONS']);
 /** Routes that change stored state. Completions are not among them: they use the key cache, which saves a query per request. */
 const WRITABLE = /^\/(?:api\/|v1\/files|v1\/batches)/;
-const EXEMPT = new Set([
-  // It only reads, and is a POST because its cursor may be too long for a URL.
-  '/api/jobs/:id/results',
-  // The deployment checks the key of a call in the query with which it admits the call.
-  '/api/deployments/:name/:kind/:id',
-  '/api/deployments/:name/:kind/:id/:message',
-]);
 
 /** Reads a key from the database into the cache, so that the next `authenticate` refuses a key that was revoked at any coordinator. */
 export async function refreshKey(tenants: TenantRef, key: string | undefined): Promise<void> {
@@ -25,7 +19,7 @@ export async function refreshKey(tenants: TenantRef, key: string | undefined): P
 export function recheckKeyOnWrites(app: FastifyInstance, tenants: TenantRef): void {
   app.addHook('preHandler', (request, _reply, done) => {
     const { url = '' } = request.routeOptions;
-    if (READS.has(request.method) || EXEMPT.has(url) || !WRITABLE.test(url)) return done();
+    if (READS.has(request.method) || !WRITABLE.test(url) || routeOf(request)?.usesCachedKey) return done();
     refreshKey(tenants, bearerOf(request)).then(() => done(), done);
   });
 }

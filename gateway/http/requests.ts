@@ -50,10 +50,6 @@ export function isRemote({ socket, headers }: IncomingMessage): boolean {
   return socket.remoteAddress !== socket.localAddress || headers['x-forwarded-for'] !== undefined;
 }
 
-export function requireAdmin(principal: Principal): void {
-  if (principal.role !== 'admin') throw new GridError('FORBIDDEN', 'this needs an admin key', { fix: 'ask an administrator of the grid' });
-}
-
 /** Admins see every tenant's jobs. */
 export function tenantScope(principal: Principal): string | null {
   return principal.role === 'admin' ? null : principal.tenant;

@@ -2,6 +2,9 @@ import type { FastifyRequest } from 'fastify';
 
 import type { Host } from '#runtime/actor/host.ts';
 
+/** The part of an event's id after the colon. */
+export const POSITION = /^\d{1,9}(\.\d{1,9}){0,128}$/;
+
 /**
  * Resumable streams, which outlive the client's connection and, through the agents' logs, the coordinator. Events are numbered. A
  * client that reconnects with the stream's id and the last number it saw receives each later event exactly once.

@@ -1,32 +1,22 @@
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
-import { authenticate, bearerOf, parse, whenClosed } from '#gateway/http/requests.ts';
+import { whenClosed } from '#gateway/http/requests.ts';
+import type { Serve } from '#gateway/http/router.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { StreamingContext } from './completion.ts';
 import { KEEP_ALIVE_MS, MAX_UNREAD_BYTES, SSE_KEEP_ALIVE } from './event-stream.ts';
 import { writeHead } from './http-reply.ts';
-import type { KeptStream } from './kept-streams.ts';
+import { type KeptStream, POSITION } from './kept-streams.ts';
 
-export const Params = z.object({ id: z.string().min(1).max(100) });
-const POSITION = /^\d{1,9}(\.\d{1,9}){0,128}$/;
-export const Query = z.strictObject({
-  from: z.string().regex(POSITION, 'expected the position of an event: the part of its id after the colon').optional(),
-});
 /** The limit per stream. A client that reconnects may leave dead connections behind. */
 export const MAX_STREAM_READERS = 8;
 const LAST_EVENT = /^(?<id>[\w-]{1,100}):(?<position>[\d.]+)$/;
 
 /** `GET /v1/streams/:id`: the rest of a resumable stream, after the event given by `Last-Event-ID` or `?from=`. */
-export function streamRoutes(scope: FastifyInstance, { args, streams }: StreamingContext): void {
+export function streamRoutes(serve: Serve, { args, streams }: StreamingContext): void {
   const open = new WeakMap<KeptStream, number>();
 
-  scope.get('/v1/streams/:id', async (request, reply) => {
-    const by = await authenticate(args.tenants, bearerOf(request));
-    const { id } = parse(Params, request.params);
-    const { from } = parse(Query, request.query);
+  serve('GET /v1/streams/:id', async ({ params: { id }, query: { from }, by, request, reply }) => {
     const stream = await streams.awaited(id, by.keyId);
     if (stream === null) {
       throw new GridError('NOT_FOUND', `There is no stream '${id}' any more.`, { path: 'id', fix: 'Send the request again.' });

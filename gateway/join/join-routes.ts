@@ -1,12 +1,11 @@
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { z } from 'zod';
+import type { FastifyInstance, FastifyReply } from 'fastify';
 
 import { secretHash } from '#actors/tenant/key.ts';
-import { type EngineReply, EngineRequest, engineRequestBytes, Sha512 } from '#contract/agent/engine-request.ts';
-import type { CliSource, JoinScripts } from '#contract/agent/join-line.ts';
+import { engineRequestBytes } from '#contract/agent/engine-request.ts';
+import type { JoinScripts } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
@@ -16,14 +15,12 @@ import { PackageCache } from '#runtime/release/package-cache.ts';
 
 import { pinsOf } from '../access/grid-pins.ts';
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
+import { authenticate, bearerOf } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 import { checkDownloadToken, isDownloadToken, makeDownloadToken } from './download-token.ts';
 import { describeJoinFiles } from './join-files.ts';
 import { packPythonWheel } from './python-wheel.ts';
 import { isTokenValid, tokenRefusal } from './token-refusal.ts';
-
-export const ByName = z.object({ name: z.string() });
-export const ByHash = z.object({ sha512: Sha512 });
 
 /** How long a request for an engine waits for its download; shorter than the timeouts of common proxies. */
 const PREPARE_WAIT_MS = 20_000;
@@ -53,7 +50,11 @@ async function sendBytes(reply: FastifyReply, source: Buffer | string | null): P
 }
 
 /** Serves the agent, the CLI and the Python client, so that they install without git or a registry. Nothing is prepared before it is requested. */
-export function joinRoutes(app: FastifyInstance, { tenants, services, host, version, packagesFolder, tls, oidc }: GatewayArgs): void {
+export function joinRoutes(
+  app: FastifyInstance,
+  serve: Serve,
+  { tenants, services, host, version, packagesFolder, tls, oidc }: GatewayArgs,
+): void {
   const { store, key, log } = services;
   const files = lazy(describeJoinFiles);
   const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0, warn: (message) => log.warn({}, message) }));
@@ -74,8 +75,7 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
     return { sh: sha256Hex(Buffer.from(sh)), powershell: sha256Hex(Buffer.from(powershell)) };
   }
 
-  async function sendFile(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-    const { name } = parse(ByName, request.params);
+  async function sendFile(name: string, reply: FastifyReply): Promise<FastifyReply> {
     if (name === 'agent') return sendBytes(reply, await agentPackage());
     // The machine asks for the package next, and gets a failure then.
     agentPackage().catch(() => undefined);
@@ -86,13 +86,9 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
     return sendBytes(reply, cache.find(node.sha512));
   }
 
-  app.get('/api/join', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return scripts();
-  });
+  serve('GET /api/join', () => scripts());
 
-  app.get('/api/cli', async (request): Promise<CliSource> => {
-    await authenticate(tenants, bearerOf(request));
+  serve('GET /api/cli', async () => {
     return {
       scripts: await scripts(),
       gridKey: key.publicKey,
@@ -102,26 +98,25 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
     };
   });
 
-  app.get('/api/cli/files/:name', async (request, reply) => {
+  serve('GET /api/cli/files/:name', async ({ params, request, reply }) => {
     const given = bearerOf(request);
     if (given !== undefined && isDownloadToken(given)) checkDownloadToken(given, await store.clusterSecret(), host.clock.wall());
     else await authenticate(tenants, given);
-    return sendFile(request, reply);
+    return sendFile(params.name, reply);
   });
 
-  app.get('/join/join.sh', async (_request, reply) => reply.type('text/plain').send((await files()).sh));
-  app.get('/join/join.ps1', async (_request, reply) => reply.type('text/plain').send((await files()).powershell));
+  serve('GET /join/join.sh', async ({ reply }) => reply.type('text/plain').send((await files()).sh));
+  serve('GET /join/join.ps1', async ({ reply }) => reply.type('text/plain').send((await files()).powershell));
 
   /** Takes an enrolment token in place of an API key, and spends none of its uses. */
-  app.get('/join/files/:name', async (request, reply) => {
+  serve('GET /join/files/:name', async ({ params, request, reply }) => {
     const token = await store.findEnrolmentToken(secretHash(bearerOf(request) ?? '', sha256));
     if (!isTokenValid(token, host.clock.wall())) throw tokenRefusal(token, host.clock.wall());
-    return sendFile(request, reply);
+    return sendFile(params.name, reply);
   });
 
   /** Takes a device's signature in place of an API key. Only packages of this coordinator's own lockfiles are downloaded. */
-  app.post('/join/packages', async (request): Promise<EngineReply> => {
-    const { signature, ...wanted } = parse(EngineRequest, request.body);
+  serve('POST /join/packages', async ({ body: { signature, ...wanted } }) => {
     const device = await store.findDevice(wanted.device);
     if (
       device === null ||
@@ -145,12 +140,12 @@ export function joinRoutes(app: FastifyInstance, { tenants, services, host, vers
   });
 
   /** Takes no key, because pip would store it with the URL. The wheel holds nothing of this grid. */
-  app.get('/python/:name', async (request, reply) => {
+  serve('GET /python/:name', async ({ params, reply }) => {
     const { name, bytes } = await wheel();
-    if (parse(ByName, request.params).name === name) return sendBytes(reply, bytes);
+    if (params.name === name) return sendBytes(reply, bytes);
     throw new GridError('NOT_FOUND', 'this coordinator does not have that file', { fix: `its Python client is /python/${name}` });
   });
 
   /** These are public npm packages, and only cached ones are served. */
-  app.get('/join/packages/:sha512', async (request, reply) => sendBytes(reply, cache.find(parse(ByHash, request.params).sha512)));
+  serve('GET /join/packages/:sha512', ({ params, reply }) => sendBytes(reply, cache.find(params.sha512)));
 }

@@ -1,22 +1,29 @@
 import { z } from 'zod';
 
-import { type Role, ROLES } from '#contract/api/access.ts';
-import { ProblemJson } from '#contract/api/live.ts';
+import { EnrolReply } from '#contract/agent/enrolment.ts';
+import type { Role } from '#contract/api/access.ts';
+import { ClusterReport } from '#contract/api/cluster-report.ts';
+import { EnvironmentSummary } from '#contract/api/environments.ts';
+import { DeviceSummary, DeviceTrust, JobSummary, ProblemJson, ShardDetail } from '#contract/api/live.ts';
+import { PoolSummary } from '#contract/api/pools.ts';
+import { Submission } from '#contract/jobs/job-spec.ts';
+import { WhyPending } from '#contract/jobs/why-pending.ts';
+import { AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
+import { SignedKeyList } from '#contract/receipts/former-keys.ts';
+import { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
+import { Receipt } from '#contract/receipts/receipt.ts';
+import { JSON_TYPE, type Route } from '#contract/routes/route.ts';
 
-import { denial, takesKey } from '../access/permissions.ts';
-import { GRID_OPERATIONS, NAMED_SCHEMAS } from './grid-operations.ts';
-import { MODEL_OPERATIONS } from './model-operations.ts';
-import { JSON_TYPE, type Operation } from './operation.ts';
+import { ROUTES } from '../access/actions.ts';
+import { DIALECT_ROUTES } from '../dialects/declarations.ts';
 
-export interface DescribedRoute extends Operation {
-  /** As Fastify and permissions.ts name it: `GET /api/jobs/:id`. */
+export interface DescribedRoute extends Route {
+  /** As it is declared: `GET /api/jobs/:id`. */
   readonly route: string;
   readonly method: string;
   /** As OpenAPI names it: `/api/jobs/{id}`. */
   readonly path: string;
   readonly tag: string;
-  /** The roles that may use it. Null: it takes no API key. */
-  readonly roles: readonly Role[] | null;
 }
 
 /** `strict`: a request whose unknown fields are refused. `lenient`: they are ignored. `response`: a newer coordinator may add fields. */
@@ -24,18 +31,20 @@ type Use = 'strict' | 'lenient' | 'response';
 type Components = Record<string, object>;
 
 const COMPONENTS = '#/components/schemas/';
+/** The schemas that get a name of their own in the document. Other bodies are named after their operation. */
+// prettier-ignore
+const NAMED_SCHEMAS = {
+  AnswerReceipt, ClusterReport, DeviceSummary, DeviceTrust, EnrolReply, EnvironmentSummary, JobSummary, LogGrowth, PoolSummary, Receipt,
+  ShardDetail, SignedHead, SignedKeyList, Submission, WhyPending,
+};
 const NAMES = new Map<unknown, string>(Object.entries({ ...NAMED_SCHEMAS, Problem: ProblemJson }).map(([name, schema]) => [schema, name]));
 
 /** Every HTTP route of the gateway except the web UI. The access tests compare this list with the registered routes. */
 export function describedRoutes(): DescribedRoute[] {
-  return Object.entries({ ...GRID_OPERATIONS, ...MODEL_OPERATIONS }).flatMap(([tag, operations]) =>
-    Object.entries(operations).map(([route, operation]) => {
-      const [method = '', pattern = ''] = route.split(' ');
-      const path = pattern.replaceAll(/:(\w+)/g, '{$1}').replace('*', `{${operation.wildcard}}`);
-      const mayUse = (role: Role): boolean => (operation.admin ? role === 'admin' : denial({ role }, route) === undefined);
-      return { ...operation, route, method, path, tag, roles: takesKey(route) ? ROLES.filter(mayUse) : null };
-    }),
-  );
+  return Array.from(ROUTES, ([route, declared]) => {
+    const [method = '', pattern = ''] = route.split(' ');
+    return { ...declared, route, method, path: pattern.replaceAll(/:(\w+)/g, '{$1}').replace('*', `{${declared.wildcard}}`) };
+  });
 }
 
 /** The routes that a key with this role may use. */
@@ -64,7 +73,7 @@ export function openApiDocument(version: string): object {
 
 function operationObject(route: DescribedRoute, schemas: Components): object {
   const { id, tag, summary, description, roles, body, upload, status = 200, response = [JSON_TYPE] } = route;
-  const isModelApi = tag in MODEL_OPERATIONS;
+  const isModelApi = tag in DIALECT_ROUTES;
   const json = (schema: z.ZodType, suffix: string, use: Use): object => ({
     [JSON_TYPE]: { schema: reference(schema, `${id.charAt(0).toUpperCase()}${id.slice(1)}${suffix}`, use, schemas) },
   });

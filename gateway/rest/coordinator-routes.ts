@@ -7,25 +7,23 @@ import { failureText, isStandby, lacksStorage, linkOf } from '#runtime/cluster/s
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, isRemote } from '../http/requests.ts';
+import { isRemote } from '../http/requests.ts';
+import { routeOf, type Serve } from '../http/router.ts';
 
 const API = /^\/(?:api|v1)\//;
-/** What an operator needs to find out why the coordinator is on standby. */
-const ON_STANDBY = new Set<string | undefined>(['/api/coordinators', '/api/whoami']);
 
 /** Lists the coordinators, and refuses the API's other requests while this one is on standby. */
-export function coordinatorRoutes(app: FastifyInstance, { cluster, tenants }: GatewayArgs): void {
+export function coordinatorRoutes(app: FastifyInstance, serve: Serve, { cluster }: GatewayArgs): void {
   app.addHook('onRequest', (request, reply, done) => {
     if (isRemote(request.raw)) cluster?.contact.note();
     const reason = cluster?.standby ?? null;
-    if (reason === null || !API.test(request.url) || ON_STANDBY.has(request.routeOptions.url)) return done();
+    if (reason === null || !API.test(request.url) || routeOf(request)?.onStandby) return done();
     // A load balancer chooses again for a new connection.
     void reply.headers({ [STANDBY_HEADER]: '1', connection: 'close' });
     done(new GridError('UNREACHABLE', reason, { fix: 'use another coordinator; `corpgrid doctor` says how to repair this one' }));
   });
 
-  app.get('/api/coordinators', async (request) => {
-    await authenticate(tenants, bearerOf(request));
+  serve('GET /api/coordinators', () => {
     const nodes = (cluster?.nodes ?? []).toSorted((a, b) => a.address.localeCompare(b.address));
     return nodes.map((node) => summaryOf(node, nodes));
   });

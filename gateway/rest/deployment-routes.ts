@@ -1,97 +1,46 @@
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 
 import { ASK, type DeploymentName as Named, summaryOf } from '#actors/deployment/deployment-service.ts';
 import { listEntities, listSetAside, readDeployment, readEntity, readLogs } from '#actors/deployment/deployment-views.ts';
 import { admitBytes, fullTenants } from '#actors/services/storage/admit-bytes.ts';
-import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import {
-  type CallOutcomes,
-  Calls,
-  DeploymentName,
-  IdempotencyKey,
-  LimitsChange,
-  NewVersion,
-  OneCall,
-  Rollback,
-} from '#contract/api/deployments.ts';
-import { MAX_ID_LENGTH } from '#contract/deployments/limits.ts';
-import { Name } from '#contract/deployments/turns.ts';
+import { type CallOutcomes, IdempotencyKey } from '#contract/api/deployments.ts';
 import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { acceptMislabelledJson } from '../http/limits.ts';
-import { authenticate, bearerOf, parse, requireAdmin, tenantScope } from '../http/requests.ts';
+import { parse } from '../http/requests.ts';
+import { type Checked, createRouter, type Serve } from '../http/router.ts';
 import { streamCall } from './call-stream.ts';
-import { OfTenant, tenantOf } from './secret-routes.ts';
+import { tenantOf } from './secret-routes.ts';
 import { shardsWait } from './shards-wait.ts';
-
-const Position = z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER);
-
-export const ByName = z.object({ name: DeploymentName });
-export const ByEntity = ByName.extend({ kind: Name, id: Name });
-export const ByMessage = ByEntity.extend({ message: Name });
-export const ByNumber = ByName.extend({ number: Position });
-export const After = OfTenant.extend({ after: Position.optional() });
-/** With `kind` and `id`, only the lines of that entity. */
-export const LogQuery = After.extend({ kind: Name.optional(), id: Name.optional() });
-export const Listing = OfTenant.extend({
-  kind: Name.optional(),
-  /** Only ids that begin with this. */
-  prefix: z
-    .string()
-    .max(MAX_ID_LENGTH)
-    .regex(/^\P{Cc}*$/u, 'expected no control characters')
-    .optional(),
-  /** The last entity of the previous page. */
-  afterKind: Name.optional(),
-  afterId: Name.optional(),
-  limit: z.coerce.number().int().min(1).max(1_000).default(100),
-});
 
 const CallHeaders = z.object({ 'idempotency-key': IdempotencyKey.optional(), 'last-event-id': z.string().optional() });
 
-interface Addressed<Params, Query> {
-  readonly by: Principal;
-  readonly of: Named;
-  readonly params: Params;
-  readonly query: Query;
-}
-
 /** A name means the deployment of the key's tenant. An admin names another tenant with `tenant`. */
-async function addressed<Params extends z.infer<typeof ByName>, Query extends z.infer<typeof OfTenant> = z.infer<typeof OfTenant>>(
-  { tenants }: GatewayArgs,
-  request: FastifyRequest,
-  paramsSchema: z.ZodType<Params>,
-  querySchema: z.ZodType<Query> = OfTenant as z.ZodType as z.ZodType<Query>,
-): Promise<Addressed<Params, Query>> {
-  const by = await authenticate(tenants, bearerOf(request));
-  const [params, query] = [parse(paramsSchema, request.params), parse(querySchema, request.query)];
-  return { by, of: { tenant: tenantOf(by, query.tenant), name: params.name }, params, query };
+function addressed({ by, params, query }: Pick<Checked<'GET /api/deployments/:name'>, 'by' | 'params' | 'query'>): Named {
+  return { tenant: tenantOf(by, query.tenant), name: params.name };
 }
 
 /** Deployments, their entities, and calls of these (docs/programs/durable-actors.md). */
-export function deploymentRoutes(app: FastifyInstance, args: GatewayArgs): void {
-  const { deployments, services, tenants } = args;
+export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: GatewayArgs): void {
+  const { deployments, services } = args;
 
-  app.get('/api/deployments', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { tenant } = parse(OfTenant, request.query);
-    const rows = await services.store.listDeployments(tenant === undefined ? tenantScope(by) : tenantOf(by, tenant));
+  serve('GET /api/deployments', async ({ query: { tenant }, by, scope }) => {
+    const rows = await services.store.listDeployments(tenant === undefined ? scope : tenantOf(by, tenant));
     return rows.filter(({ versions }) => versions !== null).map(summaryOf);
   });
 
-  app.put('/api/deployments/:name', async (request) => {
-    const { by, of } = await addressed(args, request, ByName);
-    const version = parse(NewVersion, request.body, 'BAD_SPEC');
+  serve('PUT /api/deployments/:name', async ({ params, query, body: version, by }) => {
+    const of = addressed({ by, params, query });
     const full = await args.diskFull();
     if (full !== null) throw full;
     await admitBytes(services, of.tenant, 0, args.host.clock.wall());
     return deployments.deploy(of, version, by);
   });
 
-  app.get('/api/deployments/:name', async (request) => {
-    const { of } = await addressed(args, request, ByName);
+  serve('GET /api/deployments/:name', async ({ params, query, by }) => {
+    const of = addressed({ by, params, query });
     // The job may not exist yet.
     return readDeployment(args, of, async (job) => {
       const wait = await shardsWait(args, job).catch(() => undefined);
@@ -99,76 +48,60 @@ export function deploymentRoutes(app: FastifyInstance, args: GatewayArgs): void 
     });
   });
 
-  app.delete('/api/deployments/:name', async (request) => {
-    const { of } = await addressed(args, request, ByName);
+  serve('DELETE /api/deployments/:name', async ({ params, query, by }) => {
+    const of = addressed({ by, params, query });
     await deployments.remove(of);
     return { ...of, deleted: true };
   });
 
-  app.post('/api/deployments/:name/rollback', async (request) => {
-    const { by, of } = await addressed(args, request, ByName);
-    const { id = args.randomId(), version } = parse(Rollback, request.body ?? {});
+  serve('POST /api/deployments/:name/rollback', ({ params, query, body: { id = args.randomId(), version }, by }) => {
+    const of = addressed({ by, params, query });
     return deployments.rollback(of, { id, version }, by);
   });
 
-  app.get('/api/deployments/:name/logs', async (request) => {
-    const { of, query } = await addressed(args, request, ByName, LogQuery);
+  serve('GET /api/deployments/:name/logs', ({ params, query, by }) => {
+    const of = addressed({ by, params, query });
     const { after, kind, id } = query;
     if (kind !== undefined && id !== undefined) return readLogs(args, of, after, { kind, id });
     if (kind === id) return readLogs(args, of, after);
     throw new GridError('BAD_REQUEST', 'is missing', { path: id === undefined ? 'id' : 'kind', fix: 'name an entity by its kind and id' });
   });
 
-  app.get('/api/deployments/:name/set-aside', async (request) => {
-    const { of, query } = await addressed(args, request, ByName, After);
-    return listSetAside(args, of, query.after ?? 0);
-  });
+  serve('GET /api/deployments/:name/set-aside', (checked) => listSetAside(args, addressed(checked), checked.query.after ?? 0));
 
-  app.put('/api/deployments/:name/limits', async (request) => {
-    const { by, of } = await addressed(args, request, ByName);
-    requireAdmin(by);
-    const change = parse(LimitsChange, request.body);
+  serve('PUT /api/deployments/:name/limits', async ({ params, query, body: change, by }) => {
+    const of = addressed({ by, params, query });
     await deployments.routes((await deployments.find(of)).id).setLimits(change, ASK);
     return (await deployments.find(of)).limits;
   });
 
-  app.put('/api/deployments/:name/retry', async (request) => deployments.retryAll((await addressed(args, request, ByName)).of));
+  serve('PUT /api/deployments/:name/retry', (checked) => deployments.retryAll(addressed(checked)));
 
-  for (const [method, action] of [
-    ['PUT', 'retry'],
-    ['DELETE', 'discard'],
-  ] as const) {
-    app.route({
-      method,
-      url: `/api/deployments/:name/${action === 'retry' ? 'retry' : 'set-aside'}/:number`,
-      async handler(request) {
-        const { of, params } = await addressed(args, request, ByNumber);
-        await deployments.routes((await deployments.find(of)).id).resolve({ number: params.number, action }, ASK);
-        return { ...of, number: params.number };
-      },
-    });
+  async function resolve(checked: Checked<'PUT /api/deployments/:name/retry/:number'>, action: 'retry' | 'discard') {
+    const [of, { number }] = [addressed(checked), checked.params];
+    await deployments.routes((await deployments.find(of)).id).resolve({ number, action }, ASK);
+    return { ...of, number };
   }
+  serve('PUT /api/deployments/:name/retry/:number', (checked) => resolve(checked, 'retry'));
+  serve('DELETE /api/deployments/:name/set-aside/:number', (checked) => resolve(checked, 'discard'));
 
-  entityRoutes(app, args);
+  entityRoutes(serve, args);
   void app.register(async (scope) => callRoutes(scope, args));
 }
 
-function entityRoutes(app: FastifyInstance, args: GatewayArgs): void {
+function entityRoutes(serve: Serve, args: GatewayArgs): void {
   const { deployments } = args;
 
-  app.get('/api/deployments/:name/entities', async (request) => {
-    const { of, query } = await addressed(args, request, ByName, Listing);
+  serve('GET /api/deployments/:name/entities', ({ params, query, by }) => {
+    const of = addressed({ by, params, query });
     const { kind, prefix, afterKind, afterId = '', limit } = query;
     return listEntities(args, of, { kind, prefix, after: afterKind === undefined ? undefined : { kind: afterKind, id: afterId }, limit });
   });
 
-  app.get('/api/deployments/:name/entities/:kind/:id', async (request) => {
-    const { of, params } = await addressed(args, request, ByEntity);
-    return readEntity(args, of, params);
-  });
+  serve('GET /api/deployments/:name/entities/:kind/:id', (checked) => readEntity(args, addressed(checked), checked.params));
 
-  app.delete('/api/deployments/:name/entities/:kind/:id', async (request) => {
-    const { of, params } = await addressed(args, request, ByEntity);
+  serve('DELETE /api/deployments/:name/entities/:kind/:id', async ({ params, query, by }) => {
+    const of = addressed({ by, params, query });
     const { deployment, entity } = await deployments.locate(of, params);
     await deployments.routes(deployment).removeEntity(entity, ASK);
     return { ...of, ...entity, deleted: true };
@@ -177,6 +110,7 @@ function entityRoutes(app: FastifyInstance, args: GatewayArgs): void {
 
 function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const { deployments } = args;
+  const serve = createRouter(app, args);
   acceptMislabelledJson(app);
 
   /** The workers of a full tenant get no turns, so its calls would only time out. */
@@ -185,16 +119,15 @@ function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
     if ((await fullTenants(args.services, at)).includes(tenant)) await admitBytes(args.services, tenant, 0, at);
   }
 
-  app.post('/api/deployments/:name/:kind/:id', async (request) => {
-    const { by, of, params } = await addressed(args, request, ByEntity);
-    const { calls, timeoutMs } = parse(Calls, request.body);
+  serve('POST /api/deployments/:name/:kind/:id', async ({ params, query, body: { calls, timeoutMs }, by }) => {
+    const of = addressed({ by, params, query });
     await admit(of);
     return deployments.call(of, params, calls, timeoutMs, by.keyId);
   });
 
-  app.post('/api/deployments/:name/:kind/:id/:message', async (request, reply) => {
-    const { by, of, params } = await addressed(args, request, ByMessage);
-    const { payload, key: inBody, timeoutMs } = parse(OneCall, request.body ?? {});
+  serve('POST /api/deployments/:name/:kind/:id/:message', async ({ params, query, body, by, request, reply }) => {
+    const { payload, key: inBody, timeoutMs } = body;
+    const of = addressed({ by, params, query });
     const { 'idempotency-key': given = inBody, 'last-event-id': position } = parse(CallHeaders, request.headers);
     await admit(of);
     const send = (key?: string): Promise<CallOutcomes> =>

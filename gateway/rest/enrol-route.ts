@@ -1,23 +1,20 @@
-import type { FastifyInstance } from 'fastify';
-
 import { secretHash } from '#actors/tenant/key.ts';
-import { enrolBytes, EnrolRequest, type EnrolReply } from '#contract/agent/enrolment.ts';
-import { RotateRequest, rotateBytes } from '#contract/receipts/former-keys.ts';
+import { enrolBytes } from '#contract/agent/enrolment.ts';
+import { rotateBytes } from '#contract/receipts/former-keys.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { isAdmissibleKey } from '#runtime/identity/signature-rules.ts';
 import { verify } from '#runtime/identity/verify.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { parse } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 import { tokenRefusal } from '../join/token-refusal.ts';
 
 const ID_ALPHABET = '0123456789abcdefghijklmnopqrstuvwxyz';
 
 /** Takes a token and a proof that the machine holds its key, instead of an API key. */
-export function enrolRoute(app: FastifyInstance, { services, host, randomBytes }: GatewayArgs): void {
-  app.post('/api/enrol', async (request): Promise<EnrolReply> => {
-    const { token, publicKey, name, proof } = parse(EnrolRequest, request.body);
+export function enrolRoute(serve: Serve, { services, host, randomBytes }: GatewayArgs): void {
+  serve('POST /api/enrol', async ({ body: { token, publicKey, name, proof } }) => {
     // A key of small order would let anybody sign for this device.
     if (!isAdmissibleKey(publicKey)) throw new GridError('BAD_REQUEST', 'not a usable Ed25519 public key', { path: 'publicKey' });
     if (!verify(proof, enrolBytes({ token, publicKey, name }), publicKey)) {
@@ -32,8 +29,7 @@ export function enrolRoute(app: FastifyInstance, { services, host, randomBytes }
   });
 
   /** Both keys sign the request; this endpoint takes no API key either. */
-  app.post('/api/rotate', async (request) => {
-    const rotation = parse(RotateRequest, request.body);
+  serve('POST /api/rotate', async ({ body: rotation }) => {
     const { device, from, to, leave, enter } = rotation;
     if (!isAdmissibleKey(to)) throw new GridError('BAD_REQUEST', 'not a usable Ed25519 public key', { path: 'to' });
     const bytes = rotateBytes(rotation);

@@ -1,23 +1,12 @@
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import { createEnvironmentService } from '#actors/services/environments/environment-service.ts';
-import { type Builder, WantedEnvironment } from '#contract/api/environments.ts';
-import { Sha256 } from '#contract/primitives.ts';
+import type { Builder } from '#contract/api/environments.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, requireAdmin, tenantScope } from '../http/requests.ts';
-import { ById as ByDevice } from './device-routes.ts';
-import { ById as ByJob } from './job-routes.ts';
-
-export const ById = z.object({ id: Sha256 });
+import type { Serve } from '../http/router.ts';
 
 /** The cache of environments, and the devices that build them. */
-export function environmentRoutes(
-  app: FastifyInstance,
-  { tenants, services, jobs, deviceService, placement, host, randomId }: GatewayArgs,
-): void {
+export function environmentRoutes(serve: Serve, { services, jobs, deviceService, placement, host, randomId }: GatewayArgs): void {
   const { store } = services;
   const environments = createEnvironmentService(services, jobs, host.clock);
 
@@ -37,47 +26,18 @@ export function environmentRoutes(
     return builders();
   }
 
-  app.get('/api/environments', async (request) => environments.list(tenantScope(await authenticate(tenants, bearerOf(request)))));
+  serve('GET /api/environments', ({ scope }) => environments.list(scope));
+  serve('POST /api/environments', ({ body, by }) => jobs.environment(body, randomId(), by));
+  serve('GET /api/environments/:id', ({ params, scope }) => environments.find(params.id, scope));
+  serve('GET /api/environments/:id/lock', ({ params, scope }) => environments.lock(params.id, scope));
+  serve('GET /api/jobs/:id/lock', ({ params, scope }) => environments.lockOfJob(params.id, scope));
 
-  app.post('/api/environments', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    return jobs.environment(parse(WantedEnvironment, request.body, 'BAD_SPEC'), randomId(), by);
-  });
-
-  app.get('/api/environments/:id', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    return environments.find(parse(ById, request.params).id, tenantScope(by));
-  });
-
-  app.get('/api/environments/:id/lock', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    return environments.lock(parse(ById, request.params).id, tenantScope(by));
-  });
-
-  app.get('/api/jobs/:id/lock', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    return environments.lockOfJob(parse(ByJob, request.params).id, tenantScope(by));
-  });
-
-  app.delete('/api/environments/:id', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { id } = parse(ById, request.params);
-    await environments.remove(id, tenantScope(by));
+  serve('DELETE /api/environments/:id', async ({ params: { id }, scope }) => {
+    await environments.remove(id, scope);
     return { id, deleted: true };
   });
 
-  app.get('/api/builders', async (request) => {
-    await authenticate(tenants, bearerOf(request));
-    return builders();
-  });
-
-  app.put('/api/builders/:id', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return setBuilder(parse(ByDevice, request.params).id, true);
-  });
-
-  app.delete('/api/builders/:id', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    return setBuilder(parse(ByDevice, request.params).id, false);
-  });
+  serve('GET /api/builders', () => builders());
+  serve('PUT /api/builders/:id', ({ params }) => setBuilder(params.id, true));
+  serve('DELETE /api/builders/:id', ({ params }) => setBuilder(params.id, false));
 }

@@ -1,18 +1,11 @@
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import { ERASURE } from '#contract/agent/erasure-link.ts';
-import { type ErasureDetail, type ErasureMachine, ErasureQuery, type ErasureSummary } from '#contract/api/erasures.ts';
-import { JobId } from '#contract/primitives.ts';
+import type { ErasureDetail, ErasureMachine, ErasureSummary } from '#contract/api/erasures.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ErasureRow } from '#store/erasures.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
-
-/** The id of a job, or of an erasure after a change of pools, which is a UUID too. */
-export const ById = z.object({ id: JobId });
+import type { Serve } from '../http/router.ts';
 
 type Devices = ReadonlyMap<string, DeviceRow>;
 
@@ -30,7 +23,7 @@ function summaryOf({ open, ...row }: ErasureRow, devices: Devices): ErasureSumma
 }
 
 /** The erasure of job data from machines, and their confirmations. */
-export function erasureRoutes(app: FastifyInstance, { tenants, jobs, services: { store }, host }: GatewayArgs): void {
+export function erasureRoutes(serve: Serve, { jobs, services: { store }, host }: GatewayArgs): void {
   const readDevices = async (ids: string[]): Promise<Devices> =>
     new Map((await store.listDevices(ids)).map((device) => [device.id, device]));
 
@@ -53,22 +46,16 @@ export function erasureRoutes(app: FastifyInstance, { tenants, jobs, services: {
     return { ...summaryOf({ ...row, open, confirmed: confirmations.size }, devices), machines };
   }
 
-  app.get('/api/erasures', async (request): Promise<ErasureSummary[]> => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const query = parse(ErasureQuery, request.query);
-    const rows = await store.listErasures({ ...query, tenant: tenantScope(by) ?? query.tenant });
+  serve('GET /api/erasures', async ({ query, scope }) => {
+    const rows = await store.listErasures({ ...query, tenant: scope ?? query.tenant });
     const devices = await readDevices(rows.flatMap(({ open }) => open));
     return rows.map((row) => summaryOf(row, devices));
   });
 
-  app.get('/api/erasures/:id', async (request): Promise<ErasureDetail> => {
-    const by = await authenticate(tenants, bearerOf(request));
-    return detailOf(parse(ById, request.params).id, tenantScope(by) ?? undefined);
-  });
+  serve('GET /api/erasures/:id', ({ params, scope }) => detailOf(params.id, scope ?? undefined));
 
-  app.post('/api/jobs/:id/erase', async (request): Promise<ErasureDetail> => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { id, state, finishedAt } = await jobs.summary(parse(ById, request.params).id, tenantScope(by));
+  serve('POST /api/jobs/:id/erase', async ({ params, scope }) => {
+    const { id, state, finishedAt } = await jobs.summary(params.id, scope);
     if (finishedAt === null)
       throw new GridError('CONFLICT', `job ${id} is ${state}, so its machines still need its data`, { fix: 'wait for it, or cancel it' });
     await store.orderJobErasure(id, host.clock.wall());

@@ -1,10 +1,7 @@
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import { requireJob } from '#actors/job/require-job.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isVerified } from '#contract/jobs/spec/trust.ts';
-import { type ExecRefusal, ExecRequest, type ExecStarted, ExecStep } from '#contract/exec/exec.ts';
+import type { ExecRefusal } from '#contract/exec/exec.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { FULL_SANDBOX_HINT } from '#contract/pools/own-sandbox.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
@@ -13,11 +10,8 @@ import type { AttemptRow, JobRow } from '#store/rows.ts';
 import { STARTED_SHARD_STATES, VOTING_ATTEMPT_STATES } from '#store/rules/shard-rules.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
-import { ById } from './job-routes.ts';
+import type { Serve } from '../http/router.ts';
 
-/** A session's id starts with that of its device, so the coordinator keeps nothing of it. */
-export const BySession = z.object({ session: z.string().regex(/^[\w-]{1,64}\.[\w-]{1,64}$/, 'expected the id of an exec session') });
 /** A leased shard may be queued on its device, so this many are tried if the request names none. */
 const MAX_CANDIDATES = 16;
 const LOCALLY = '`corpgrid run --local --shell` runs the shard on your machine, with a shell after a failure';
@@ -46,7 +40,7 @@ function refuse(refusal: keyof typeof REFUSALS): never {
 const nameOf = (session: string, { keyId }: Principal): string => sha256Hex(Buffer.from(`${keyId} ${session}`));
 
 /** Commands in the sandboxes of running shards. */
-export function execRoutes(app: FastifyInstance, { tenants, jobs, deviceService, services: { store }, randomId }: GatewayArgs): void {
+export function execRoutes(serve: Serve, { jobs, deviceService, services: { store }, randomId }: GatewayArgs): void {
   async function checkJob({ spec, tenant, state, finishedAt }: JobRow): Promise<void> {
     if ((await store.tenantPolicies()).get(tenant)?.forbidExec === true)
       throw new GridError('FORBIDDEN', `an admin has forbidden exec in the jobs of the tenant ${tenant}`, { fix: LOCALLY });
@@ -69,12 +63,10 @@ export function execRoutes(app: FastifyInstance, { tenants, jobs, deviceService,
     return refuse(first);
   }
 
-  app.post('/api/jobs/:id/exec', async (request, reply): Promise<ExecStarted> => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const [{ id }, { shard, ...command }] = [parse(ById, request.params), parse(ExecRequest, request.body ?? {})];
+  serve('POST /api/jobs/:id/exec', async ({ params: { id }, body: { shard, ...command }, by, scope }) => {
     // This also refuses the job of a transcription, which exists for no key.
-    const { states } = await jobs.snapshot(id, tenantScope(by));
-    const job = await requireJob(store, id, tenantScope(by));
+    const { states } = await jobs.snapshot(id, scope);
+    const job = await requireJob(store, id, scope);
     await checkJob(job);
     if ((shard ?? -1) >= states.length) throw new GridError('NOT_FOUND', `job ${id} has no shard ${shard}`, { path: 'shard' });
     const isStarted = (n: number): boolean => STARTED_SHARD_STATES.some((state) => state === SHARD_STATES[states[n] ?? 0]);
@@ -86,15 +78,12 @@ export function execRoutes(app: FastifyInstance, { tenants, jobs, deviceService,
     const deviceName = (await store.findDevice(device))?.name ?? device;
     const answer = await deviceService.exec(device, { fence, start: { ...command, session: nameOf(session, by), runsAgain } });
     if (answer === null || answer.pending === true || answer.refusal !== undefined) refuse(answer?.refusal ?? 'offline');
-    void reply.code(201);
     return { session, shard: index, deviceName, runsAgain };
   });
 
-  app.post('/api/exec/:session', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { session } = parse(BySession, request.params);
+  serve('POST /api/exec/:session', async ({ params: { session }, body, by }) => {
     const device = session.slice(0, session.indexOf('.'));
-    const answer = await deviceService.exec(device, { session: nameOf(session, by), step: parse(ExecStep, request.body) });
+    const answer = await deviceService.exec(device, { session: nameOf(session, by), step: body });
     if (answer === null) return refuse((await store.findDevice(device)) === null ? 'unknown' : 'offline');
     return answer.refusal === undefined ? answer : refuse(answer.refusal);
   });

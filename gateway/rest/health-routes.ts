@@ -1,22 +1,21 @@
-import type { FastifyInstance } from 'fastify';
-
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, reportScope } from '../http/requests.ts';
+import { reportScope } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 import { gridMetrics } from './grid-metrics.ts';
 import { PROMETHEUS_TEXT, prometheusText } from './prometheus-text.ts';
 import { createReadiness } from './readiness.ts';
 
 /** Monitoring endpoints (docs/operate/monitoring.md). Only the metrics need a key, and they contain only totals. */
-export function healthRoutes(app: FastifyInstance, args: GatewayArgs): void {
+export function healthRoutes(serve: Serve, args: GatewayArgs): void {
   const readiness = createReadiness(args);
   if (args.cluster !== undefined)
     args.cluster.storage.check = async () =>
       (await readiness()).missing.find(({ part }) => part === 'objects' || part === 'disk')?.message ?? null;
 
   /** Liveness only: restarting the process does not help when the database is unavailable. */
-  app.get('/healthz', () => ({ status: 'ok', version: args.version }));
+  serve('GET /healthz', () => ({ status: 'ok', version: args.version }));
 
-  app.get('/readyz', async (_request, reply) => {
+  serve('GET /readyz', async ({ reply }) => {
     const { isReady, missing } = await readiness();
     return reply
       .code(isReady ? 200 : 503)
@@ -24,8 +23,7 @@ export function healthRoutes(app: FastifyInstance, args: GatewayArgs): void {
       .send({ status: isReady ? 'ready' : 'not ready', missing });
   });
 
-  app.get('/metrics', async (request, reply) => {
-    const tenant = reportScope(await authenticate(args.tenants, bearerOf(request)));
-    return reply.type(PROMETHEUS_TEXT).send(prometheusText(await gridMetrics(args, await readiness(), tenant)));
+  serve('GET /metrics', async ({ by, reply }) => {
+    return reply.type(PROMETHEUS_TEXT).send(prometheusText(await gridMetrics(args, await readiness(), reportScope(by))));
   });
 }

@@ -1,74 +1,71 @@
 import { Readable } from 'node:stream';
 
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
-import { ExportOrder } from '#contract/data/buckets.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { jsonArray } from '#runtime/json-array.ts';
 import { parseRange } from '#runtime/objects/byte-range.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, tenantScope, whenClosed } from '../http/requests.ts';
-import { ById, ByShard, jobReader } from './job-routes.ts';
+import { whenClosed } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 
 /** The outputs and receipts of jobs. */
-export function jobOutputRoutes(app: FastifyInstance, { tenants, jobs, services }: GatewayArgs): void {
+export function jobOutputRoutes(serve: Serve, { jobs, services }: GatewayArgs): void {
   const { objects } = services;
-  const read = jobReader(app, tenants);
 
-  read('/api/jobs/:id/outputs', ById, ({ id }, tenant) => jobs.outputs(id, tenant));
+  serve('GET /api/jobs/:id/outputs', ({ params: { id }, scope }) => jobs.outputs(id, scope));
 
-  read('/api/jobs/:id/receipts', ById, async ({ id }, tenant, reply) => {
-    const portions = await jobs.receipts(id, null, tenant);
+  serve('GET /api/jobs/:id/receipts', async ({ params: { id }, scope, reply }) => {
+    const portions = await jobs.receipts(id, null, scope);
     return reply.type('application/json; charset=utf-8').send(Readable.from(jsonArray(portions)));
   });
 
-  read('/api/jobs/:id/result', ById, async ({ id }, tenant, reply) => {
-    const summary = await jobs.summary(id, tenant);
+  serve('GET /api/jobs/:id/result', async ({ params: { id }, scope, reply }) => {
+    const summary = await jobs.summary(id, scope);
     if (!summary.hasMerge) {
       throw new GridError('CONFLICT', 'the job has no merge step, so it has one output per shard', {
         fix: 'read /api/jobs/ID/outputs, or use `corpgrid results ID --out DIR`',
       });
     }
-    return sendOutput(reply, await jobs.output(id, summary.shards - 1, tenant));
+    return sendOutput(reply, await jobs.output(id, summary.shards - 1, scope));
   });
 
-  read('/api/jobs/:id/shards/:index/output', ByShard, async ({ id, index }, tenant, reply) => {
-    return sendOutput(reply, await jobs.output(id, index, tenant));
+  serve('GET /api/jobs/:id/shards/:index/output', async ({ params: { id, index }, scope, reply }) => {
+    return sendOutput(reply, await jobs.output(id, index, scope));
   });
 
-  read('/api/jobs/:id/shards/:index/chunks', ByShard, async ({ id, index }, tenant, reply) => {
-    const { sha256 } = (await jobs.output(id, index, tenant)).ref;
-    const owner = (await jobs.summary(id, tenant)).tenant;
+  serve('GET /api/jobs/:id/shards/:index/chunks', async ({ params: { id, index }, scope, reply }) => {
+    const { sha256 } = (await jobs.output(id, index, scope)).ref;
+    const owner = (await jobs.summary(id, scope)).tenant;
     const list = (await listsOf(services, owner, [sha256])).get(sha256);
     if (list === undefined) throw new GridError('NOT_FOUND', `the output of shard ${index} of job ${id} has no chunk list`);
     return sendOutput(reply, { ref: list, bytes: null });
   });
 
-  read('/api/jobs/:id/shards/:index/failed-files', ByShard, async ({ id, index }, tenant, reply) => {
-    const [report] = await jobs.shardReports(id, { from: index, to: index + 1 }, tenant);
+  serve('GET /api/jobs/:id/shards/:index/failed-files', async ({ params: { id, index }, scope, reply }) => {
+    const [report] = await jobs.shardReports(id, { from: index, to: index + 1 }, scope);
     if (report?.failedOutput === undefined)
       throw new GridError('NOT_FOUND', `shard ${index} of job ${id} has no files of a failed attempt`);
     return sendOutput(reply, { ref: report.failedOutput, bytes: null });
   });
 
-  read('/api/jobs/:id/shards/:index/receipt', ByShard, async ({ id, index }, tenant) => {
-    for await (const [receipt] of await jobs.receipts(id, index, tenant)) if (receipt !== undefined) return receipt;
+  serve('GET /api/jobs/:id/shards/:index/receipt', async ({ params: { id, index }, scope }) => {
+    for await (const [receipt] of await jobs.receipts(id, index, scope)) if (receipt !== undefined) return receipt;
     throw new GridError('NOT_FOUND', `job ${id} has no shard ${index}`);
   });
 
-  read('/api/jobs/:id/imported', ById, async ({ id }, tenant, reply) => {
-    const { imported } = await jobs.summary(id, tenant);
+  serve('GET /api/jobs/:id/imported', async ({ params: { id }, scope, reply }) => {
+    const { imported } = await jobs.summary(id, scope);
     return imported === undefined ? [] : sendOutput(reply, { ref: imported, bytes: null });
   });
 
-  app.post('/api/jobs/:id/export', async (request, reply) => {
-    const by = await authenticate(tenants, bearerOf(request));
+  serve('POST /api/jobs/:id/export', ({ params, body, scope, reply }) => {
     const left = new AbortController();
     whenClosed(reply.raw, () => left.abort(new GridError('UNREACHABLE', 'the client closed the connection')));
-    return jobs.exportResults(parse(ById, request.params).id, parse(ExportOrder, request.body ?? {}), tenantScope(by), left.signal);
+    return jobs.exportResults(params.id, body, scope, left.signal);
   });
 
   async function sendOutput(reply: FastifyReply, { ref, bytes }: { ref: ObjectRef; bytes: Uint8Array | null }): Promise<FastifyReply> {

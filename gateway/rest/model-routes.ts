@@ -1,6 +1,3 @@
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { checkLoadSettings, configureModel } from '#actors/model-pool/configure-model.ts';
 import { factsOf, modelFit } from '#actors/model-pool/model-fit.ts';
@@ -9,36 +6,29 @@ import { speedOf } from '#actors/model-pool/recent-speeds.ts';
 import { previewSplit } from '#actors/model-pool/split/preview-split.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
-import { FitQuery } from '#contract/inference/model-fit.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
-import { ConfigureModel, LoadModel, ModelName, UnloadModel, type ModelReport } from '#contract/inference/models.ts';
+import type { ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 import { mayCall } from '../inference/model-names.ts';
 
-export const ByName = z.object({ name: ModelName });
-
 /** The models that the grid serves or could serve. Any key may list them; only administrators may change them. */
-export function modelRoutes(app: FastifyInstance, { tenants, models, deviceService, services }: GatewayArgs): void {
-  app.get('/api/models', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
+export function modelRoutes(serve: Serve, { models, deviceService, services }: GatewayArgs): void {
+  serve('GET /api/models', async ({ by }) => {
     const reports = await models.list(undefined, SLOW_ASK);
     const listed = await withPlans(reports.filter(({ model }) => isInScope(by.models, model.name)));
     return listed.sort((a, b) => (a.name < b.name ? -1 : 1));
   });
 
-  app.get('/api/models/:name/settings', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const pool = await poolOf(parse(ByName, request.params).name, by);
+  serve('GET /api/models/:name/settings', async ({ params, by }) => {
+    const pool = await poolOf(params.name, by);
     return reportOf(pool);
   });
 
-  app.get('/api/models/:name/fit', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const query = parse(FitQuery, request.query);
-    const pool = await poolOf(parse(ByName, request.params).name, by);
+  serve('GET /api/models/:name/fit', async ({ params, query, by }) => {
+    const pool = await poolOf(params.name, by);
     const { model, stored, settings = DEFAULT_SETTINGS } = await pool.report(undefined, SLOW_ASK);
     if (stored === null) {
       throw new GridError('CONFLICT', `agents offer ${model.name} themselves, so the grid has no header to estimate its memory from`, {
@@ -51,19 +41,14 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, deviceServi
     return modelFit(stored, contextSize, use, await models.machines(undefined, SLOW_ASK));
   });
 
-  app.put('/api/models/:name/settings', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { name } = parse(ByName, request.params);
-    const changed = await configureModel({ store: services.store, models }, name, parse(ConfigureModel, request.body));
+  serve('PUT /api/models/:name/settings', async ({ params: { name }, body }) => {
+    const changed = await configureModel({ store: services.store, models }, name, body);
     const found = await models.find(changed.name, SLOW_ASK);
     // Of a model that no agent offers any more, only the settings are left.
     return found === null ? changed : reportOf(found.pool);
   });
 
-  app.post('/api/models/:name/load', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { name } = parse(ByName, request.params);
-    const { device, split } = parse(LoadModel, request.body ?? {});
+  serve('POST /api/models/:name/load', async ({ params: { name }, body: { device, split } }) => {
     if (split !== undefined) await forceSplit(name, split, device);
     const pool = await poolOf(name);
     const before = await pool.report(undefined, SLOW_ASK);
@@ -73,10 +58,7 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, deviceServi
     return reportOf(pool);
   });
 
-  app.post('/api/models/:name/unload', async (request) => {
-    requireAdmin(await authenticate(tenants, bearerOf(request)));
-    const { name } = parse(ByName, request.params);
-    const { device } = parse(UnloadModel, request.body ?? {});
+  serve('POST /api/models/:name/unload', async ({ params: { name }, body: { device } }) => {
     const pool = await poolOf(name);
     // `find` throws for a mistyped id, which would otherwise look like a device without a replica.
     if (device !== undefined) await deviceService.find(device);
@@ -104,8 +86,8 @@ export function modelRoutes(app: FastifyInstance, { tenants, models, deviceServi
     await configureModel({ store: services.store, models }, model.name, { split: split ?? null });
   }
 
-  async function reportOf(pool: ModelPoolRef): Promise<ModelReport | undefined> {
-    return (await withPlans([await pool.report(undefined, SLOW_ASK)]))[0];
+  async function reportOf(pool: ModelPoolRef): Promise<ModelReport> {
+    return (await withPlans([await pool.report(undefined, SLOW_ASK)]))[0] as ModelReport;
   }
 
   /** Adds the plan to the report of each model that would be split. */

@@ -1,6 +1,3 @@
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import { MAX_SIGNING_MS } from '#actors/audit/answers.protocol.ts';
 import { answerManifestBytes, AnswerStatement, AuditFinding, type AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -8,21 +5,17 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import type { AnswerRow } from '#store/answers.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 
 const ASK = { timeoutMs: MAX_SIGNING_MS + 10_000 };
-/** An id from `x-corpgrid-receipt`, which lists the first 64 choices of a reply, or the id of a completion. */
-export const ById = z.object({ id: z.string().regex(/^[a-z]{0,10}[-_]?[0-9a-f-]{36}$/, 'expected a completion id') });
 const UUID_LENGTH = 36;
 
 /** The signed receipts of completions. */
-export function receiptRoutes(app: FastifyInstance, { tenants, services, answers }: GatewayArgs): void {
-  app.get('/api/receipts/:id', async (request): Promise<AnswerReceipt> => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const id = parse(ById, request.params).id.slice(-UUID_LENGTH);
+export function receiptRoutes(serve: Serve, { services, answers }: GatewayArgs): void {
+  serve('GET /api/receipts/:id', async ({ params, scope }) => {
+    const id = params.id.slice(-UUID_LENGTH);
     await answers.flush(id, ASK);
     const row = await services.store.findAnswer(id);
-    const scope = tenantScope(by);
     // Another tenant's receipt is reported as missing, so that its existence is not revealed.
     if (row === null || (scope !== null && row.tenant !== scope)) {
       throw new GridError('NOT_FOUND', `there is no receipt for completion ${id}`, {

@@ -1,5 +1,3 @@
-import type { FastifyInstance, FastifyRequest } from 'fastify';
-
 import { listedSummary } from '#actors/job/views/job-view.ts';
 import { advanceSchedule, controlSchedule } from '#actors/schedule/advance-schedule.ts';
 import { cronWarnings } from '#actors/schedule/due-times.ts';
@@ -7,17 +5,16 @@ import { type Advancing, latestRuns } from '#actors/schedule/schedule-runs.ts';
 import { isOver, type JobStatus, jobStatus } from '#contract/api/job-status.ts';
 import { shownTargets } from '#contract/api/notices.ts';
 import { awaitedUrls } from '#contract/jobs/job-sources.ts';
-import { NewSchedule, type ScheduleDetail, type ScheduleSummary } from '#contract/schedules/schedules.ts';
+import type { ScheduleSummary } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { commandLineOf, type ListedJob } from '#store/job-list.ts';
 import type { ScheduleRow } from '#store/schedules/schedules.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
-import { ByName } from './deployment-routes.ts';
+import type { Checked, Serve } from '../http/router.ts';
 import { saveSchedule } from './save-schedule.ts';
-import { existingTenantOf, OfTenant, tenantOf } from './secret-routes.ts';
+import { existingTenantOf, tenantOf } from './secret-routes.ts';
 
 const SHOWN_RUNS = 20;
 
@@ -29,7 +26,7 @@ function statusOfRun(listed: readonly ListedJob[]): JobStatus | null {
   return telling ? jobStatus({ ...telling, interruptions: undefined }) : null;
 }
 
-export function scheduleRoutes(app: FastifyInstance, { tenants, jobs, services, host: { clock }, randomId }: GatewayArgs): void {
+export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, randomId }: GatewayArgs): void {
   const { store } = services;
   const parts = (): Advancing => ({ store, jobs, now: clock.wall() });
 
@@ -41,30 +38,27 @@ export function scheduleRoutes(app: FastifyInstance, { tenants, jobs, services, 
     return { ...shown, state, warnings, notify: shownTargets(targets), lastRun: lastRun && { ...lastRun, status: statusOfRun(last) } };
   }
 
-  async function rowOf(request: FastifyRequest): Promise<ScheduleRow> {
-    const by = await authenticate(tenants, bearerOf(request));
-    const [{ name }, tenant] = [parse(ByName, request.params), tenantOf(by, parse(OfTenant, request.query).tenant)];
+  async function rowOf({ by, params: { name }, query }: Checked<'GET /api/schedules/:name'>): Promise<ScheduleRow> {
+    const tenant = tenantOf(by, query.tenant);
     const row = (await store.listSchedules({ tenant })).find((each) => each.name === name);
     if (row !== undefined) return row;
     throw new GridError('NOT_FOUND', `the tenant ${tenant} has no schedule ${name}`, { fix: '`corpgrid schedules` lists them' });
   }
 
-  app.get('/api/schedules', async (request) => {
-    const [by, { tenant }] = [await authenticate(tenants, bearerOf(request)), parse(OfTenant, request.query)];
-    return mapBounded(await store.listSchedules({ tenant: tenant === undefined ? tenantScope(by) : tenantOf(by, tenant) }), 2, summaryOf);
+  serve('GET /api/schedules', async ({ query: { tenant }, by, scope }) => {
+    return mapBounded(await store.listSchedules({ tenant: tenant === undefined ? scope : tenantOf(by, tenant) }), 2, summaryOf);
   });
 
-  app.put('/api/schedules/:name', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const tenant = await existingTenantOf(store, by, parse(OfTenant, request.query).tenant);
-    const order = { ...parse(ByName, request.params), ...parse(NewSchedule, request.body), id: randomId(), tenant };
+  serve('PUT /api/schedules/:name', async ({ params, query, body, by }) => {
+    const tenant = await existingTenantOf(store, by, query.tenant);
+    const order = { ...params, ...body, id: randomId(), tenant };
     return summaryOf(await saveSchedule(services, order, by, clock.wall()));
   });
 
-  app.get('/api/schedules/:name', async (request): Promise<ScheduleDetail> => {
-    let row = await rowOf(request);
+  serve('GET /api/schedules/:name', async (checked) => {
+    let row = await rowOf(checked);
     let stored;
-    while ((stored = await store.scheduleSteps(row)) === null) row = await rowOf(request);
+    while ((stored = await store.scheduleSteps(row)) === null) row = await rowOf(checked);
     const steps = stored.map(({ spec }) => ({
       name: spec.name,
       commandLine: commandLineOf(spec),
@@ -79,19 +73,19 @@ export function scheduleRoutes(app: FastifyInstance, { tenants, jobs, services, 
   });
 
   for (const action of ['run', 'pause', 'resume'] as const) {
-    app.post(`/api/schedules/:name/${action}`, async (request) => {
+    serve(`POST /api/schedules/:name/${action}`, async (checked) => {
       let row: ScheduleRow | null = null;
-      while (row === null) row = await controlSchedule(parts(), await rowOf(request), action);
+      while (row === null) row = await controlSchedule(parts(), await rowOf(checked), action);
       if (action !== 'run') return summaryOf(row);
       // The actor of any coordinator may make this transition first, and makes it later if this request fails.
-      while (row.state === 'starting') row = (await advanceSchedule(parts(), row)) ?? (await rowOf(request));
+      while (row.state === 'starting') row = (await advanceSchedule(parts(), row)) ?? (await rowOf(checked));
       if (row.lastRun?.jobs.length === 0) throw new GridError('CONFLICT', row.reason ?? 'the run did not start');
       return summaryOf(row);
     });
   }
 
-  app.delete('/api/schedules/:name', async (request) => {
-    const { tenant, name } = await rowOf(request);
+  serve('DELETE /api/schedules/:name', async (checked) => {
+    const { tenant, name } = await rowOf(checked);
     await store.deleteSchedule(tenant, name);
     return { tenant, name };
   });

@@ -1,17 +1,9 @@
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
-import { SecretChange, type SecretSummary } from '#contract/api/secrets.ts';
-import { TenantName } from '#contract/api/tenant-policy.ts';
-import { isBucketSecret, parseBucketSecret, StoredSecretName } from '#contract/data/bucket-secret.ts';
+import { isBucketSecret, parseBucketSecret } from '#contract/data/bucket-secret.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, tenantScope } from '../http/requests.ts';
-
-export const ByName = z.object({ name: StoredSecretName });
-export const OfTenant = z.strictObject({ tenant: TenantName.optional() });
+import type { Serve } from '../http/router.ts';
 
 export function tenantOf(by: Principal, named: string | undefined): string {
   if (named === undefined || named === by.tenant || by.role === 'admin') return named ?? by.tenant;
@@ -29,27 +21,18 @@ export async function existingTenantOf(store: GatewayArgs['services']['store'], 
 }
 
 /** The secrets of a tenant, for the roles that can submit its jobs. */
-export function secretRoutes(app: FastifyInstance, { tenants, services: { secrets, store }, host }: GatewayArgs): void {
-  app.get('/api/secrets', async (request): Promise<SecretSummary[]> => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { tenant } = parse(OfTenant, request.query);
-    return secrets.list(tenant === undefined ? tenantScope(by) : tenantOf(by, tenant));
-  });
+export function secretRoutes(serve: Serve, { services: { secrets, store }, host }: GatewayArgs): void {
+  serve('GET /api/secrets', ({ query: { tenant }, by, scope }) => secrets.list(tenant === undefined ? scope : tenantOf(by, tenant)));
 
-  app.put('/api/secrets/:name', async (request): Promise<SecretSummary> => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { name } = parse(ByName, request.params);
-    const { value, tenant: named } = parse(SecretChange, request.body ?? {});
+  serve('PUT /api/secrets/:name', async ({ params: { name }, body: { value, tenant: named }, by }) => {
     const tenant = await existingTenantOf(store, by, named);
     const parsed = isBucketSecret(name) && parseBucketSecret(value);
     if (typeof parsed === 'string') throw new GridError('BAD_REQUEST', `value: ${parsed}`, { path: 'value' });
     return secrets.set({ tenant, name, updatedAt: host.clock.wall(), updatedBy: by.name }, value);
   });
 
-  app.delete('/api/secrets/:name', async (request): Promise<{ tenant: string; name: string }> => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { name } = parse(ByName, request.params);
-    const tenant = tenantOf(by, parse(OfTenant, request.query).tenant);
+  serve('DELETE /api/secrets/:name', async ({ params: { name }, query, by }) => {
+    const tenant = tenantOf(by, query.tenant);
     if (await store.deleteSecret(tenant, name)) return { tenant, name };
     throw new GridError('NOT_FOUND', `the tenant ${tenant} has no secret ${name}`, { fix: '`corpgrid secrets` lists them' });
   });

@@ -1,12 +1,10 @@
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { z } from 'zod';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 
 import { ASK } from '#actors/ask-deadlines.ts';
 import { secretHash } from '#actors/tenant/key.ts';
 import { createSignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { NewKey } from '#actors/tenant/tenant.protocol.ts';
-import type { SignInMethods } from '#contract/api/access.ts';
-import { CLI_CODE_MINUTES, CLI_CODE_TRIES, CLI_SECRET, type CliApproved } from '#contract/api/cli-sign-in.ts';
+import { CLI_CODE_MINUTES, CLI_CODE_TRIES } from '#contract/api/cli-sign-in.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -17,21 +15,11 @@ import { createOidc, type Oidc } from '../access/oidc.ts';
 import { grantFor, type OidcSettings } from '../access/oidc-settings.ts';
 import { noRole } from '../access/oidc-user.ts';
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, requireAdmin } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 
 const SESSION_SECONDS = 12 * 3_600;
 /** 32 characters, without 0, 1, I and O. Twelve of them are 60 bits. */
 const CODE_ALPHABET = '23456789ABCDEFGHJKLMNPQRSTUVWXYZ';
-
-export const Code = z.strictObject({ code: z.string().min(1).max(100) });
-export const Callback = z.strictObject({
-  /** The query string with which the provider sent the browser back. */
-  query: z.string().max(16_384),
-  verifier: z.string().regex(/^[\w-]{43}$/, 'expected the verifier from /api/sign-in/oidc/start'),
-});
-const HexSecret = z.string().regex(CLI_SECRET, 'expected 64 hex digits');
-export const CliApproval = Callback.extend({ request: HexSecret });
-export const CliSecret = Code.extend({ secret: HexSecret });
 
 /** Approvals share a table with the codes of sign-in links. The prefix keeps one from being redeemed as the other. */
 const approvalHash = (request: string, code: string): string =>
@@ -46,7 +34,7 @@ function linkEnded(): GridError {
 }
 
 /** Sign-in to the web UI and the CLI (contract/api/cli-sign-in.ts). Each way ends in a session: an API key that expires. No cookie is involved. */
-export function signInRoutes(app: FastifyInstance, { tenants, services, host, randomBytes, oidc: settings }: GatewayArgs): void {
+export function signInRoutes(serve: Serve, { tenants, services, host, randomBytes, oidc: settings }: GatewayArgs): void {
   const provider = settings && { ...settings, ...createOidc(settings, services.log) };
 
   function oidc(): Oidc & OidcSettings {
@@ -55,7 +43,7 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
   }
 
   /** Redeems the provider's response, and applies the rules. */
-  async function admit(request: FastifyRequest, { query, verifier }: z.infer<typeof Callback>) {
+  async function admit(request: FastifyRequest, { query, verifier }: { query: string; verifier: string }) {
     const user = await oidc().verify(query, verifier);
     const { name, subject, values } = user;
     identify(request, { identity: { name, subject } });
@@ -81,10 +69,7 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
       throw linkEnded();
     }
     identify(request, { by: { keyId: row.id, tenant, name, role } });
-    return reply
-      .code(201)
-      .header('cache-control', 'no-store')
-      .send({ ...row, key });
+    return reply.header('cache-control', 'no-store').send({ ...row, key });
   }
 
   async function takeTry(request: string): Promise<boolean> {
@@ -92,18 +77,13 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
     return false;
   }
 
-  app.get('/api/sign-in', (): SignInMethods => ({
+  serve('GET /api/sign-in', () => ({
     oidc: settings === undefined ? null : { provider: settings.issuer.host, origin: new URL(settings.redirectUrl).origin },
   }));
 
-  app.post('/api/sign-in/links', async (request, reply) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    requireAdmin(by);
-    return reply.code(201).send(await createSignInLink(services.store, by, { random: randomBytes, now: host.clock.wall() }));
-  });
+  serve('POST /api/sign-in/links', ({ by }) => createSignInLink(services.store, by, { random: randomBytes, now: host.clock.wall() }));
 
-  app.post('/api/sign-in', async (request, reply) => {
-    const { code } = parse(Code, request.body);
+  serve('POST /api/sign-in', async ({ body: { code }, request, reply }) => {
     const user = await services.store.takeSignInCode(secretHash(code, sha256), host.clock.wall());
     if (user === null) throw linkEnded();
     const { tenant, role, issuedBy } = user;
@@ -112,18 +92,15 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
     return startSession(request, reply, { tenant, role, name: `${user.name.slice(0, 110)} (web UI)`, ...issued });
   });
 
-  app.post('/api/sign-in/oidc/start', async (_request, reply) => {
+  serve('POST /api/sign-in/oidc/start', async ({ reply }) => {
     const verifier = Buffer.from(randomBytes(32)).toString('base64url');
     return reply.header('cache-control', 'no-store').send({ url: await oidc().authorizationUrl(verifier), verifier });
   });
 
-  app.post('/api/sign-in/oidc', async (request, reply) =>
-    startSession(request, reply, await admit(request, parse(Callback, request.body))),
-  );
+  serve('POST /api/sign-in/oidc', async ({ body, request, reply }) => startSession(request, reply, await admit(request, body)));
 
   /** Takes the provider's response and no session, so that no key can be renewed without the provider. */
-  app.post('/api/sign-in/oidc/cli', async (request, reply): Promise<CliApproved> => {
-    const approval = parse(CliApproval, request.body);
+  serve('POST /api/sign-in/oidc/cli', async ({ body: approval, request, reply }) => {
     const user = await admit(request, approval);
     const characters = Array.from(randomBytes(12), (byte) => CODE_ALPHABET.charAt(byte % CODE_ALPHABET.length));
     const code = characters.join('').replaceAll(/.{4}(?=.)/g, '$&-');
@@ -137,8 +114,7 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
     return { ...user, code };
   });
 
-  app.post('/api/sign-in/cli', async (request, reply) => {
-    const { secret, code } = parse(CliSecret, request.body);
+  serve('POST /api/sign-in/cli', async ({ body: { secret, code }, request, reply }) => {
     const ttlSeconds = oidc().keySeconds;
     const asked = secretHash(secret, sha256);
     if (!(await takeTry(asked))) {
@@ -157,8 +133,7 @@ export function signInRoutes(app: FastifyInstance, { tenants, services, host, ra
   });
 
   /** Ends a session. An ordinary key stays valid: it may be in use elsewhere. */
-  app.post('/api/sign-out', async (request) => {
-    const { keyId } = await authenticate(tenants, bearerOf(request));
+  serve('POST /api/sign-out', async ({ by: { keyId } }) => {
     const isSession = (await services.store.findApiKey(keyId))?.session === true;
     return { id: keyId, revoked: isSession && (await tenants.revokeKey(keyId, ASK)) };
   });

@@ -1,15 +1,10 @@
-import type { FastifyInstance } from 'fastify';
-
-import type { Identity } from '#contract/api/access.ts';
-
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 import { actionsOf } from '../openapi/document.ts';
 
 /** Describes the caller's key. The web UI uses `actions` to hide what the key's role may not do. */
-export function whoamiRoute(app: FastifyInstance, { tenants, services, tls }: GatewayArgs): void {
-  app.get('/api/whoami', async (request): Promise<Identity> => {
-    const { keyId, name, tenant, role, models } = await authenticate(tenants, bearerOf(request));
+export function whoamiRoute(serve: Serve, { services, tls }: GatewayArgs): void {
+  serve('GET /api/whoami', async ({ by: { keyId, name, tenant, role, models } }) => {
     const { expiresAt, session, cli } = (await services.store.findApiKey(keyId)) ?? {};
     const limits = { ...(models && { models }), ...(expiresAt !== undefined && { expiresAt }) };
     const origin = { ...(session && { session }), ...(cli && { cli }), ...(tls?.isSelfSigned === true && { pin: tls.pin }) };

@@ -10,11 +10,13 @@ import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
 import { AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
 import { findUnstorableText } from '#contract/unstorable-text.ts';
+import { GridError } from '#runtime/errors.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
 
 import type { GatewayArgs } from '../context.ts';
+import { refuseConnection } from '../http/protocol-errors.ts';
 import { isRemote } from '../http/requests.ts';
 import { burstGate } from './burst-gate.ts';
 
@@ -29,11 +31,15 @@ const MAX_PAYLOAD = largestFrame();
  * continue together, and share the store's statements that look devices up and open their sessions.
  */
 const HANDSHAKE_BATCH_MS = 50;
-const BUSY = 'HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n';
+const BUSY = new GridError('UNREACHABLE', 'the coordinator cannot accept an agent now', { fix: 'try again' });
+const NO_UPGRADE = new GridError('BAD_REQUEST', 'this address supports no protocol upgrade', {
+  fix: 'use HTTP/1.1 without an Upgrade header',
+});
 
 /** The agent endpoint: a WebSocket that starts with a mutual challenge and then carries the link. */
 export function openAgentSocket(server: Server, { services, host, devices, cluster, acceptPeer }: GatewayArgs): { close(): Promise<void> } {
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_PAYLOAD, perMessageDeflate: false });
+  sockets.on('wsClientError', ({ message }, socket) => refuseConnection(socket, new GridError('BAD_REQUEST', message)));
   const remoteAgents = new WeakSet<WebSocket>();
   const nextBatch = burstGate(host, HANDSHAKE_BATCH_MS);
   const link = createLinkServer<FromAgent, ToAgent>({
@@ -76,11 +82,12 @@ export function openAgentSocket(server: Server, { services, host, devices, clust
     if (pathname === PEER_PATH && acceptPeer !== undefined) {
       return sockets.handleUpgrade(request, socket, head, (ws) => acceptPeer(wsSocket(ws)));
     }
-    if (closing || pathname !== AGENT_PATH) return void socket.destroy();
+    if (pathname !== AGENT_PATH) return refuseConnection(socket, NO_UPGRADE);
+    if (closing) return void socket.destroy();
     const contact = isRemote(request) ? cluster?.contact : undefined;
     contact?.note();
     // Opening a WebSocket only to close it would take the time that the running handshakes need.
-    if (cluster?.standby || !link.canAccept()) return void socket.on('error', () => {}).end(BUSY, () => socket.destroy());
+    if (cluster?.standby || !link.canAccept()) return refuseConnection(socket, BUSY);
     // Send the upgrade response and the challenge in one packet, which matters when a whole fleet reconnects.
     socket.cork();
     sockets.handleUpgrade(request, socket, head, (ws) => {

@@ -1,36 +1,26 @@
 import { Readable } from 'node:stream';
 
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { fileNameOf } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { authenticate, bearerOf, parse, tenantScope, whenClosed } from '../http/requests.ts';
-import { ById } from '../rest/job-routes.ts';
+import { whenClosed } from '../http/requests.ts';
+import type { Serve } from '../http/router.ts';
 import type { OpenStored } from './read-result.ts';
 
 /** Each table takes temporary disk space until it is sent. */
 export const MAX_TABLES_PER_TENANT = 8;
 
-export const TableQuery = z.object({
-  format: z.enum(['json', 'csv']).default('json'),
-  limit: z.coerce.number().int().min(1).optional(),
-});
-
 /** The parameters, outcomes and results of a job's shards as one table. */
-export function tableRoute(app: FastifyInstance, { tenants, jobs, services }: GatewayArgs): void {
+export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void {
   const open: OpenStored = async ({ sha256 }, range) => (await services.objects.open(sha256, range))?.stream ?? null;
   /** The tables that are being built or sent, each with its job's tenant. */
   const running = new Map<object, string>();
 
-  app.get('/api/jobs/:id/table', async (request, reply) => {
-    const scope = tenantScope(await authenticate(tenants, bearerOf(request)));
-    const { format, limit } = parse(TableQuery, request.query);
-    const { id, name, tenant, shards, finishedAt } = await jobs.summary(parse(ById, request.params).id, scope);
+  serve('GET /api/jobs/:id/table', async ({ params, query: { format, limit }, scope, reply }) => {
+    const { id, name, tenant, shards, finishedAt } = await jobs.summary(params.id, scope);
     const { TableBuilder } = await import('./table-builder.ts');
     if ([...running.values()].filter((each) => each === tenant).length >= MAX_TABLES_PER_TENANT)
       throw new GridError('BUSY', `a coordinator builds at most ${MAX_TABLES_PER_TENANT} tables per tenant at a time`, {

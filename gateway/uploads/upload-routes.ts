@@ -4,7 +4,6 @@ import { request as httpsRequest } from 'node:https';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 
 import { readUploadToken } from '#actors/services/chunks/upload-token.ts';
-import { CHUNKED_UPLOADS, UploadQuery } from '#contract/data/uploads.ts';
 import { maxListBytes } from '#runtime/chunks/chunk-list.ts';
 import { MAX_PART_BYTES, type UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -13,11 +12,8 @@ import { framingHeaders, relayRequest } from '#runtime/net/relay-request.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { readOn } from '../http/read-on.ts';
-import { parse } from '../http/requests.ts';
-import { ByHash } from '../rest/object-routes.ts';
+import type { Checked, Serve } from '../http/router.ts';
 import { UploadSessions } from './upload-sessions.ts';
-
-export const CHUNKED_UPLOAD = `${CHUNKED_UPLOADS}:sha256`;
 
 /** Marks a request that a coordinator has relayed, so that none relays it again. */
 const RELAYED = 'x-corpgrid-relayed';
@@ -25,14 +21,14 @@ const RELAYED = 'x-corpgrid-relayed';
 const LIST_STALL_MS = 60_000;
 
 /** The requests of a chunked upload, which runtime/chunks/upload-chunks.ts describes. The token in their URL replaces a key. */
-export function uploadRoutes(app: FastifyInstance, args: GatewayArgs): void {
+export function uploadRoutes(app: FastifyInstance, serve: Serve, args: GatewayArgs): void {
   const { services, host, cluster, diskFull } = args;
   const sessions = new UploadSessions(args);
   app.addHook('onClose', () => sessions.close());
 
-  async function serve(request: FastifyRequest, reply: FastifyReply): Promise<UploadState | FastifyReply> {
-    const { token, session, offset } = parse(UploadQuery, request.query);
-    const grant = readUploadToken(services.key, parse(ByHash, request.params).sha256, token);
+  async function answer({ params, query, request, reply }: Checked<'GET /uploads/:sha256'>): Promise<UploadState | FastifyReply> {
+    const { token, session, offset } = query;
+    const grant = readUploadToken(services.key, params.sha256, token);
     void reply.header('cache-control', 'no-store');
     if (request.method === 'POST') {
       if (host.clock.wall() >= grant.expiresAt)
@@ -52,19 +48,11 @@ export function uploadRoutes(app: FastifyInstance, args: GatewayArgs): void {
     return sessions.answer(grant, session, { offset, body: request.raw });
   }
 
-  void app.register(async (scope) => {
-    scope.removeAllContentTypeParsers();
-    scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
-    scope.route({
-      method: ['GET', 'POST', 'PUT'],
-      url: CHUNKED_UPLOAD,
-      handler: (request, reply) =>
-        serve(request, reply).catch((error: unknown) => {
-          readOn(request, reply);
-          throw error;
-        }),
-    });
-  });
+  function onError(request: FastifyRequest, reply: FastifyReply, _error: unknown, done: () => void): void {
+    readOn(request, reply);
+    done();
+  }
+  for (const method of ['GET', 'POST', 'PUT'] as const) serve(`${method} /uploads/:sha256`, answer, { onError });
 }
 
 function checkLength({ headers }: FastifyRequest, limit: number): void {

@@ -8,7 +8,7 @@ import { modelRoutes } from './api/models.ts';
 import { operationRoutes } from './api/operations.ts';
 import { poolRoutes } from './api/pools.ts';
 import { scheduleRoutes } from './api/schedules.ts';
-import { type Transport, verbsOf } from './api/transport.ts';
+import { routeCalls, type Transport, verbsOf } from './api/transport.ts';
 import { usageRoutes } from './api/usage.ts';
 
 /**
@@ -16,19 +16,19 @@ import { usageRoutes } from './api/usage.ts';
  * from elsewhere, so they run in a browser. Responses are not validated: a newer coordinator may add fields.
  */
 export function createGridApi(transport: Transport) {
-  const verbs = verbsOf(transport);
+  const calls = routeCalls(transport);
   return {
-    ...jobRoutes(verbs),
-    ...dataRoutes(verbs),
-    ...deploymentRoutes(verbs),
-    ...scheduleRoutes(verbs),
-    ...deviceRoutes(verbs),
-    ...poolRoutes(verbs),
-    ...modelRoutes(verbs),
-    ...accessRoutes(verbs),
-    ...usageRoutes(verbs),
-    ...operationRoutes(verbs),
-    ...erasureRoutes(verbs),
+    ...jobRoutes(calls),
+    ...dataRoutes(calls),
+    ...deploymentRoutes(calls),
+    ...scheduleRoutes(calls),
+    ...deviceRoutes(calls),
+    ...poolRoutes(calls),
+    ...modelRoutes(calls, verbsOf(transport)),
+    ...accessRoutes(calls),
+    ...usageRoutes(calls),
+    ...operationRoutes(calls),
+    ...erasureRoutes(calls),
   };
 }
 export type GridApi = ReturnType<typeof createGridApi>;

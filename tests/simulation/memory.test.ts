@@ -5,7 +5,7 @@ import { withChanges } from '#actors/job/retry-spec.ts';
 import { CROWDED, hasAutoMemory, specToSend } from '#contract/agent/auto-memory.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { scheduleRoutes } from '#sdk/client/api/schedules.ts';
-import type { Verbs } from '#sdk/client/api/transport.ts';
+import { routeCalls, type Transport } from '#sdk/client/api/transport.ts';
 import { officeGrid } from '#tests/support/office-grid.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
 
@@ -47,8 +47,8 @@ describe('a job without a given memory limit', () => {
 
   it('is scheduled without the field that released coordinators refuse', async () => {
     const sent: string[] = [];
-    const put = async (_path: string, body: unknown) => void sent.push(JSON.stringify(body));
-    await scheduleRoutes({ put } as Verbs).saveSchedule('nightly', [{ id: 'job', spec: specOf() }], { cron: '0 2 * * *' });
+    const json: Transport['json'] = async ({ body }) => void sent.push(JSON.stringify(body));
+    await scheduleRoutes(routeCalls({ json } as Transport)).saveSchedule('nightly', [{ id: 'job', spec: specOf() }], { cron: '0 2 * * *' });
     expect(sent).toEqual([expect.not.stringMatching(/autoMemory|memoryMiB/)]);
   });
 

@@ -2,6 +2,7 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { loginCommand, loginLines } from '#contract/agent/join-line.ts';
+import type { Role } from '#contract/api/access.ts';
 import { GridError } from '#runtime/errors.ts';
 import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
@@ -11,7 +12,7 @@ import { clientOf, type GridOptions } from '../settings.ts';
 export interface CreateKeyOptions extends GridOptions {
   readonly name?: string;
   readonly tenant: string;
-  readonly role: string;
+  readonly role: Role;
   readonly expires?: string;
   readonly models?: string;
 }

@@ -1,6 +1,4 @@
-import type { FastifyInstance, FastifyRequest } from 'fastify';
-
-import { callerOf } from '#gateway/http/requests.ts';
+import type { Checked, Serve } from '#gateway/http/router.ts';
 import { serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import { sendWhole } from '#gateway/inference/http-reply.ts';
 import type { Call } from '#gateway/inference/intake.ts';
@@ -14,32 +12,29 @@ import { loadedList, modelDescription, pullStatus, tagList } from './models.ts';
 const OLLAMA_VERSION = '0.24.0';
 
 /** Registers Ollama's API. */
-export function ollamaRoutes(scope: FastifyInstance, context: StreamingContext): void {
+export function ollamaRoutes(serve: Serve, context: StreamingContext): void {
   const { args } = context;
-  const callOf = async (request: FastifyRequest): Promise<Call> => ({
-    by: await callerOf(args, request),
-    body: withLowerCaseFields(request.body),
+  const callOf = ({ by, body, request }: Checked<'POST /api/chat'>): Call => ({
+    by,
+    body: withLowerCaseFields(body),
     requestId: request.id,
   });
-  scope.get('/api/version', async (request) => {
-    await callerOf(args, request);
-    return { version: OLLAMA_VERSION };
-  });
-  scope.get('/api/tags', async (request) => tagList(context, await callerOf(args, request)));
-  scope.get('/api/ps', async (request) => loadedList(context, await callerOf(args, request)));
-  scope.post('/api/show', async (request) => modelDescription(context, await callerOf(args, request), withLowerCaseFields(request.body)));
+  serve('GET /api/version', () => ({ version: OLLAMA_VERSION }));
+  serve('GET /api/tags', ({ by }) => tagList(context, by));
+  serve('GET /api/ps', ({ by }) => loadedList(context, by));
+  serve('POST /api/show', ({ body, by }) => modelDescription(context, by, withLowerCaseFields(body)));
   // One line is both a whole response and a stream.
-  scope.post('/api/pull', async (request, reply) => {
-    const { by, body } = await callOf(request);
-    return reply.type('application/json').send(`${JSON.stringify(await pullStatus(context, by, body))}\n`);
+  serve('POST /api/pull', async (checked) => {
+    const { by, body } = callOf(checked);
+    return checked.reply.type('application/json').send(`${JSON.stringify(await pullStatus(context, by, body))}\n`);
   });
   for (const endpoint of ['chat', 'generate'] as const) {
-    scope.post(`/api/${endpoint}`, async (request, reply) => {
-      const call = await callOf(request);
-      if (isLoadRequest(endpoint, call.body)) return sendWhole(reply, await loadWhole(context, endpoint, call));
-      return serveCompletion(context, ollamaDialect(endpoint, call.body, args.host.clock), call, reply);
+    serve(`POST /api/${endpoint}`, async (checked) => {
+      const call = callOf(checked);
+      if (isLoadRequest(endpoint, call.body)) return sendWhole(checked.reply, await loadWhole(context, endpoint, call));
+      return serveCompletion(context, ollamaDialect(endpoint, call.body, args.host.clock), call, checked.reply);
     });
   }
-  scope.post('/api/embed', async (request, reply) => sendWhole(reply, await embedWhole(context, await callOf(request))));
-  scope.post('/api/embeddings', async (request, reply) => sendWhole(reply, await embeddingsWhole(context, await callOf(request))));
+  serve('POST /api/embed', async (checked) => sendWhole(checked.reply, await embedWhole(context, callOf(checked))));
+  serve('POST /api/embeddings', async (checked) => sendWhole(checked.reply, await embeddingsWhole(context, callOf(checked))));
 }

@@ -6,7 +6,8 @@ import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { languageName } from '#contract/speech/languages.ts';
 import { cuesOf, formatTranscript, MAX_RECORDING_BYTES, textOf, type Transcript, VTT_HEADER } from '#contract/speech/transcript.ts';
-import { callerOf, whenClosed } from '#gateway/http/requests.ts';
+import { whenClosed } from '#gateway/http/requests.ts';
+import type { Serve } from '#gateway/http/router.ts';
 import { requestCancelled } from '#gateway/inference/errors.ts';
 import { EventStream } from '#gateway/inference/event-stream.ts';
 import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
@@ -21,39 +22,32 @@ import { readText, streamMultipart } from './multipart.ts';
 
 /** `/v1/audio/transcriptions` and `/v1/audio/translations` (docs/models/transcription.md). */
 
-/** Their bodies are streamed to the object store, and never held in memory. */
-export const AUDIO_ROUTES = ['/v1/audio/transcriptions', '/v1/audio/translations'];
-
 interface AudioRequest extends AudioForm {
   readonly found: SpeechModel;
   readonly recording: ObjectRef;
   readonly headers: Readonly<Record<string, string>>;
 }
 
-export function audioRoutes(app: FastifyInstance, context: InferenceContext, transcriber: Transcriber): void {
-  void app.register(async (scope) => {
-    scope.removeAllContentTypeParsers();
-    scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
-    scope.addHook('onListen', async () => transcriber.start());
-    scope.addHook('onClose', () => transcriber.close());
-    for (const route of AUDIO_ROUTES) {
-      scope.post(route, async (request, reply) => {
-        const left = new AbortController();
-        whenClosed(reply.raw, () => left.abort(requestCancelled()));
-        try {
-          await serve(context, transcriber, request, reply, left.signal);
-        } finally {
-          // Most clients read a refusal only after they have sent the whole file.
-          request.raw.resume();
-        }
-        return reply;
-      });
-    }
-  });
+export function audioRoutes(app: FastifyInstance, serve: Serve, context: InferenceContext, transcriber: Transcriber): void {
+  app.addHook('onListen', async () => transcriber.start());
+  app.addHook('onClose', () => transcriber.close());
+  for (const task of ['transcriptions', 'translations'] as const) {
+    serve(`POST /v1/audio/${task}`, async ({ by, request, reply }) => {
+      const left = new AbortController();
+      whenClosed(reply.raw, () => left.abort(requestCancelled()));
+      try {
+        await transcribe(context, transcriber, by, reply, left.signal);
+      } finally {
+        // Most clients read a refusal only after they have sent the whole file.
+        request.raw.resume();
+      }
+      return reply;
+    });
+  }
 }
 
-async function serve(context: InferenceContext, transcriber: Transcriber, request: FastifyRequest, reply: FastifyReply, left: AbortSignal) {
-  const by = await callerOf(context.args, request);
+async function transcribe(context: InferenceContext, transcriber: Transcriber, by: Principal, reply: FastifyReply, left: AbortSignal) {
+  const { request } = reply;
   const admitted = await context.admission.admit(by, null);
   if (Number(request.headers['content-length'] ?? 0) > MAX_RECORDING_BYTES + MIB) throw recordingTooLarge();
   await transcriber.serve(by, left, async (transcription) => {

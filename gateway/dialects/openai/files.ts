@@ -1,19 +1,19 @@
 import type { Readable } from 'node:stream';
 
-import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { z } from 'zod';
+import type { FastifyInstance } from 'fastify';
 
 import { keepBytes, keepStream } from '#actors/retention/want-object.ts';
 import { admitBytes, releaseBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { mayUse } from '#gateway/access/permissions.ts';
-import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
+import { createRouter } from '#gateway/http/router.ts';
 import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
 import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { FileRow } from '#store/rows.ts';
 
+import { PURPOSES } from '../declarations.ts';
 import { readMultipart } from './multipart.ts';
 import { ignoredParts } from './request-body.ts';
 
@@ -21,15 +21,6 @@ import { ignoredParts } from './request-body.ts';
 
 /** The upload limit, after OpenAI's limit of 200 MB for batch inputs. */
 export const FILE_LIMIT = 200 * 1024 * 1024;
-export const PURPOSES = ['batch', 'user_data'] as const;
-const MAX_LISTED = 10_000;
-export const Query = z.object({
-  limit: z.coerce.number().int().min(1).max(MAX_LISTED).default(MAX_LISTED),
-  after: z.string().max(200).optional(),
-  order: z.enum(['asc', 'desc']).default('desc'),
-  purpose: z.string().max(100).optional(),
-});
-export const Params = z.object({ id: z.string().regex(/^file-[\w-]{1,100}$/) });
 
 export interface FileObject {
   readonly id: string;
@@ -78,36 +69,38 @@ export async function openFile({ args }: InferenceContext, { id, sha256 }: FileR
 }
 
 export function fileRoutes(app: FastifyInstance, context: InferenceContext): void {
-  const { tenants, services } = context.args;
-  const callerOf = (request: FastifyRequest): Promise<Principal> => authenticate(tenants, bearerOf(request));
+  const { services } = context.args;
 
   void app.register(async (scope) => {
+    const serve = createRouter(scope, context.args);
     scope.addContentTypeParser('multipart/form-data', { parseAs: 'buffer', bodyLimit: FILE_LIMIT }, (_request, body, done) =>
       done(null, body),
     );
 
-    scope.post('/v1/files', { bodyLimit: FILE_LIMIT }, async (request, reply) => {
-      const by = await callerOf(request);
-      const parts = Buffer.isBuffer(request.body) ? await readMultipart(request.body, request.headers['content-type'] ?? '') : null;
-      const file = parts?.find(({ name }) => name === 'file');
-      if (parts === null || file === undefined) throw new GridError('BAD_REQUEST', "Missing required parameter: 'file'.", { path: 'file' });
-      const others = parts.map(({ name }) => name).filter((name) => name !== 'file' && name !== 'purpose');
-      void reply.headers(ignoredHeader(ignoredParts(others)));
-      const purpose = parts.find(({ name }) => name === 'purpose')?.body.toString('utf8') ?? '';
-      if (!PURPOSES.some((known) => known === purpose))
-        throw new GridError('BAD_REQUEST', `Invalid value for 'purpose': supported: ${PURPOSES.join(', ')}.`, { path: 'purpose' });
-      const [{ tenant, keyId: apiKey }, sha256, at] = [by, sha256Hex(file.body), context.args.host.clock.wall()];
-      await admitBytes(services, tenant, { sha256, size: file.body.length }, at);
-      try {
-        return fileObject(await saveFile(context, { tenant, apiKey, purpose, filename: file.filename ?? 'file', bytes: file.body }));
-      } finally {
-        await releaseBytes(services, tenant, sha256, at);
-      }
-    });
+    serve(
+      'POST /v1/files',
+      async ({ body, by, request, reply }) => {
+        const parts = Buffer.isBuffer(body) ? await readMultipart(body, request.headers['content-type'] ?? '') : null;
+        const file = parts?.find(({ name }) => name === 'file');
+        if (parts === null || file === undefined)
+          throw new GridError('BAD_REQUEST', "Missing required parameter: 'file'.", { path: 'file' });
+        const others = parts.map(({ name }) => name).filter((name) => name !== 'file' && name !== 'purpose');
+        void reply.headers(ignoredHeader(ignoredParts(others)));
+        const purpose = parts.find(({ name }) => name === 'purpose')?.body.toString('utf8') ?? '';
+        if (!PURPOSES.some((known) => known === purpose))
+          throw new GridError('BAD_REQUEST', `Invalid value for 'purpose': supported: ${PURPOSES.join(', ')}.`, { path: 'purpose' });
+        const [{ tenant, keyId: apiKey }, sha256, at] = [by, sha256Hex(file.body), context.args.host.clock.wall()];
+        await admitBytes(services, tenant, { sha256, size: file.body.length }, at);
+        try {
+          return fileObject(await saveFile(context, { tenant, apiKey, purpose, filename: file.filename ?? 'file', bytes: file.body }));
+        } finally {
+          await releaseBytes(services, tenant, sha256, at);
+        }
+      },
+      { bodyLimit: FILE_LIMIT },
+    );
 
-    scope.get('/v1/files', async (request) => {
-      const by = await callerOf(request);
-      const { limit, after, order, purpose } = parse(Query, request.query);
+    serve('GET /v1/files', async ({ query: { limit, after, order, purpose }, by }) => {
       const newest = (await services.store.listFiles(by.tenant)).filter(
         (file) => mayUse(by, file) && (purpose === undefined || file.purpose === purpose),
       );
@@ -124,23 +117,18 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
       };
     });
 
-    scope.get('/v1/files/:id', async (request) => {
-      const by = await callerOf(request);
-      return fileObject(await findFile(context, parse(Params, request.params).id, by));
-    });
+    serve('GET /v1/files/:id', async ({ params, by }) => fileObject(await findFile(context, params.id, by)));
 
-    scope.get('/v1/files/:id/content', async (request, reply) => {
-      const by = await callerOf(request);
-      const file = await findFile(context, parse(Params, request.params).id, by);
+    serve('GET /v1/files/:id/content', async ({ params, by, reply }) => {
+      const file = await findFile(context, params.id, by);
       return reply
         .type('application/octet-stream')
         .header('content-length', file.size)
         .send(await openFile(context, file));
     });
 
-    scope.delete('/v1/files/:id', async (request) => {
-      const by = await callerOf(request);
-      const { id } = await findFile(context, parse(Params, request.params).id, by);
+    serve('DELETE /v1/files/:id', async ({ params, by }) => {
+      const { id } = await findFile(context, params.id, by);
       // The object is not deleted, because other files and jobs may refer to it.
       return { id, object: 'file', deleted: await services.store.deleteFile(id) };
     });

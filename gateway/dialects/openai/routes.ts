@@ -1,6 +1,6 @@
-import type { FastifyInstance, RouteHandlerMethod } from 'fastify';
+import type { FastifyInstance } from 'fastify';
 
-import { authenticate, bearerOf, callerOf } from '#gateway/http/requests.ts';
+import type { Checked, Serve } from '#gateway/http/router.ts';
 import { completeWhole, serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
 import { sendWhole, type Whole } from '#gateway/inference/http-reply.ts';
@@ -22,72 +22,61 @@ import { embeddingWhole, rerankWhole } from './tasks.ts';
 import { detokenizeWhole, tokenizeWhole } from './tokenizer.ts';
 
 /** Registers the OpenAI-compatible API. The routes that it shares with other dialects are in `../routes.ts`. */
-export function openaiRoutes(app: FastifyInstance, context: StreamingContext): void {
+export function openaiRoutes(app: FastifyInstance, serve: Serve, context: StreamingContext): void {
   const { args } = context;
-  const { tenants, host } = args;
-  const responses = new KeptResponses(host, args.keepAnswersMs);
-  const serve =
-    (dialect: Dialect): RouteHandlerMethod =>
-    async (request, reply) => {
-      const by = await callerOf(args, request);
-      return serveCompletion(context, dialect, { by, body: request.body, requestId: request.id }, reply);
-    };
+  const responses = new KeptResponses(args.host, args.keepAnswersMs);
+  const complete =
+    (dialect: Dialect) =>
+    ({ by, body, request, reply }: Checked<'POST /v1/completions'>) =>
+      serveCompletion(context, dialect, { by, body, requestId: request.id }, reply);
 
-  void app.register(async (scope) => {
-    scope.addHook('onClose', async () => responses.close());
-    scope.post('/v1/chat/completions', serve(chatDialect));
-    scope.post('/v1/completions', serve(textDialect));
-    scope.post('/v1/responses', serve(responsesDialect(responses)));
+  app.addHook('onClose', async () => responses.close());
+  serve('POST /v1/chat/completions', complete(chatDialect));
+  serve('POST /v1/completions', complete(textDialect));
+  serve('POST /v1/responses', complete(responsesDialect(responses)));
 
-    scope.get<{ Params: { id: string }; Querystring: { stream?: string } }>('/v1/responses/:id', async (request) => {
-      const by = await authenticate(tenants, bearerOf(request));
-      const { id } = request.params;
-      // OpenAI's client would read a JSON response as a stream without events.
-      if (request.query.stream === 'true')
-        throw new BadChatRequest(
-          'unsupported_value',
-          'stream',
-          "Unsupported value: 'stream' is false for a finished response: request the whole response.",
-        );
-      const kept = responses.find(id, by.keyId);
-      if (kept === null) throw new GridError('NOT_FOUND', `Response with id '${id}' not found.`);
-      return kept.response;
-    });
-
-    scope.delete<{ Params: { id: string } }>('/v1/responses/:id', async (request) => {
-      const by = await authenticate(tenants, bearerOf(request));
-      const { id } = request.params;
-      if (!responses.forget(id, by.keyId)) throw new GridError('NOT_FOUND', `Response with id '${id}' not found.`);
-      return { id, object: 'response', deleted: true };
-    });
-
-    const compactWhole = (shared: InferenceContext, call: Call): Promise<Whole> =>
-      completeWhole(shared, compactionDialect(responses), call);
-    const countWhole = (shared: InferenceContext, call: Call): Promise<Whole> => inputTokensWhole(shared, call, responses);
-    for (const [path, whole] of [
-      ['/v1/responses/compact', compactWhole],
-      ['/v1/responses/input_tokens', countWhole],
-      ['/v1/embeddings', embeddingWhole],
-      ['/v1/rerank', rerankWhole],
-      ['/v1/tokenize', tokenizeWhole],
-      ['/v1/detokenize', detokenizeWhole],
-      ['/v1/apply-template', applyTemplateWhole],
-    ] as const) {
-      scope.post(path, async (request, reply) => {
-        const by = await callerOf(args, request);
-        return sendWhole(reply, await whole(context, { by, body: request.body, requestId: request.id }));
-      });
-    }
-
-    fileRoutes(scope, context);
-    const batches = new Batches(context, {
-      '/v1/chat/completions': (shared, call) => completeWhole(shared, chatDialect, call),
-      '/v1/completions': (shared, call) => completeWhole(shared, textDialect, call),
-      '/v1/embeddings': embeddingWhole,
-      '/v1/rerank': rerankWhole,
-    });
-    batchRoutes(scope, context, batches);
-    scope.addHook('onListen', async () => batches.hold());
-    scope.addHook('onClose', async () => batches.close());
+  serve('GET /v1/responses/:id', ({ params: { id }, query, by }) => {
+    // OpenAI's client would read a JSON response as a stream without events.
+    if (query['stream'] === 'true')
+      throw new BadChatRequest(
+        'unsupported_value',
+        'stream',
+        "Unsupported value: 'stream' is false for a finished response: request the whole response.",
+      );
+    const kept = responses.find(id, by.keyId);
+    if (kept === null) throw new GridError('NOT_FOUND', `Response with id '${id}' not found.`);
+    return kept.response;
   });
+
+  serve('DELETE /v1/responses/:id', ({ params: { id }, by }) => {
+    if (!responses.forget(id, by.keyId)) throw new GridError('NOT_FOUND', `Response with id '${id}' not found.`);
+    return { id, object: 'response', deleted: true };
+  });
+
+  const compactWhole = (shared: InferenceContext, call: Call): Promise<Whole> => completeWhole(shared, compactionDialect(responses), call);
+  const countWhole = (shared: InferenceContext, call: Call): Promise<Whole> => inputTokensWhole(shared, call, responses);
+  for (const [path, whole] of [
+    ['/v1/responses/compact', compactWhole],
+    ['/v1/responses/input_tokens', countWhole],
+    ['/v1/embeddings', embeddingWhole],
+    ['/v1/rerank', rerankWhole],
+    ['/v1/tokenize', tokenizeWhole],
+    ['/v1/detokenize', detokenizeWhole],
+    ['/v1/apply-template', applyTemplateWhole],
+  ] as const) {
+    serve(`POST ${path}`, async ({ body, by, request, reply }) => {
+      return sendWhole(reply, await whole(context, { by, body, requestId: request.id }));
+    });
+  }
+
+  fileRoutes(app, context);
+  const batches = new Batches(context, {
+    '/v1/chat/completions': (shared, call) => completeWhole(shared, chatDialect, call),
+    '/v1/completions': (shared, call) => completeWhole(shared, textDialect, call),
+    '/v1/embeddings': embeddingWhole,
+    '/v1/rerank': rerankWhole,
+  });
+  batchRoutes(serve, context, batches);
+  app.addHook('onListen', async () => batches.hold());
+  app.addHook('onClose', async () => batches.close());
 }

@@ -1,21 +1,6 @@
-import type {
-  Call,
-  CallOutcomes,
-  Calls,
-  DeploymentDetail,
-  DeploymentLimits,
-  DeploymentLogs,
-  DeploymentSummary,
-  EntityDetail,
-  EntitySummary,
-  LimitsChange,
-  NewVersion,
-  Retried,
-  Rollback,
-  SetAsideMessage,
-} from '#contract/api/deployments.ts';
+import type { Call, Calls, LimitsChange, NewVersion, Rollback } from '#contract/api/deployments.ts';
 
-import { type Query, type Verbs, withQuery } from './transport.ts';
+import type { Query, RouteCalls } from './transport.ts';
 
 /** How much longer than its own time limit a request with calls may take. It includes the upload of 1 MiB. */
 const CALL_MARGIN_MS = 10_000;
@@ -38,30 +23,35 @@ export interface StreamedCall extends Call {
   readonly timeoutMs: number;
 }
 
-function pathOf({ name, tenant }: DeploymentAddress, segments: readonly (string | number)[] = [], query: Query = {}): string {
-  return withQuery(`/api/deployments/${[name, ...segments].map((segment) => encodeURIComponent(segment)).join('/')}`, { tenant, ...query });
-}
+const named = ({ name, tenant }: DeploymentAddress) => ({ params: { name }, query: { tenant } });
 
 /** Deployments and their entities. */
-export function deploymentRoutes({ get, json, open, post, put, remove }: Verbs) {
+export function deploymentRoutes({ call, open }: RouteCalls) {
   return {
-    deployments: (tenant?: string) => get<DeploymentSummary[]>('/api/deployments', { tenant }),
-    deployment: (at: DeploymentAddress) => get<DeploymentDetail>(pathOf(at)),
+    deployments: (tenant?: string) => call('GET /api/deployments', { query: { tenant } }),
+    deployment: (at: DeploymentAddress) => call('GET /api/deployments/:name', named(at)),
     // The workers of a deployment keep the default memory limit, and released coordinators refuse `autoMemory`.
     deploy: (at: DeploymentAddress, version: NewVersion) =>
-      put<DeploymentSummary>(pathOf(at), { ...version, spec: { ...version.spec, autoMemory: undefined } }),
-    rollback: (at: DeploymentAddress, to: Rollback) => post<DeploymentSummary>(pathOf(at, ['rollback']), to),
-    deleteDeployment: (at: DeploymentAddress) => remove<{ name: string; tenant: string }>(pathOf(at)),
+      call('PUT /api/deployments/:name', { ...named(at), body: { ...version, spec: { ...version.spec, autoMemory: undefined } } }),
+    rollback: (at: DeploymentAddress, to: Rollback) => call('POST /api/deployments/:name/rollback', { ...named(at), body: to }),
+    deleteDeployment: (at: DeploymentAddress) => call('DELETE /api/deployments/:name', named(at)),
     deploymentLogs: (at: DeploymentAddress, after?: number, entity?: EntityName) =>
-      get<DeploymentLogs>(pathOf(at, ['logs'], { after, kind: entity?.kind, id: entity?.id })),
-    setAside: (at: DeploymentAddress, after?: number) => get<SetAsideMessage[]>(pathOf(at, ['set-aside'], { after })),
-    retryMessage: (at: DeploymentAddress, number: number) => put<{ number: number }>(pathOf(at, ['retry', number]), undefined),
-    retryAllMessages: (at: DeploymentAddress) => put<Retried>(pathOf(at, ['retry']), undefined),
-    setDeploymentLimits: (at: DeploymentAddress, change: LimitsChange) => put<DeploymentLimits>(pathOf(at, ['limits']), change),
-    discardMessage: (at: DeploymentAddress, number: number) => remove<{ number: number }>(pathOf(at, ['set-aside', number])),
-    entities: (at: DeploymentAddress, query: Query = {}) => get<EntitySummary[]>(pathOf(at, ['entities'], query)),
-    entity: (at: DeploymentAddress, { kind, id }: EntityName) => get<EntityDetail>(pathOf(at, ['entities', kind, id])),
-    deleteEntity: (at: DeploymentAddress, { kind, id }: EntityName) => remove<EntityName>(pathOf(at, ['entities', kind, id])),
+      call('GET /api/deployments/:name/logs', { params: at, query: { tenant: at.tenant, after, kind: entity?.kind, id: entity?.id } }),
+    setAside: (at: DeploymentAddress, after?: number) =>
+      call('GET /api/deployments/:name/set-aside', { params: at, query: { tenant: at.tenant, after } }),
+    retryMessage: (at: DeploymentAddress, number: number) =>
+      call('PUT /api/deployments/:name/retry/:number', { params: { ...at, number }, query: { tenant: at.tenant } }),
+    retryAllMessages: (at: DeploymentAddress) => call('PUT /api/deployments/:name/retry', named(at)),
+    setDeploymentLimits: (at: DeploymentAddress, change: LimitsChange) =>
+      call('PUT /api/deployments/:name/limits', { ...named(at), body: change }),
+    discardMessage: (at: DeploymentAddress, number: number) =>
+      call('DELETE /api/deployments/:name/set-aside/:number', { params: { ...at, number }, query: { tenant: at.tenant } }),
+    entities: (at: DeploymentAddress, query: Query = {}) =>
+      call('GET /api/deployments/:name/entities', { params: at, query: { tenant: at.tenant, ...query } }),
+    entity: (at: DeploymentAddress, { kind, id }: EntityName) =>
+      call('GET /api/deployments/:name/entities/:kind/:id', { params: { ...at, kind, id }, query: { tenant: at.tenant } }),
+    deleteEntity: (at: DeploymentAddress, { kind, id }: EntityName) =>
+      call('DELETE /api/deployments/:name/entities/:kind/:id', { params: { ...at, kind, id }, query: { tenant: at.tenant } }),
     /** Responds with server-sent events, or an older coordinator with JSON. The headers come within ten seconds. */
     openCall(
       at: DeploymentAddress,
@@ -76,11 +66,13 @@ export function deploymentRoutes({ get, json, open, post, put, remove }: Verbs) 
         ...(isAscii && { 'idempotency-key': key }),
         ...(position !== undefined && { 'last-event-id': position }),
       };
-      return open({ method: 'POST', path: pathOf(at, [kind, id, message]), headers, body, signal, failoverMs: 2 * CALL_MARGIN_MS });
+      const request = { ...named(at), params: { ...at, kind, id, message }, headers, body, signal };
+      return open('POST /api/deployments/:name/:kind/:id/:message', { ...request, failoverMs: 2 * CALL_MARGIN_MS });
     },
     callEntity(at: DeploymentAddress, { kind, id }: EntityName, body: Calls & { timeoutMs: number }, signal?: AbortSignal) {
       const failoverMs = body.calls.every(({ key }) => key !== undefined) ? body.timeoutMs + CALL_MARGIN_MS : undefined;
-      return json({ method: 'POST', path: pathOf(at, [kind, id]), body, signal, failoverMs, isCall: true }) as Promise<CallOutcomes>;
+      const params = { ...at, kind, id };
+      return call('POST /api/deployments/:name/:kind/:id', { ...named(at), params, body, signal, failoverMs, isCall: true });
     },
   };
 }

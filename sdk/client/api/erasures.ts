@@ -1,6 +1,4 @@
-import type { ErasureDetail, ErasureSummary } from '#contract/api/erasures.ts';
-
-import type { Verbs } from './transport.ts';
+import type { RouteCalls } from './transport.ts';
 
 /** Which erasures to list. */
 export interface ErasureFilter {
@@ -15,10 +13,10 @@ export interface ErasureFilter {
 }
 
 /** The erasure of job data from machines. */
-export function erasureRoutes({ get, post }: Verbs) {
+export function erasureRoutes({ call }: RouteCalls) {
   return {
-    erasures: (filter: ErasureFilter = {}) => get<ErasureSummary[]>('/api/erasures', { ...filter }),
-    erasure: (id: string, signal?: AbortSignal) => get<ErasureDetail>(`/api/erasures/${encodeURIComponent(id)}`, {}, signal),
-    eraseJob: (id: string) => post<ErasureDetail>(`/api/jobs/${encodeURIComponent(id)}/erase`),
+    erasures: (filter: ErasureFilter = {}) => call('GET /api/erasures', { query: filter }),
+    erasure: (id: string, signal?: AbortSignal) => call('GET /api/erasures/:id', { params: { id }, signal }),
+    eraseJob: (id: string) => call('POST /api/jobs/:id/erase', { params: { id } }),
   };
 }

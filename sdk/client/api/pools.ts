@@ -1,18 +1,16 @@
-import type { DeletedPool, NewPool, PoolChange, PoolSummary } from '#contract/api/pools.ts';
+import type { NewPool, PoolChange } from '#contract/api/pools.ts';
 
-import type { Verbs } from './transport.ts';
-
-const pool = (name: string): string => `/api/pools/${encodeURIComponent(name)}`;
+import type { RouteCalls } from './transport.ts';
 
 /** Device pools. */
-export function poolRoutes({ get, post, put, remove }: Verbs) {
+export function poolRoutes({ call }: RouteCalls) {
   return {
-    pools: () => get<PoolSummary[]>('/api/pools'),
-    createPool: (wanted: NewPool) => post<PoolSummary>('/api/pools', wanted),
-    changePool: (name: string, change: PoolChange) => put<PoolSummary>(pool(name), change),
-    deletePool: (name: string) => remove<DeletedPool>(pool(name)),
+    pools: () => call('GET /api/pools'),
+    createPool: (wanted: NewPool) => call('POST /api/pools', { body: wanted }),
+    changePool: (name: string, change: PoolChange) => call('PUT /api/pools/:name', { params: { name }, body: change }),
+    deletePool: (name: string) => call('DELETE /api/pools/:name', { params: { name } }),
     /** `devices` are at most 100 ids. Devices can also be removed from a deleted pool. */
     changePoolDevices: (name: string, action: 'add' | 'remove', devices: readonly string[]) =>
-      post<PoolSummary | Pick<DeletedPool, 'name' | 'deleted'>>(`${pool(name)}/${action}`, { devices }),
+      call(`POST /api/pools/:name/${action}`, { params: { name }, body: { devices } }),
   };
 }

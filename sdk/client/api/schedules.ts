@@ -1,15 +1,13 @@
 import { specToSend } from '#contract/agent/auto-memory.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { CRON_ZONE } from '#contract/schedules/cron-zone.ts';
-import type { ScheduleDetail, ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
+import type { ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
 
-import { type Verbs, withQuery } from './transport.ts';
+import type { RouteCalls } from './transport.ts';
 
-export function scheduleRoutes({ get, put, post, remove }: Verbs) {
-  const pathOf = (name: string, tenant?: string, rest = ''): string =>
-    withQuery(`/api/schedules/${encodeURIComponent(name)}${rest}`, { tenant });
+export function scheduleRoutes({ call }: RouteCalls) {
   return {
-    schedules: (tenant?: string) => get<ScheduleSummary[]>('/api/schedules', { tenant }),
+    schedules: (tenant?: string) => call('GET /api/schedules', { query: { tenant } }),
     /** The objects of the jobs must be uploaded. Default time zone: this machine's. */
     saveSchedule: (name: string, given: readonly Submission[], { tenant = given[0]?.spec.tenant, ...settings }: ScheduleOptions) => {
       const timeZone =
@@ -19,13 +17,13 @@ export function scheduleRoutes({ get, put, post, remove }: Verbs) {
       const older = [
         'the coordinator is older than this client, so it neither fills in {date} nor sets TZ: upgrade it, and replace the schedule',
       ];
-      return put<Omit<ScheduleSummary, 'warnings'>>(pathOf(name, tenant), { ...settings, timeZone, jobs }).then(
-        (saved): ScheduleSummary => ({ warnings: older, ...saved }),
+      return call('PUT /api/schedules/:name', { params: { name }, query: { tenant }, body: { ...settings, timeZone, jobs } }).then(
+        (saved: Omit<ScheduleSummary, 'warnings'>): ScheduleSummary => ({ warnings: older, ...saved }),
       );
     },
-    schedule: (name: string, tenant?: string) => get<ScheduleDetail>(pathOf(name), { tenant }),
+    schedule: (name: string, tenant?: string) => call('GET /api/schedules/:name', { params: { name }, query: { tenant } }),
     controlSchedule: (name: string, action: 'run' | 'pause' | 'resume', tenant?: string) =>
-      post<ScheduleSummary>(pathOf(name, tenant, `/${action}`)),
-    deleteSchedule: (name: string, tenant?: string) => remove<{ tenant: string; name: string }>(pathOf(name, tenant)),
+      call(`POST /api/schedules/:name/${action}`, { params: { name }, query: { tenant } }),
+    deleteSchedule: (name: string, tenant?: string) => call('DELETE /api/schedules/:name', { params: { name }, query: { tenant } }),
   };
 }

@@ -1,3 +1,8 @@
+import type { z } from 'zod';
+
+import type { GRID_ROUTES } from '#contract/routes/grid-routes.ts';
+import type { Merged, ParamsIn, ResponseOf, Sendable } from '#contract/routes/route.ts';
+
 /** One request to the REST API. */
 export interface ApiRequest {
   /** Default: GET. */
@@ -38,15 +43,14 @@ export function requestInit({ method = 'GET', body, signal, range, headers: more
 /** The parameters of a request. Those that are undefined are left out. */
 export type Query = Readonly<Record<string, string | number | boolean | undefined>>;
 
-export function withQuery(path: string, query: Query): string {
+function withQuery(path: string, query: Query): string {
   const given = Object.entries(query).flatMap(([name, value]): [string, string][] => (value === undefined ? [] : [[name, String(value)]]));
   return given.length === 0 ? path : `${path}?${new URLSearchParams(given).toString()}`;
 }
 
-/** What the routes are written with. `T` is the type of the JSON response. */
+/** Requests by path, for the model API, whose formats are those of other vendors. `T` is the type of the JSON response. */
 export function verbsOf({ json, open }: Transport) {
   return {
-    json,
     open,
     get: <T>(path: string, query: Query = {}, signal?: AbortSignal) => json({ path: withQuery(path, query), signal }) as Promise<T>,
     post: <T>(path: string, body?: unknown, signal?: AbortSignal) => json({ method: 'POST', path, body, signal }) as Promise<T>,
@@ -56,3 +60,38 @@ export function verbsOf({ json, open }: Transport) {
   };
 }
 export type Verbs = ReturnType<typeof verbsOf>;
+
+type Declared = Merged<typeof GRID_ROUTES>;
+type RouteName = keyof Declared;
+type Options = Omit<ApiRequest, 'method' | 'path' | 'body'>;
+
+/** The JSON body that a route takes. */
+export type BodyOf<Name extends RouteName> = Declared[Name] extends { body: infer Schema } ? Sendable<z.input<Schema>> : never;
+
+type Parts<Name extends RouteName> = Options &
+  ([ParamsIn<Name>] extends [never] ? unknown : { readonly params: Readonly<Record<ParamsIn<Name>, string | number>> }) &
+  (Declared[Name] extends { query: infer Schema } ? { readonly query?: { [Field in keyof z.input<Schema>]?: Query[string] } } : unknown) &
+  (Declared[Name] extends { body: unknown } ? { readonly body: BodyOf<Name> } : unknown);
+
+type Arguments<Name extends RouteName> = Options extends Parts<Name> ? [parts?: Parts<Name>] : [parts: Parts<Name>];
+
+/** Requests to the routes in contract/routes. Only their types are imported, because loading the schemas would slow down the CLI's start. */
+export interface RouteCalls {
+  readonly call: <Name extends RouteName>(name: Name, ...parts: NoInfer<Arguments<Name>>) => Promise<ResponseOf<Declared[Name]>>;
+  /** Returns before the body has arrived; the caller reads it. */
+  readonly open: <Name extends RouteName>(name: Name, ...parts: NoInfer<Arguments<Name>>) => Promise<Response>;
+}
+
+function requestOf(name: string, { params = {}, query = {}, ...rest }: { params?: Query; query?: Query } = {}): ApiRequest {
+  const [method, pattern] = name.split(' ') as [NonNullable<ApiRequest['method']>, string];
+  const path = pattern.replaceAll(/:(\w+)/g, (_all, param: string) => encodeURIComponent(String(params[param])));
+  return { ...rest, method, path: withQuery(path, query) };
+}
+
+export function callWith(json: Transport['json']): RouteCalls['call'] {
+  return ((name: string, parts?: object) => json(requestOf(name, parts))) as RouteCalls['call'];
+}
+
+export function routeCalls({ json, open }: Transport): RouteCalls {
+  return { call: callWith(json), open: (name: string, parts?: object) => open(requestOf(name, parts)) };
+}

@@ -1,19 +1,19 @@
-import type { DeviceHistoryRow, Prices, UsageTotals, UsageTotalsQuery } from '#contract/api/usage-totals.ts';
+import type { Prices, UsageTotalsQuery } from '#contract/api/usage-totals.ts';
 
-import type { Verbs } from './transport.ts';
+import type { RouteCalls } from './transport.ts';
 
 export type TotalsFilter = { readonly [Field in keyof UsageTotalsQuery]?: UsageTotalsQuery[Field] | undefined };
 
 /** What the grid delivered, and its prices. */
-export function usageRoutes({ get, put, remove }: Verbs) {
+export function usageRoutes({ call }: RouteCalls) {
   return {
-    usageTotals: (query: TotalsFilter) => get<UsageTotals>('/api/usage/totals', query),
+    usageTotals: (query: TotalsFilter) => call('GET /api/usage/totals', { query }),
     /** The most recent work first. */
     deviceHistory: (id: string, page: { offset?: number; limit?: number } = {}) =>
-      get<DeviceHistoryRow[]>(`/api/devices/${encodeURIComponent(id)}/history`, page),
-    prices: () => get<{ prices: Prices | null }>('/api/usage/prices'),
+      call('GET /api/devices/:id/history', { params: { id }, query: page }),
+    prices: () => call('GET /api/usage/prices'),
     /** A price that is left out is 0. */
-    setPrices: (prices: Pick<Prices, 'currency'> & Partial<Prices>) => put<{ prices: Prices }>('/api/usage/prices', prices),
-    deletePrices: () => remove<{ prices: null }>('/api/usage/prices'),
+    setPrices: (prices: Pick<Prices, 'currency'> & Partial<Prices>) => call('PUT /api/usage/prices', { body: prices }),
+    deletePrices: () => call('DELETE /api/usage/prices'),
   };
 }

@@ -45,7 +45,7 @@ export function accessSuite(sceneOf: () => Scene): void {
 
     it('has the same routes as the OpenAPI document', () => {
       const described = describedRoutes().map(({ route }) => route);
-      expect(described.toSorted(), 'the operations in gateway/openapi').toEqual(Object.keys(ROUTES).toSorted());
+      expect(described.toSorted(), 'the declared routes').toEqual(Object.keys(ROUTES).toSorted());
     });
 
     it('has a row for every socket event', async () => {

@@ -2,6 +2,7 @@ import { afterAll, beforeAll } from 'vitest';
 
 import { accessSuite } from './access.suite.ts';
 import { badInputSuite } from './bad-input.suite.ts';
+import { errorsSuite } from './errors.suite.ts';
 import { linkSuite } from './link.suite.ts';
 import { rolesSuite } from './roles.suite.ts';
 import { type Scene, startScene } from './scene.ts';
@@ -15,5 +16,6 @@ afterAll(() => scene.end());
 
 accessSuite(() => scene);
 rolesSuite(() => scene);
+errorsSuite(() => scene);
 badInputSuite(() => scene, 3);
 linkSuite(() => scene, 1);

@@ -4,6 +4,7 @@ import { expect, it } from 'vitest';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
 import { streamRoutes } from '#gateway/inference/stream-routes.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { adminRouter } from '#tests/unit/gateway/admin-router.ts';
 
 type Context = Parameters<typeof streamRoutes>[1];
 
@@ -11,9 +12,8 @@ it('a client that does not read a long retained stream is disconnected before it
   const host = virtualHost(1);
   const streams = new KeptStreams(host);
   const stream = streams.keep('a', 'key', { keepMs: 1_000, choices: 1 });
-  const tenants = { authenticate: async () => ({ keyId: 'key', tenant: 't', name: 'k', role: 'submitter' }) };
   const app = fastify({ forceCloseConnections: true });
-  streamRoutes(app, { args: { tenants, host }, streams } as unknown as Context);
+  streamRoutes(adminRouter(app), { args: { host }, streams } as unknown as Context);
   const url = await app.listen({ host: '127.0.0.1', port: 0 });
   try {
     const response = await fetch(`${url}/v1/streams/a`, { headers: { authorization: 'Bearer k' } });

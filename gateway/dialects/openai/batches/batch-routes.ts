@@ -1,38 +1,27 @@
-import type { FastifyInstance } from 'fastify';
-import { z } from 'zod';
-
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { mayUse } from '#gateway/access/permissions.ts';
-import { authenticate, bearerOf, parse } from '#gateway/http/requests.ts';
+import type { Serve } from '#gateway/http/router.ts';
 import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
 import { nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
-import { optional, textWithin } from '#gateway/inference/request/schema-parts.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { BatchRow } from '#store/rows.ts';
 
+import { BatchBody } from '../../declarations.ts';
 import { BadChatRequest } from '../errors.ts';
 import { findFile } from '../files.ts';
 import { bodyParser } from '../request-body.ts';
 import { type BatchObject, batchText, parseBatch, WINDOW_SECONDS } from './batch-object.ts';
 import type { Batches } from './batches.ts';
 
-export const Body = z.strictObject({
-  input_file_id: z.string().min(1).max(200),
-  endpoint: z.string().min(1).max(200),
-  completion_window: z.literal('24h'),
-  metadata: optional(z.record(textWithin(0, 64), textWithin(0, 512))),
-});
-const parseBody = bodyParser(Body);
-export const Params = z.object({ id: z.string().regex(/^batch_[\w-]{1,100}$/) });
-export const Query = z.object({ limit: z.coerce.number().int().min(1).max(100).default(20), after: z.string().max(200).optional() });
+const parseBody = bodyParser(BatchBody);
 const NOT_STARTED = {
   in_progress_at: null, finalizing_at: null, completed_at: null, failed_at: null, expired_at: null, cancelling_at: null, cancelled_at: null,
 }; // prettier-ignore
 
 /** `/v1/batches`. */
-export function batchRoutes(scope: FastifyInstance, context: InferenceContext, batches: Batches): void {
-  const { tenants, services, randomId, host } = context.args;
+export function batchRoutes(serve: Serve, context: InferenceContext, batches: Batches): void {
+  const { services, randomId, host } = context.args;
   const { store } = services;
 
   async function find(id: string, by: Principal): Promise<BatchRow> {
@@ -42,9 +31,8 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
   }
   const shown = (row: BatchRow): BatchObject => batches.current(row.id) ?? parseBatch(row);
 
-  scope.post('/v1/batches', async (request, reply) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { data, ignored } = parseBody(request.body);
+  serve('POST /v1/batches', async ({ body, by, reply }) => {
+    const { data, ignored } = parseBody(body);
     void reply.headers(ignoredHeader(ignored));
     const { input_file_id: input, endpoint, completion_window: window, metadata } = data;
     if (!batches.serves(endpoint))
@@ -82,9 +70,7 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
     return batch;
   });
 
-  scope.get('/v1/batches', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const { limit, after } = parse(Query, request.query);
+  serve('GET /v1/batches', async ({ query: { limit, after }, by }) => {
     const all = (await store.listBatches(by.tenant, 10_000)).filter((row) => mayUse(by, row));
     const begin = after === undefined ? 0 : all.findIndex(({ id }) => id === after) + 1;
     const rows = all.slice(begin, begin + limit);
@@ -92,14 +78,10 @@ export function batchRoutes(scope: FastifyInstance, context: InferenceContext, b
     return { object: 'list', data: rows.map(shown), first_id: first, last_id: last, has_more: begin + limit < all.length };
   });
 
-  scope.get('/v1/batches/:id', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    return shown(await find(parse(Params, request.params).id, by));
-  });
+  serve('GET /v1/batches/:id', async ({ params, by }) => shown(await find(params.id, by)));
 
-  scope.post('/v1/batches/:id/cancel', async (request) => {
-    const by = await authenticate(tenants, bearerOf(request));
-    const row = await find(parse(Params, request.params).id, by);
+  serve('POST /v1/batches/:id/cancel', async ({ params, by }) => {
+    const row = await find(params.id, by);
     return batches.cancel(row);
   });
 }

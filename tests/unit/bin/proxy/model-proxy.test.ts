@@ -56,8 +56,8 @@ describe('routes', () => {
     const passed = routes.filter(({ route }) => seen.some(({ action }) => action === route.replaceAll(/:\w+|\*/g, 'x')));
     expect(new Set(passed.map(({ route }) => route))).toEqual(PROXIED_ROUTES);
     expect(seen).toHaveLength(passed.length);
-    for (const { route, admin } of passed) {
-      expect([admin, denial({ role: 'inference' }, route)], route).toEqual([undefined, undefined]);
+    for (const { route } of passed) {
+      expect(denial({ role: 'inference' }, route), route).toBeUndefined();
       expect(route).not.toMatch(/files|batches|streams|receipts|:id|whoami|cli|sign/);
     }
   });

@@ -41,7 +41,7 @@ it('every audited route has words', () => {
   expect(audited.length).toBeGreaterThan(40);
   expect(
     audited.flatMap(({ route }) => (phraseOf(route)?.past ? [] : route)),
-    'missing in gateway/access/audit-phrases.ts',
+    'routes whose `audit` has no valid phrase',
   ).toEqual([]);
 });
 

@@ -16,6 +16,7 @@ import { sendProblem } from '#gateway/http/requests.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { adminRouter } from '#tests/unit/gateway/admin-router.ts';
 
 const STALL_MS = 300_000;
 const NOISE = randomBytes(256 * 1024);
@@ -34,9 +35,8 @@ async function serve({ chunks = 1, stored = Promise.resolve() }: { chunks?: numb
   }
   const app = fastify({ forceCloseConnections: true });
   app.setErrorHandler((error, request, reply) => sendProblem(reply, request, error));
-  archiveRoutes(app, {
+  archiveRoutes(adminRouter(app), {
     host,
-    tenants: { authenticate: async () => ({ role: 'admin' }) },
     jobs: {
       summary: async (id: string) => ({ id, tenant: id, name: 'job', state: 'done', shards: 1 }),
       shardReports: async () => [{ shard: 0, output }],

@@ -2,12 +2,13 @@ import { fastify } from 'fastify';
 import { expect, it } from 'vitest';
 
 import { allowOrigins } from '#gateway/http/origins.ts';
+import { adminRouter } from '#tests/unit/gateway/admin-router.ts';
 
 const OURS = 'https://app.example';
 
 async function ask(allowed: readonly string[], method: 'OPTIONS' | 'GET', origin: string, url = '/v1/models') {
   const app = fastify();
-  allowOrigins(app, allowed);
+  allowOrigins(app, adminRouter(app), allowed);
   app.get('/v1/models', async () => ({ data: [] }));
   const headers = { origin, 'access-control-request-method': 'POST', 'access-control-request-headers': 'authorization, x-stainless-os' };
   const answer = await app.inject({ method, url, headers });

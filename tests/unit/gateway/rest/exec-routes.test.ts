@@ -4,6 +4,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { withoutPrivateJobs } from '#actors/job/hide-private-jobs.ts';
 import { privateJobId } from '#contract/jobs/private-job.ts';
 import { execRoutes } from '#gateway/rest/exec-routes.ts';
+import { adminRouter } from '#tests/unit/gateway/admin-router.ts';
 
 const JOB = '11111111-1111-4111-8111-111111111111';
 
@@ -16,8 +17,7 @@ it.each([
   const app = Fastify();
   onTestFinished(() => app.close());
   const job = { id, tenant: 'lab', finishedAt: null, spec: { kind: 'process', ...fields } };
-  execRoutes(app, {
-    tenants: { authenticate: async () => ({ role: 'admin' }) },
+  execRoutes(adminRouter(app), {
     jobs: withoutPrivateJobs({ snapshot: async () => ({ states: [] }) } as never),
     services: { store: { findJob: async () => job, tenantPolicies: async () => new Map() } },
   } as never);

@@ -3,8 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { AUDIO_ROUTES } from '#gateway/dialects/openai/audio.ts';
-import { Body as Batch } from '#gateway/dialects/openai/batches/batch-routes.ts';
+import { BatchBody as Batch, DIALECT_ROUTES } from '#gateway/dialects/declarations.ts';
 import { Body as Response } from '#gateway/dialects/openai/responses/schema-responses.ts';
 import { CompletionBody } from '#gateway/dialects/openai/schema-others.ts';
 import { EmbeddingBody, RerankBody } from '#gateway/dialects/openai/schema-search.ts';
@@ -39,11 +38,7 @@ const found = (pattern: RegExp): string[] => [...new Set([...sources.matchAll(pa
 
 describe('the reference page of the OpenAI API', () => {
   it('has every endpoint', () => {
-    const plain = found(/\b(get|post|delete)(?:<[^(]*>)?\('(\/v1\/[^']+)'/g);
-    const asTasks = found(/^ {6}\['(\/v1\/[^']+)', \w+Whole\],$/gm).map((where) => `post ${where}`);
-    const served = [...plain, ...asTasks, ...AUDIO_ROUTES.map((where) => `post ${where}`)].map((route) =>
-      route.replace(/^\w+/, (method) => method.toUpperCase()),
-    );
+    const served = Object.keys(DIALECT_ROUTES['OpenAI API']).filter((route) => !route.startsWith('OPTIONS'));
     expect(rowsUnder('## Endpoints')).toEqual(served.sort());
   });
 

@@ -1,0 +1,138 @@
+import { z } from 'zod';
+
+import { LogStream } from '../agent/attempt-report.ts';
+import { AttemptResourceUse } from '../api/history.ts';
+import type { JobDescription } from '../api/job-description.ts';
+import { type JobUpdate, MAX_UPDATE_WAIT_MS } from '../api/job-update.ts';
+import { type HistoryEntry, JobSummary, ShardDetail } from '../api/live.ts';
+import { Append, Appended, Close, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '../api/open-jobs.ts';
+import { ResultTable } from '../api/result-table.ts';
+import { type JobFiles, RetryChanges } from '../api/retry.ts';
+import { ReuseReport } from '../api/reuse-report.ts';
+import { type LogPage, MAX_SHARD_REPORTS, type ShardReport } from '../api/shard-reports.ts';
+import { type ExportedResults, ExportOrder } from '../data/buckets.ts';
+import { ExecRequest, ExecResult, ExecStarted, ExecStep } from '../exec/exec.ts';
+import { type JobSpec, Submission } from '../jobs/job-spec.ts';
+import { SHORT_ID } from '../jobs/short-id.ts';
+import { WhyPending } from '../jobs/why-pending.ts';
+import { DeviceId, JobId, MAX_SHARDS, type ObjectRef } from '../primitives.ts';
+import { ByJob, ByShard, PageSize } from './parameters.ts';
+import { BINARY, json, NO_KEY, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
+
+/** A client-chosen id for the new job makes the request idempotent. */
+const Again = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional(), ...RetryChanges.shape });
+const NewPriority = z.strictObject({ priority: z.number().int().min(-100).max(100) });
+const Listing = z.object({
+  limit: PageSize,
+  device: DeviceId.optional(),
+  prefix: z.string().regex(SHORT_ID).optional().describe('the first eight digits of the id'),
+  name: z
+    .string()
+    .regex(/^[^\0]{1,120}$/u, 'expected the name of a job')
+    .optional(),
+});
+const History = z.object({
+  shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),
+  limit: z.coerce.number().int().min(1).max(10_000).default(100),
+  trouble: z.stringbool().default(false),
+});
+const ShardPage = z.object({
+  from: z.coerce
+    .number()
+    .int()
+    .min(0)
+    .max(MAX_SHARDS + 1)
+    .default(0),
+  limit: z.coerce.number().int().min(1).max(MAX_SHARD_REPORTS).default(MAX_SHARD_REPORTS),
+});
+const Updates = z.object({
+  seen: z.string().max(100).optional(),
+  waitMs: z.coerce.number().int().min(0).max(MAX_UPDATE_WAIT_MS).default(MAX_UPDATE_WAIT_MS),
+  from: ShardPage.shape.from.unwrap().optional(),
+});
+const Logs = z.object({
+  shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),
+  stream: LogStream.optional(),
+  order: z.enum(['shard', 'arrival']).default('shard'),
+  after: z.string().max(100).default(''),
+});
+const ArchiveFormat = z.object({ format: z.enum(['tar.gz', 'zip']).default('tar.gz') });
+const SignedLink = ArchiveFormat.extend({ e: z.string().max(20).default(''), sig: z.string().max(100).default('') });
+/** A session's id starts with that of its device, so the coordinator keeps nothing of it. */
+const BySession = z.object({ session: z.string().regex(/^[\w-]{1,64}\.[\w-]{1,64}$/, 'expected the id of an exec session') });
+const ByCall = ByJob.extend({ call: WorkerCall.shape.id });
+const TableQuery = z.object({
+  format: z.enum(['json', 'csv']).default('json'),
+  limit: z.coerce.number().int().min(1).optional(),
+});
+const SUBMIT =
+  'The caller chooses `id`, so repeating a request creates one job. The defaults shown are those of a spec with `module`; docs/reference/job-spec.md has those of a spec with `run`.';
+
+// prettier-ignore
+export const JOB_ROUTES = {
+  'POST /api/jobs': { id: 'submitJob', summary: 'Submit a job', roles: SUBMITTERS, description: SUBMIT, body: Submission, status: 201, response: JobSummary, bodyError: 'BAD_SPEC',
+    audit: ['jobs', 'submit/submitted the job {job}'] },
+  'GET /api/jobs': { id: 'listJobs', summary: 'List jobs, newest first', roles: VIEWERS, query: Listing, response: z.array(JobSummary) },
+  'GET /api/jobs/:id': { id: 'getJob', summary: 'Get the state of a job', roles: VIEWERS, params: ByJob, response: JobSummary },
+  'GET /api/jobs/:id/updates': { id: 'awaitJobUpdate', summary: 'Wait for a change of a job, and get its next results', roles: VIEWERS, params: ByJob, query: Updates, response: json<JobUpdate>() },
+  'DELETE /api/jobs/:id': { id: 'deleteJob', summary: 'Delete a job that has ended', roles: SUBMITTERS, params: ByJob, response: json<{ id: string; deleted: boolean }>(),
+    audit: ['jobs', 'delete/deleted the job {job}'] },
+  'POST /api/jobs/:id/pause': { id: 'pauseJob', summary: 'Pause a job', roles: SUBMITTERS, params: ByJob, response: JobSummary,
+    audit: ['jobs', 'pause/paused the job {job}'] },
+  'POST /api/jobs/:id/resume': { id: 'resumeJob', summary: 'Resume a paused job', roles: SUBMITTERS, params: ByJob, response: JobSummary,
+    audit: ['jobs', 'resume/resumed the job {job}'] },
+  'POST /api/jobs/:id/cancel': { id: 'cancelJob', summary: 'Cancel a job', roles: SUBMITTERS, params: ByJob, response: JobSummary,
+    audit: ['jobs', 'cancel/cancelled the job {job}'] },
+  'PUT /api/jobs/:id/priority': { id: 'setJobPriority', summary: 'Change the priority of the shards that have not started', roles: SUBMITTERS, params: ByJob, body: NewPriority, response: JobSummary,
+    audit: ['jobs', 'change/changed the priority of the job {job}'] },
+  'POST /api/jobs/:id/shards/:index/restart': { id: 'restartShard', summary: 'Stop a running shard and run it again, without counting a failure', roles: SUBMITTERS, params: ByShard, response: json<{ id: string; index: number }>(),
+    audit: ['jobs', 'restart/restarted a shard of the job {job}'] },
+  'GET /api/jobs/:id/shards/:index/resources': { id: 'getShardResources', summary: 'Get the CPU and memory use of a shard’s running attempts over time', roles: VIEWERS, params: ByShard, response: z.array(AttemptResourceUse) },
+  'POST /api/jobs/:id/shards': { id: 'appendShards', summary: 'Append shards to an open job', roles: SUBMITTERS, params: ByJob, body: Append, response: Appended, audit: false,
+    description: 'Idempotent by `first`. See docs/reference/open-jobs.md.' },
+  // It only reads, and is a POST because its cursor may be too long for a URL.
+  'POST /api/jobs/:id/results': { id: 'awaitResults', summary: 'Wait for the next results of an open job', roles: SUBMITTERS, params: ByJob, body: ResultsQuery, response: ResultsPage, usesCachedKey: true, audit: false },
+  'POST /api/jobs/:id/calls': { id: 'callWorker', summary: 'Call a worker of a job with `open.calls`', roles: SUBMITTERS, params: ByJob, body: WorkerCall, response: WorkerCallAnswer, audit: false,
+    description: 'Repeat it with the same `id` until it has a result. See docs/reference/open-jobs.md.' },
+  'POST /api/jobs/:id/calls/:call/stop': { id: 'stopCall', summary: 'Stop the worker that runs a call', roles: SUBMITTERS, params: ByCall, response: json<{ id: string; call: string }>(),
+    description: 'The call fails. A call that no worker has yet is not affected.',
+    audit: ['jobs', 'stop/stopped a call of the open job {job}'] },
+  'POST /api/jobs/:id/close': { id: 'closeJob', summary: 'Close an open job, which is sealed once its shards have finished', roles: SUBMITTERS, params: ByJob, body: Close, response: JobSummary,
+    audit: ['jobs', 'close/closed the open job {job}', 'step'] },
+  'POST /api/jobs/:id/shards/:index/stop': { id: 'stopShard', summary: 'Stop the running attempts of an open job’s shard', roles: SUBMITTERS, params: ByShard, response: json<{ id: string; index: number }>(),
+    description: 'They count as failed. A shard that no device has yet is not affected.',
+    audit: ['jobs', 'stop/stopped a shard of the open job {job}'] },
+  'POST /api/jobs/:id/exec': { id: 'startExec', summary: 'Start a command or a shell in the sandbox of a running shard', roles: SUBMITTERS, params: ByJob, body: ExecRequest, status: 201, response: ExecStarted,
+    description: 'The attempt is marked as entered first. Only the same key can use the session.',
+    audit: ['jobs', 'enter/entered a shard of the job {job}'] },
+  'POST /api/exec/:session': { id: 'execStep', summary: 'Read from an exec session, write to it, resize its terminal, keep it open or close it', roles: SUBMITTERS, params: BySession, body: ExecStep, response: ExecResult, audit: false,
+    description: 'Reads and writes are each numbered from 0. Repeat a step while its result is `pending`. A write of null ends the input, and the last read has the `exitCode`.' },
+  'POST /api/jobs/:id/retry': { id: 'retryJob', summary: 'Run a failed or cancelled job again, as a new job', roles: SUBMITTERS, params: ByJob, body: Again, status: 201, response: JobSummary,
+    audit: ['jobs', 'retry/retried the job {job}'] },
+  'GET /api/jobs/:id/description': { id: 'describeJob', summary: 'Get the command, inputs, variables and limits of a job', roles: VIEWERS, params: ByJob, response: json<JobDescription>(),
+    description: 'A viewer gets the names of the variables without their values.' },
+  'GET /api/jobs/:id/spec': { id: 'getJobSpec', summary: 'Get a spec that submits the same work again', roles: SUBMITTERS, params: ByJob, response: json<JobSpec>() },
+  'GET /api/jobs/:id/files': { id: 'listJobFiles', summary: 'List the files that a job was submitted with', roles: VIEWERS, params: ByJob, response: json<JobFiles>() },
+  'GET /api/jobs/:id/outputs': { id: 'listOutputs', summary: 'List the shard index, hash and size of each output', roles: VIEWERS, params: ByJob, response: json<{ index: number; ref: ObjectRef }[]>() },
+  'GET /api/jobs/:id/result': { id: 'getResult', summary: 'Download the output of the merge step', roles: VIEWERS, params: ByJob, response: [BINARY] },
+  'GET /api/jobs/:id/archive': { id: 'createArchiveLink', summary: 'Get a link to all results of a finished job', roles: VIEWERS, params: ByJob, query: ArchiveFormat, response: json<{ url: string }>(),
+    description: 'Returns `{ url }`, which is valid for one minute and needs no key.' },
+  'GET /api/archives/:id': { id: 'getArchive', summary: 'Download all results as a .tar.gz or .zip from such a link', roles: NO_KEY, params: ByJob, query: SignedLink, response: ['application/gzip', 'application/zip'] },
+  'POST /api/jobs/:id/export': { id: 'exportResults', summary: 'Write the accepted results of a sealed job to a bucket', roles: SUBMITTERS, params: ByJob, body: ExportOrder, response: json<ExportedResults>(),
+    description: 'Returns `{ out, files, bytes, pruned, warnings }` when all are written. A repeated request writes only what is missing.',
+    audit: ['jobs', 'write/wrote the results of the job {job} to a bucket'] },
+  'GET /api/jobs/:id/imported': { id: 'listImported', summary: 'List the URL, ETag, size and SHA-256 of each object that a job has read from buckets', roles: VIEWERS, params: ByJob },
+  'GET /api/jobs/:id/table': { id: 'getTable', summary: 'Get the parameters, outcomes and results of all shards as one table', roles: VIEWERS, params: ByJob, query: TableQuery, response: ResultTable,
+    description: 'With `format=csv` the response is a CSV file. `limit` is the most rows.' },
+  'GET /api/jobs/:id/pipeline': { id: 'getPipeline', summary: 'List a job and the jobs that `from` and `needs` connect it with', roles: VIEWERS, params: ByJob, response: z.array(JobSummary) },
+  'GET /api/jobs/:id/reuse': { id: 'explainReuse', summary: 'Explain why a job with `cache` reused nothing', roles: VIEWERS, params: ByJob, response: ReuseReport },
+  'GET /api/jobs/:id/logs': { id: 'getLogs', summary: 'Read a page of the shards’ stdout and stderr', roles: VIEWERS, params: ByJob, query: Logs, response: json<LogPage>() },
+  'GET /api/jobs/:id/log': { id: 'listJobEvents', summary: 'List the events of a job’s attempts', roles: VIEWERS, params: ByJob, query: History, response: json<HistoryEntry[]>() },
+  'GET /api/jobs/:id/why': { id: 'explainJob', summary: 'Explain why a job is waiting', roles: VIEWERS, params: ByJob, response: WhyPending },
+  'GET /api/jobs/:id/shards': { id: 'listShards', summary: 'List the input, state and outcome of shards', roles: VIEWERS, params: ByJob, query: ShardPage, response: json<ShardReport[]>() },
+  'GET /api/jobs/:id/shards/:index': { id: 'getShard', summary: 'Get the attempts and votes of a shard', roles: VIEWERS, params: ByShard, response: ShardDetail },
+  'GET /api/jobs/:id/shards/:index/why': { id: 'explainShard', summary: 'Explain why a shard is waiting', roles: VIEWERS, params: ByShard, response: WhyPending },
+  'GET /api/jobs/:id/shards/:index/chunks': { id: 'getOutputChunks', summary: 'Download the chunk list of a shard’s large output', roles: VIEWERS, params: ByShard, response: [BINARY] },
+  'GET /api/jobs/:id/shards/:index/failed-files': { id: 'getFailedFiles', summary: 'Download the declared outputs that a failed shard left, as a file set', roles: VIEWERS, params: ByShard, response: [BINARY] },
+  'GET /api/jobs/:id/shards/:index/output': { id: 'getOutput', summary: 'Download the output of a shard', roles: VIEWERS, params: ByShard, response: [BINARY] },
+} satisfies Routes;

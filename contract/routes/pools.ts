@@ -1,0 +1,22 @@
+import { z } from 'zod';
+
+import { DeletedPool, NewPool, PoolChange, PoolDevices, PoolSummary } from '../api/pools.ts';
+import { PoolName } from '../pools/pool-names.ts';
+import { ADMINS, json, type Routes, VIEWERS } from './route.ts';
+
+const ByName = z.object({ name: PoolName });
+
+// prettier-ignore
+export const POOL_ROUTES = {
+  'GET /api/pools': { id: 'listPools', summary: 'List the device pools that admit the key’s tenant; an admin gets all', roles: VIEWERS, response: z.array(PoolSummary) },
+  'POST /api/pools': { id: 'createPool', summary: 'Create a device pool', roles: ADMINS, body: NewPool, status: 201, response: PoolSummary,
+    audit: ['devices', 'create/created the pool {target}'] },
+  'PUT /api/pools/:name': { id: 'changePool', summary: 'Change the tenants that a pool admits, or the limits of its devices', roles: ADMINS, params: ByName, body: PoolChange, response: PoolSummary,
+    audit: ['devices', 'change/changed the pool {target}'] },
+  'DELETE /api/pools/:name': { id: 'deletePool', summary: 'Delete a pool; its devices and tenants get no other work or devices', roles: ADMINS, params: ByName, response: DeletedPool,
+    audit: ['devices', 'delete/deleted the pool {target}'] },
+  'POST /api/pools/:name/add': { id: 'addToPool', summary: 'Put devices into a pool', roles: ADMINS, params: ByName, body: PoolDevices, response: PoolSummary,
+    audit: ['devices', 'add/added devices to the pool {target}'] },
+  'POST /api/pools/:name/remove': { id: 'removeFromPool', summary: 'Take devices out of a pool, also out of a deleted one', roles: ADMINS, params: ByName, body: PoolDevices, response: json<PoolSummary | Pick<DeletedPool, 'name' | 'deleted'>>(),
+    audit: ['devices', 'remove/removed devices from the pool {target}'] },
+} satisfies Routes;

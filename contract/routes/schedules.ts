@@ -1,0 +1,24 @@
+import { z } from 'zod';
+
+import { DeploymentName } from '../api/deployments.ts';
+import { NewSchedule, type ScheduleDetail, type ScheduleSummary } from '../schedules/schedules.ts';
+import { OfTenant } from './parameters.ts';
+import { json, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
+
+const ByName = z.object({ name: DeploymentName });
+
+// prettier-ignore
+export const SCHEDULE_ROUTES = {
+  'GET /api/schedules': { id: 'listSchedules', summary: 'List schedules, each with its last run', roles: VIEWERS, query: OfTenant, response: json<ScheduleSummary[]>() },
+  'PUT /api/schedules/:name': { id: 'saveSchedule', summary: 'Create or replace a schedule, which acts for the caller’s key', roles: SUBMITTERS, params: ByName, query: OfTenant, body: NewSchedule, response: json<ScheduleSummary>(),
+    audit: ['jobs', 'set/set the schedule {target}'] },
+  'GET /api/schedules/:name': { id: 'getSchedule', summary: 'Show a schedule with its steps and latest runs', roles: VIEWERS, params: ByName, query: OfTenant, response: json<ScheduleDetail>() },
+  'POST /api/schedules/:name/run': { id: 'runSchedule', summary: 'Start a run now; `lastRun` has its jobs', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<ScheduleSummary>(),
+    audit: ['jobs', 'run/ran the schedule {target}'] },
+  'POST /api/schedules/:name/pause': { id: 'pauseSchedule', summary: 'Start no runs at the due times', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<ScheduleSummary>(),
+    audit: ['jobs', 'pause/paused the schedule {target}'] },
+  'POST /api/schedules/:name/resume': { id: 'resumeSchedule', summary: 'Continue a paused schedule at its next due time', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<ScheduleSummary>(),
+    audit: ['jobs', 'resume/resumed the schedule {target}'] },
+  'DELETE /api/schedules/:name': { id: 'deleteSchedule', summary: 'Delete a schedule; its jobs stay', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<{ tenant: string; name: string }>(),
+    audit: ['jobs', 'delete/deleted the schedule {target}'] },
+} satisfies Routes;
