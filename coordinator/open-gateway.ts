@@ -17,6 +17,7 @@ import { WaitMonitor, withWaits } from './job-waits/wait-monitor.ts';
 import type { Storage } from './open-storage.ts';
 import type { Actors } from './start-actors.ts';
 import type { Startup } from './startup.ts';
+import { PoolDemand } from './demand/pool-demand.ts';
 
 /** Creates the gateway, the services behind its routes, and the actor that submits as they do. It does not listen yet. */
 export async function openGateway(startup: Startup, { database, serveObject, tls }: Storage, actors: Actors) {
@@ -24,7 +25,10 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
   const { services, cluster, grid, jobs: stored, diskFull, forGateway } = actors;
   const { store } = services;
   const { allPlacement } = grid;
+  const deviceService = createDeviceService({ store, devices: grid.allDevices, placement: allPlacement, clock: host.clock });
+  const demand = new PoolDemand({ store, placement: allPlacement, models: grid.allModels, clock: host.clock }, deviceService);
   const waits = new WaitMonitor({
+    explain: demand.explain,
     store,
     log,
     host,
@@ -47,7 +51,8 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
     diskFull,
     deployments: new DeploymentService(services, deploymentRoutes(cluster), host.clock),
     devices: grid.devices,
-    deviceService: createDeviceService({ store, devices: grid.allDevices, placement: allPlacement, clock: host.clock }),
+    deviceService,
+    demand,
     pools: new PoolService({ store, devices: grid.allDevices, clock: host.clock }),
     tenants: grid.tenants,
     knownKeys: grid.knownKeys,

@@ -25,6 +25,7 @@ import type { Cluster } from '#runtime/cluster/cluster.ts';
 import type { GridError } from '#runtime/errors.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 import type { MayRead } from '#runtime/objects/object-handler.ts';
+import type { AutoscalerReport, PoolScale, PoolSummary } from '#contract/api/pools.ts';
 
 import type { OidcSettings } from './access/oidc-settings.ts';
 
@@ -47,6 +48,7 @@ export interface GatewayArgs {
   readonly devices: DevicesRef;
   readonly deviceService: DeviceService;
   readonly pools: PoolService;
+  readonly demand: DemandService;
   readonly tenants: TenantRef;
   readonly knownKeys: KnownKeys;
   readonly placement: Pick<GridPlacement, 'policiesChanged'>;
@@ -88,4 +90,12 @@ export interface GatewayArgs {
   readonly version: string;
   readonly randomId: () => string;
   readonly randomBytes: (length: number) => Uint8Array;
+}
+
+export interface DemandService {
+  /** Adds each pool's demand, of one tenant or of all. */
+  annotate(pools: readonly PoolSummary[], tenant: string | null): Promise<PoolSummary[]>;
+  scale(pool: string, report: AutoscalerReport): Promise<PoolScale>;
+  /** What counts against the bound of the pool's autoscaler. */
+  machinesOf(pool: string): Promise<{ readonly requested: number; readonly devices: readonly unknown[] }>;
 }

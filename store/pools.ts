@@ -1,6 +1,7 @@
 import type { LimitsChange } from '#contract/agent/machine-limits.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import type { PoolSettingsChange } from '#contract/pools/pool-settings.ts';
+import type { AutoscalerReport, PoolScale } from '#contract/api/pools.ts';
 
 import type { DeviceRow } from './rows.ts';
 
@@ -27,9 +28,24 @@ export interface SettingsChange {
   readonly leave?: string;
 }
 
+/** What the grid knows of a pool's autoscaler. Times are ms since 1970. */
+export interface Autoscaler extends AutoscalerReport, Pick<PoolScale, 'requested' | 'machines'> {
+  readonly startedAt: number;
+  readonly seenAt: number;
+  /** The last device that it has started. The next is expected to be like it. */
+  readonly sample?: string | undefined;
+  /** By connected device: the jobs that have waited ever since it was first seen. Null once it has worked. */
+  readonly unused: Readonly<Record<string, { readonly since: number; readonly jobs: readonly string[] } | null>>;
+  /** By job: when a new machine last stayed idle beside it. */
+  readonly declined: Readonly<Record<string, number>>;
+}
+
 /** Device pools, and the settings of devices. The callers check that the pools that they name exist. */
 export interface PoolMethods {
   poolRules(): Promise<PoolRules>;
+  autoscalers(): Promise<ReadonlyMap<string, Autoscaler>>;
+  /** Leaves the stamp unchanged, and ignores an unknown pool. */
+  setAutoscaler(pool: string, autoscaler: Autoscaler): Promise<void>;
   /** Null if the stamp is still `known`. */
   poolSnapshot(known: string): Promise<PoolSnapshot | null>;
   /** Returns false if the pool exists. */

@@ -3,6 +3,10 @@ import { storableText } from './rules/storable-text.ts';
 const OWNER = 'owner:';
 export const TEMPORARY = 'temporary:';
 
+/** The source of the devices that a pool's autoscaler starts. */
+export const sourceOfPool = (pool: string): string => `pool ${pool}`;
+export const principalOfPool = (pool: string): string => TEMPORARY + sourceOfPool(pool);
+
 /** Whether the principal names a source of temporary devices. A source can enrol any number, so they are one voter under every rule. */
 export function isTemporary(principal: string): boolean {
   return principal.startsWith(TEMPORARY);

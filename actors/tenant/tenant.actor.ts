@@ -115,7 +115,7 @@ export const tenantActor = defineActor({
     return {
       authenticate: (key) => knownKeys.find(key, context.clock.now()) ?? reauthenticate(key),
       reauthenticate,
-      async createKey({ tenant, name, role, models, ttlSeconds, session, cli, issuedBy }) {
+      async createKey({ tenant, name, role, models, pool, ttlSeconds, session, cli, issuedBy }) {
         const { id, key, hash } = makeApiKey(randomBytes, sha256);
         const createdAt = context.clock.wall();
         const row = {
@@ -127,6 +127,7 @@ export const tenantActor = defineActor({
           revokedAt: null,
           ...(ttlSeconds !== undefined && { expiresAt: createdAt + ttlSeconds * 1_000 }),
           ...(models !== undefined && { models }),
+          ...(pool !== undefined && { pool }),
           ...(session === true && { session }),
           ...(cli === true && { cli }),
           ...(issuedBy !== undefined && { issuedBy }),
@@ -177,7 +178,14 @@ async function revokeWithIssued(store: TenantArgs['services']['store'], id: stri
 
 function principalOf(row: ApiKeyRow | undefined): Principal | null {
   if (row === undefined) return null;
-  return { keyId: row.id, tenant: row.tenant, name: row.name, role: row.role, ...(row.models && { models: row.models }) };
+  return {
+    keyId: row.id,
+    tenant: row.tenant,
+    name: row.name,
+    role: row.role,
+    ...(row.models && { models: row.models }),
+    ...(row.pool && { pool: row.pool }),
+  };
 }
 
 function expired(row: ApiKeyRow | undefined): GridError {

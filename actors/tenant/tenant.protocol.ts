@@ -11,6 +11,8 @@ export interface Principal {
   readonly role: Role;
   /** The models that the key may use; absent: all. See `isInScope`. */
   readonly models?: readonly string[] | undefined;
+  /** The pool of an autoscaler. */
+  readonly pool?: string | undefined;
   /** The caller is an attempt of this job, which acts for the key that submitted it (attempt-key.ts). */
   readonly job?: string;
   /** The device pools to which that job is limited. */

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 /** docs/operate/users.md says what each role may do; the declaration of each route decides it. */
-export const ROLES = ['admin', 'submitter', 'inference', 'viewer', 'auditor'] as const;
+export const ROLES = ['admin', 'submitter', 'inference', 'viewer', 'auditor', 'autoscaler'] as const;
 export const Role = z.enum(ROLES);
 export type Role = z.infer<typeof Role>;
 
@@ -23,6 +23,8 @@ export interface KeySummary {
   readonly expiresAt?: number;
   /** The models that the key may use. Absent: all. */
   readonly models?: readonly string[];
+  /** The pool of a key with the role `autoscaler`. */
+  readonly pool?: string;
   /** The key was made by a sign-in. Signing out revokes it. */
   readonly session?: true;
   /** That sign-in was `corpgrid login --sso`, and not one to the web UI. */

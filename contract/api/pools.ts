@@ -64,11 +64,46 @@ export const PoolSummary = z.strictObject({
   connected: z.number().int(),
   trusted: z.number().int(),
   builders: z.number().int(),
+  /** In the list: the waiting shards and model requests that another machine in the pool could serve. Other keys than an admin's count their tenant's. */
+  demand: z.number().int().optional(),
+  /** In the list: what its autoscaler is doing, as text for users; absent if none runs. */
+  autoscaler: z.string().optional(),
   /** Absent if it has none. */
   limits: MachineLimits.optional(),
   ...storedShape(POOL_SETTINGS),
 });
 export type PoolSummary = z.infer<typeof PoolSummary>;
+
+export const MAX_MACHINES = 10_000;
+const MaxMachines = z.number().int().min(1).max(MAX_MACHINES).describe('The most machines, including those that are only requested.');
+
+/** The body of `POST /api/pools/NAME/autoscale`. */
+export const AutoscalerReport = z.strictObject({
+  run: z.uuid().describe('Changes when the autoscaler restarts. The grid then forgets what its earlier machines could not do.'),
+  max: MaxMachines,
+  isFailing: z.boolean().default(false),
+});
+export type AutoscalerReport = z.infer<typeof AutoscalerReport>;
+
+export const PoolScale = z.strictObject({
+  demand: z.number().int(),
+  wanted: z.number().int().describe('The machines to request now.'),
+  requested: z.number().int().describe('The machines that have a valid token, and have not connected yet.'),
+  machines: z.number().int(),
+  unserved: z.number().int().describe('The jobs and models that wait, and that such machines cannot serve.'),
+});
+export type PoolScale = z.infer<typeof PoolScale>;
+
+/** The body of `POST /api/pools/NAME/tokens`. */
+export const NewPoolToken = z.strictObject({
+  max: MaxMachines,
+  ttlSeconds: z
+    .number()
+    .int()
+    .min(1)
+    .max(30 * 86_400),
+});
+export type NewPoolToken = z.infer<typeof NewPoolToken>;
 
 /** The response of `DELETE /api/pools/NAME`. These devices and tenants keep the pool's name, which admits nobody. */
 export const DeletedPool = PoolSummary.pick({ name: true, devices: true, boundTenants: true }).extend({ deleted: z.literal(true) });

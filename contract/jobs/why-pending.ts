@@ -149,8 +149,8 @@ export type WhyPending = z.infer<typeof WhyPending>;
 export const JobWait = z.strictObject({
   /** `unplaceable`: no enrolled device can take it, even when connected and idle. The job starts if such a device joins. */
   status: z.enum(['waiting', 'unplaceable']),
-  /** The unmet requirement, the most common reason of the suitable devices, or what holds the job itself. `none`: it is about to start. */
-  reason: z.union([DeviceReason, JobHold]),
+  /** The unmet requirement, the most common reason of the suitable devices, or what holds the job itself. `none`: it is about to start. `starting`: machines are being started for it. */
+  reason: z.union([DeviceReason, JobHold, z.literal('starting')]),
   text: z.string(),
   /** The job of the same tenant that occupies most of the suitable devices. Jobs of other tenants are never named. */
   ahead: z.strictObject({ id: JobId, name: z.string() }).optional(),

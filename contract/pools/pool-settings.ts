@@ -9,6 +9,13 @@ export const POOL_SETTINGS = {
     field: { label: 'Let its devices serve data to each other, if their agents run with --peers' },
     words: { true: 'on; a device serves the others if its agent runs with --peers PORT' },
   },
+  temporaryBuilders: {
+    ...SWITCH,
+    flag: '--temporary-builders <switch>',
+    help: 'let the devices that its autoscaler starts from now on build environments',
+    field: { label: 'Let the devices that its autoscaler starts build environments' },
+    words: { true: 'on' },
+  },
 } satisfies Settings;
 export type PoolSettings = ValuesOf<typeof POOL_SETTINGS>;
 export type PoolSettingsChange = ChangeOf<typeof POOL_SETTINGS>;

@@ -11,6 +11,7 @@ import { TenantStorage } from '../data/storage.ts';
 import { Label } from '../primitives.ts';
 import { ById, OfTenant } from './parameters.ts';
 import { ADMINS, AUDITORS, json, NO_KEY, type Routes, SUBMITTERS } from './route.ts';
+import { PoolName } from '../pools/pool-names.ts';
 
 const NewKey = z.strictObject({
   name: Label,
@@ -23,6 +24,7 @@ const NewKey = z.strictObject({
     .max(3_650 * 86_400)
     .optional(),
   models: z.array(ModelPattern).min(1).max(100).optional(),
+  pool: PoolName.optional().describe('The pool of a key with the role autoscaler.'),
 });
 const BySecret = z.object({ name: StoredSecretName });
 const Whole = z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER);

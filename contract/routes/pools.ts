@@ -1,8 +1,10 @@
 import { z } from 'zod';
 
-import { DeletedPool, NewPool, PoolChange, PoolDevices, PoolSummary } from '../api/pools.ts';
+import { AutoscalerReport, DeletedPool, NewPool, NewPoolToken, PoolChange, PoolDevices, PoolScale, PoolSummary } from '../api/pools.ts';
 import { PoolName } from '../pools/pool-names.ts';
-import { ADMINS, json, type Routes, VIEWERS } from './route.ts';
+import { ById } from './parameters.ts';
+import { ADMINS, AUTOSCALERS, json, type Routes, VIEWERS } from './route.ts';
+import type { GridPins } from '../agent/join-line.ts';
 
 const ByName = z.object({ name: PoolName });
 
@@ -19,4 +21,10 @@ export const POOL_ROUTES = {
     audit: ['devices', 'add/added devices to the pool {target}'] },
   'POST /api/pools/:name/remove': { id: 'removeFromPool', summary: 'Take devices out of a pool, also out of a deleted one', roles: ADMINS, params: ByName, body: PoolDevices, response: json<PoolSummary | Pick<DeletedPool, 'name' | 'deleted'>>(),
     audit: ['devices', 'remove/removed devices from the pool {target}'] },
+  'POST /api/pools/:name/autoscale': { id: 'autoscalePool', summary: 'Report that a pool’s autoscaler runs, and get the number of machines to request', roles: AUTOSCALERS, params: ByName, body: AutoscalerReport, response: PoolScale,
+    audit: false },
+  'POST /api/pools/:name/tokens': { id: 'createPoolToken', summary: 'Create a single-use token for a temporary device of a pool', roles: AUTOSCALERS, params: ByName, body: NewPoolToken, status: 201, response: json<{ id: string; token: string; expiresAt: number } & GridPins>(),
+    audit: ['devices', 'request/requested a machine for the pool {target}'] },
+  'POST /api/pools/:name/tokens/revoke': { id: 'revokePoolToken', summary: 'Revoke such a token, unless it has been used', roles: AUTOSCALERS, params: ByName, body: z.strictObject(ById.shape), response: json<{ revoked: boolean }>(),
+    audit: ['devices', 'withdraw/withdrew the request for a machine of the pool {target}'] },
 } satisfies Routes;

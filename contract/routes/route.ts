@@ -8,6 +8,7 @@ export const ADMINS: readonly Role[] = ['admin'];
 export const SUBMITTERS: readonly Role[] = [...ADMINS, 'submitter'];
 export const VIEWERS: readonly Role[] = [...SUBMITTERS, 'viewer'];
 export const AUDITORS: readonly Role[] = [...VIEWERS, 'auditor'];
+export const AUTOSCALERS: readonly Role[] = [...ADMINS, 'autoscaler'];
 export const MODEL_USERS: readonly Role[] = [...SUBMITTERS, 'inference'];
 export const MODEL_VIEWERS: readonly Role[] = [...MODEL_USERS, 'viewer'];
 /** The route ignores an API key: it is public, or its handler checks a token or a signature. */

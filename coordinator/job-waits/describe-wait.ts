@@ -2,9 +2,8 @@ import { idleSystemsText } from '#actors/job/explain/explain-pending.ts';
 import { poolLack } from '#actors/job/explain/explain-pools.ts';
 import type { ExplainedWait } from '#actors/job/explain/read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
-import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
+import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { reputationBlock } from '#actors/placement/hard-filters.ts';
-import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
 import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
@@ -12,9 +11,7 @@ import { insideText } from '#contract/pools/pool-words.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import { lacksOf, type UnsuitableDevice } from './device-lacks.ts';
-
-/** With these vitals, only a device's hardware and software can exclude it. */
-const IDLE: Vitals = { ...UNKNOWN_VITALS, power: 'mains' };
+import { idleNodeOf } from '../demand/waiting-work.ts';
 
 /** The monitor passes the same rows for many jobs and polls. */
 const idleNodes = new WeakMap<DeviceRow, FleetNode>();
@@ -67,9 +64,8 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
   const unsuitable: UnsuitableDevice[] = [];
   for (const device of devices) {
     const { id, state, capabilities } = device;
-    if (state === 'revoked' || capabilities === null) continue;
-    const node =
-      idleNodes.get(device) ?? fleetNode({ device: id, capabilities, vitals: IDLE, trusted: device.trusted, isBuilder: device.builder });
+    const node = idleNodes.get(device) ?? idleNodeOf(device, rules);
+    if (state === 'revoked' || capabilities === null || node === undefined) continue;
     idleNodes.set(device, node);
     node.membership = { pools: device.pools ?? [], rules };
     const unmet = reputationBlock(node, demand, undefined, 0);

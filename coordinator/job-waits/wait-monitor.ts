@@ -15,6 +15,7 @@ import type { Store } from '#store/store.ts';
 
 import { withDiskHold } from '../guard-job-service.ts';
 import { describeWait } from './describe-wait.ts';
+import type { PoolDemand } from '../demand/pool-demand.ts';
 
 const POLL_MS = 1_000;
 /** An explanation checks every device. These bound the work of one poll; the other jobs follow in later polls. */
@@ -31,6 +32,8 @@ export interface WaitMonitorArgs {
   readonly host: Host;
   readonly log: Log;
   readonly diskFull: () => Promise<GridError | null>;
+  /** Says which machines are coming for a job that lacks one. */
+  readonly explain?: PoolDemand['explain'];
   /** A job's `waiting` field has changed. */
   readonly onChange: (summary: JobSummary) => void;
 }
@@ -159,7 +162,9 @@ export class WaitMonitor {
     // No shard needs a device: the last results are being recorded.
     if (facts.blocks === null || (counts.pending === 0 && facts.why.shard === null)) return undefined;
     const ahead = await this.#jobAhead(outline.tenant, facts.blocks.holders);
-    return describeWait({ ...facts, why: withDiskHold(facts.why, await diskFull()), demand, devices, ahead });
+    const why = withDiskHold(facts.why, await diskFull());
+    const wait = describeWait({ ...facts, why, demand, devices, ahead });
+    return why.hold === 'none' && why.eligible === 0 ? (this.#args.explain?.(wait, outline.id, demand, facts.rules) ?? wait) : wait;
   }
 
   async #jobAhead(tenant: string, holders: ReadonlyMap<string, number> = new Map()): Promise<JobWait['ahead']> {
@@ -200,6 +205,7 @@ export function withWaits(service: JobService, monitor: Pick<WaitMonitor, 'annot
       const { build, hash } = (why.hold === 'queued' && (await service.summary(id, tenant)).environment) || {};
       const isBuilding = build !== undefined && hash === undefined;
       const wait = why.hold === 'none' || isBuilding ? monitor.waitOf(isBuilding ? build : id) : undefined;
+      if (wait?.reason === 'starting' && why.eligible === 0) return { ...why, text: wait.text };
       if (wait?.status !== 'unplaceable' || why.eligible > 0) return why;
       return {
         ...why,

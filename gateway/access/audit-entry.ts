@@ -22,7 +22,7 @@ export interface Answered {
 /** The only fields of a request body that are recorded. A field that may hold a secret, a URL or user content must not be added. */
 // prettier-ignore
 const RECORDED_FIELDS = [
-  'name', 'tenant', 'role', 'models', 'ttlSeconds', 'uses', 'owner', 'trusted', 'weight', 'maxRunning', 'maxGpus',
+  'name', 'tenant', 'role', 'models', 'ttlSeconds', 'uses', 'owner', 'temporary', 'pool', 'temporaryBuilders', 'trusted', 'weight', 'maxRunning', 'maxGpus',
   'storageBytes', 'cacheSeconds', 'eraseAfterJob', 'forbidExec', 'restore', 'priority',
   'requestsPerMinute', 'tokensPerMinute', 'monthlyTokens', 'device', 'app', 'graceSeconds', 'dryRun', 'quarantine', 'size',
   'aliases', 'contextSize', 'sequences', 'kvCache', 'keepLoaded', 'minReplicas', 'drafts', 'trustedOnly', 'sites', 'split', 'allowHosts',
@@ -31,7 +31,7 @@ const RECORDED_FIELDS = [
 ];
 const MAX_TEXT_LENGTH = 200;
 /** A user may paste a key, token or code where its id belongs. */
-const SECRET = /(cg_[0-9A-Za-z]{16}_|cg[ts]_)[0-9A-Za-z]{16,}/g;
+const SECRET = /(cg_[0-9A-Za-z]{16}_|cg[ts]_(?:tmp_)?)[0-9A-Za-z]{16,}/g;
 
 /** The entry of the audit log, without its time. */
 export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {

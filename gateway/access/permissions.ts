@@ -29,6 +29,7 @@ export function denial({ role, job }: Pick<Principal, 'role' | 'job'>, action: s
     inference: 'can only call models',
     viewer: 'can only read its tenant’s jobs, and the state of the grid',
     auditor: 'can only read usage and the audit log',
+    autoscaler: 'can only request temporary devices for its pool',
   }[role];
   return new GridError('FORBIDDEN', `a key with the role ${role} ${may}; it may not use ${action}`, {
     fix: 'ask an administrator of the grid for a key with another role',

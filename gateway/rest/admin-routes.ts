@@ -19,6 +19,12 @@ export function adminRoutes(serve: Serve, { tenants, services, host, tls }: Gate
         path: 'models',
         fix: 'give the key another role, such as inference',
       });
+    if ((wanted.role === 'autoscaler') !== (wanted.pool !== undefined))
+      throw new GridError('BAD_REQUEST', 'a key with the role autoscaler needs a pool, and other keys have none', {
+        path: 'pool',
+        fix: 'give both or neither: `corpgrid keys create NAME --role autoscaler --pool POOL`',
+      });
+    if (wanted.pool !== undefined) await requirePools(services.store, [wanted.pool]);
     const login = await loginOf(by.keyId);
     const bound = login && { issuedBy: login.id, ttlSeconds: Math.min(wanted.ttlSeconds ?? Infinity, login.secondsLeft) };
     const { key, row } = await tenants.createKey({ ...wanted, ...bound }, ASK);

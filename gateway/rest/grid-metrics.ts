@@ -10,7 +10,7 @@ import type { GatewayArgs } from '../context.ts';
 import type { Metric } from './prometheus-text.ts';
 import type { Readiness } from './readiness.ts';
 
-export type MetricsSource = Pick<GatewayArgs, 'actors' | 'deviceService' | 'host' | 'models' | 'services' | 'version'>;
+export type MetricsSource = Pick<GatewayArgs, 'actors' | 'demand' | 'pools' | 'deviceService' | 'host' | 'models' | 'services' | 'version'>;
 
 const OPEN_JOB_STATES = ['queued', 'running', 'paused', 'sealing'] as const;
 const ALL_PARTITIONS = Array.from({ length: PARTITIONS }, (_, partition) => partition);
@@ -65,6 +65,14 @@ async function deviceMetrics({ services: { store }, deviceService }: MetricsSour
     gauge('memory_bytes', 'Memory of the connected devices.', cluster.memoryBytes),
     gauge('memory_claimed_bytes', 'Memory reserved for attempts.', cluster.memoryClaimedBytes),
   ];
+}
+
+async function demandMetrics({ pools, demand }: MetricsSource, tenant: string | null): Promise<Metric[]> {
+  const values = (await demand.annotate(await pools.list(tenant), tenant)).map((one) => ({
+    labels: { pool: one.name },
+    value: one.demand ?? 0,
+  }));
+  return [gauge('pool_demand', 'Waiting shards and model requests that another machine in the pool could serve.', values)];
 }
 
 async function modelMetrics({ models }: MetricsSource): Promise<Metric[]> {
@@ -165,6 +173,7 @@ export async function gridMetrics(source: MetricsSource, { missing }: Readiness,
     jobMetrics(source),
     deviceMetrics(source),
     modelMetrics(source),
+    demandMetrics(source, tenant ?? null),
     usageMetrics(source, tenant),
     storageMetrics(source, tenant),
     deploymentMetrics(source, tenant),

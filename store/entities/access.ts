@@ -49,7 +49,9 @@ export const ApiKey = defineEntity({
     hash: p.text().unique('api_keys_hash'),
     tenant: p.text(),
     name: p.text(),
-    role: p.enum(['admin', 'submitter', 'inference', 'viewer', 'auditor']),
+    role: p.enum(['admin', 'submitter', 'inference', 'viewer', 'auditor', 'autoscaler']),
+    /** The pool of an autoscaler's key. */
+    pool: p.text().nullable(),
     createdAt: p.bigint('number'),
     revokedAt: p.bigint('number').nullable(),
     expiresAt: p.bigint('number').nullable(),

@@ -16,6 +16,8 @@ export const Pool = defineEntity({
     limits: p.json<MachineLimits>().nullable(),
     /** Its settings that differ from their defaults, such as `peers`; null without any. */
     settings: p.json<PoolSettings>().nullable(),
+    /** The last report of its autoscaler, and what its machines could not do. */
+    autoscaler: p.json<object>().nullable(),
   },
 });
 

@@ -21,7 +21,7 @@ export async function createApiKey(orm: MikroORM, row: ApiKeyRow, hash: string):
 export async function findApiKeys(db: Database, hashes: readonly string[]): Promise<ReadonlyMap<string, ApiKeyRow>> {
   const { rows } = await sql<InferEntity<typeof ApiKey>>`
     ${PREPARED}
-    select id, hash, tenant, name, role, created_at as "createdAt", expires_at as "expiresAt", models, session, issued_by as "issuedBy", cli
+    select id, hash, tenant, name, role, pool, created_at as "createdAt", expires_at as "expiresAt", models, session, issued_by as "issuedBy", cli
     from api_keys where hash = any(${[...hashes]}::text[]) and revoked_at is null
   `.execute(db);
   return new Map(rows.map((key) => [key.hash, apiKeyRow(key)]));
@@ -54,6 +54,7 @@ function apiKeyRow(key: InferEntity<typeof ApiKey>): ApiKeyRow {
     ...(expiresAt !== null && { expiresAt }),
     ...(issuedBy !== null && { issuedBy }),
     ...(models !== null && { models: JSON.parse(models) as string[] }),
+    ...(key.pool && { pool: key.pool }),
     ...(session && { session: true }),
     ...(key.cli && { cli: true }),
   };

@@ -24,6 +24,7 @@ export interface OfficeMachine {
   readonly trusted?: boolean;
   /** The source of a temporary device. */
   readonly temporary?: string;
+  readonly pools?: readonly string[];
   readonly capabilities?: Partial<Capabilities>;
   readonly memoryMiB?: (command: AttemptSpec) => number;
   /** Default: the right output. */
@@ -63,10 +64,28 @@ export async function officeGrid(seed: number, periodMs?: number) {
   let machines = 0;
 
   /** Starts an agent with one slot, whose user is away. */
-  async function add({ slowness = 1, isServer = false, trusted = false, temporary, capabilities, answer, memoryMiB }: OfficeMachine = {}) {
+  async function add({
+    slowness = 1,
+    isServer = false,
+    trusted = false,
+    temporary,
+    pools,
+    capabilities,
+    answer,
+    memoryMiB,
+  }: OfficeMachine = {}) {
     const [id, key] = [`dev-${String(machines++).padStart(10, '0')}`, generateKeyPair(random)];
-    await store.createEnrolmentToken({ hash: id, name: id, uses: 1, expiresAt: Infinity, createdAt: 0, temporary, ...(trusted && { trusted }) });
-    await store.enrol(id, { id, name: id, publicKey: key.publicKey }, 1);
+    await store.createEnrolmentToken({
+      hash: id,
+      name: id,
+      uses: 1,
+      expiresAt: Infinity,
+      createdAt: 0,
+      temporary,
+      pools,
+      ...(trusted && { trusted }),
+    });
+    await store.enrol(id, { id, name: id, publicKey: key.publicKey }, host.clock.wall());
     const agent = new SimulatedAgent(id, key, {
       host,
       network,

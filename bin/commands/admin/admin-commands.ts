@@ -27,9 +27,10 @@ export function adminCommands(program: Command): void {
     .option('--tenant <name>', 'the tenant that the key belongs to', 'default')
     .option(
       '--role <role>',
-      'admin, submitter (runs its tenant’s jobs and calls models), inference (only calls models), viewer (only reads) or auditor (only reads the usage and audit log of all tenants)',
+      'admin, submitter (runs its tenant’s jobs and calls models), inference (only calls models), viewer (only reads), auditor (only reads the usage and audit log of all tenants) or autoscaler (only runs `pools autoscale`)',
       'submitter',
     )
+    .option('--pool <name>', 'the pool of a key with the role autoscaler')
     .option('--expires <duration>', 'how long the key is valid, such as 12h or 90d (default: until it is revoked)')
     .option('--models <names>', 'comma-separated models that the key may use; a name may end in * (default: all)')
     .action(async (given: string | undefined, options: CreateKeyOptions) => (await import('./create-key.ts')).createKey(given, options));
@@ -42,7 +43,16 @@ export function adminCommands(program: Command): void {
         ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE', 'EXPIRES', 'MODELS', 'SIGN-IN'],
         shown.map((k) => {
           const expires = k.expiresAt === undefined ? null : `${new Date(k.expiresAt).toISOString().slice(0, 16)}Z`;
-          return [k.id, k.name, k.tenant, k.role, keyState(k, Date.now()), expires, k.models?.join(), signInOf(k)];
+          return [
+            k.id,
+            k.name,
+            k.tenant,
+            k.pool === undefined ? k.role : `${k.role} of ${k.pool}`,
+            keyState(k, Date.now()),
+            expires,
+            k.models?.join(),
+            signInOf(k),
+          ];
         }),
       );
     },

@@ -13,6 +13,7 @@ export interface CreateKeyOptions extends GridOptions {
   readonly name?: string;
   readonly tenant: string;
   readonly role: Role;
+  readonly pool?: string;
   readonly expires?: string;
   readonly models?: string;
 }
@@ -28,7 +29,7 @@ export async function createKey(given: string | undefined, options: CreateKeyOpt
   const ttlSeconds = options.expires === undefined ? undefined : parseSeconds(options.expires, '--expires', 3_650);
   const models = options.models?.split(',').map((model) => model.trim());
   const client = clientOf(options);
-  const made = await client.createKey({ name, tenant, role, ttlSeconds, models });
+  const made = await client.createKey({ name, tenant, role, ttlSeconds, models, pool: options.pool });
   const { key, issuedBy, expiresAt } = made;
   if (issuedBy !== undefined && expiresAt !== undefined) {
     note(

@@ -14,6 +14,7 @@ import { withGrid } from '../jobs/job-commands.ts';
 import { parseNames } from '../name-lists.ts';
 import { changeOf, withSettings } from '../setting-options.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
+import type { AutoscaleOptions } from './autoscale.ts';
 
 const TENANTS = 'the tenants whose work its devices get, separated by commas; * for all, or none';
 
@@ -31,6 +32,8 @@ function printPools(pools: readonly PoolSummary[]): void {
     ]),
   );
   for (const { name, limits } of pools) if (limits !== undefined) print(limitLines([{ ...limits, pool: name }]).join('\n'));
+  for (const { name, demand } of pools) if (demand) print(`demand in pool ${name}: ${demand}`);
+  for (const { name, autoscaler } of pools) if (autoscaler) print(`autoscaler of pool ${name}: ${autoscaler}`);
   for (const pool of pools) for (const [name, words] of settingWords(POOL_SETTINGS, pool)) print(`${name} in pool ${pool.name}: ${words}`);
 }
 
@@ -101,6 +104,18 @@ export function poolCommands(program: Command): void {
     if (options.json) printJson(pool);
     else await printAdmission(client, pool);
   });
+
+  withGrid(
+    pools
+      .command('autoscale <name> <command...>')
+      .description('run a command once for each machine that the pool’s waiting work needs, until stopped'),
+  )
+    .usage('<name> --max <n> [options] -- <command...>')
+    .requiredOption('--max <n>', 'the most machines, including those that are only requested')
+    .option('--start-timeout <duration>', 'how long a requested machine may take to start; its token expires then', '24h')
+    .action(async (name: string, command: string[], options: AutoscaleOptions) =>
+      (await import('./autoscale.ts')).autoscale(name, command, options),
+    );
 
   const about = {
     add: 'put devices into a pool; they stop the work that their pools do not allow',

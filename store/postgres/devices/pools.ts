@@ -5,7 +5,7 @@ import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import type { PoolSettings } from '#contract/pools/pool-settings.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
-import { FIRST_STAMP, type PoolMethods, poolsAfter, poolsField } from '../../pools.ts';
+import { type Autoscaler, FIRST_STAMP, type PoolMethods, poolsAfter, poolsField } from '../../pools.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
@@ -63,10 +63,20 @@ export function poolMethods(db: Database): PoolMethods {
 
   return {
     poolRules: async () => rulesOf((await sql<RulesRecord>`select ${RULES}`.execute(db)).rows[0]),
+    async autoscalers() {
+      const { rows } = await sql<{
+        name: string;
+        autoscaler: Autoscaler;
+      }>`select name, autoscaler from pools where autoscaler is not null`.execute(db);
+      return new Map(rows.map(({ name, autoscaler }) => [name, autoscaler]));
+    },
+    async setAutoscaler(pool, autoscaler) {
+      await sql`update pools set autoscaler = ${JSON.stringify(autoscaler)}::jsonb where name = ${pool}`.execute(db);
+    },
     async poolSnapshot(known) {
       // One statement, because parts of two states could together allow what neither does.
       const { rows } = await sql<SnapshotRecord>`
-        select stamp, ${RULES}, (select coalesce(json_agg(json_build_array(id, name, trusted, pools)), '[]') from devices) as devices
+        select stamp, ${RULES}, (select coalesce(json_agg(json_build_array(id, name, trusted, pools)), '[]') from devices where not retired) as devices
         from (select coalesce((select stamp from pool_stamp), ${FIRST_STAMP}) as stamp) s where stamp <> ${known}
       `.execute(db);
       const [record] = rows;

@@ -13,7 +13,7 @@ const BUILT_IN_EVENTS = new Set(['error', 'disconnect', 'disconnecting']);
 
 function expectedOf(name: string, row: Row, role: Role): number | 'success' {
   const { access, status } = row;
-  if (role === 'inference' || role === 'viewer' || role === 'auditor') {
+  if (role === 'inference' || role === 'viewer' || role === 'auditor' || role === 'autoscaler') {
     if (!['public', 'signedUrl', 'enrolmentToken'].includes(access) && !OPEN_TO[role].test(name)) return 403;
     return role === 'inference' && access === 'tenantOnly' ? 404 : expectedOf(name, row, 'colleague');
   }

@@ -37,6 +37,8 @@ export const OPEN_TO = {
     /^\w+ \/(v1\/|api\/(whoami|cli|cli\/files\/:name|sign-out|receipts\/:id|version|tags|ps|show|pull|chat|generate|embed|embeddings)$)/,
   viewer:
     /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/spec$)|deployments|schedules|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+  // Its key is for another pool than the rows use.
+  autoscaler: /^GET \/api\/(whoami|cli)|^POST \/api\/sign-out$/,
   auditor: /^GET \/(metrics$|api\/(whoami|cli|usage|storage|events|devices\/:id\/history$))|^POST \/api\/sign-out$/,
 } as const;
 
@@ -169,6 +171,9 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/pools': { access: 'anyKey' },
   'POST /api/pools': { access: 'admin', body: () => ({ name: randomUUID(), tenants: ['a'] }) },
   'PUT /api/pools/:name': { access: 'admin', of: the.pool, body: { tenants: ['b'], limits: { cores: 2, hours: 'Sat-Sun' } } },
+  'POST /api/pools/:name/autoscale': { access: 'admin', of: the.pool, body: { run: randomUUID(), max: 1, isFailing: false } },
+  'POST /api/pools/:name/tokens': { access: 'admin', of: the.pool, body: { max: 1_000, ttlSeconds: 60 } },
+  'POST /api/pools/:name/tokens/revoke': { access: 'admin', of: the.pool, body: { id: 'a' } },
   'DELETE /api/pools/:name': { access: 'admin', of: the.pool },
   'POST /api/pools/:name/add': { access: 'admin', of: the.pool, body: async (scene) => ({ devices: [await the.spareDevice(scene)] }) },
   'POST /api/pools/:name/remove': { access: 'admin', of: the.pool, body: async (scene) => ({ devices: [await the.spareDevice(scene)] }) },

@@ -29,7 +29,18 @@ export const MODEL = 'served';
 const MODEL_HASH = 'ab'.repeat(32);
 
 /** `colleague`, `inference`, `viewer` and `auditor` are other keys of the owner's tenant. `admin` and `outsider` belong to other tenants. */
-export const ROLES = ['anonymous', 'revoked', 'outsider', 'inference', 'viewer', 'auditor', 'admin', 'colleague', 'owner'] as const;
+export const ROLES = [
+  'anonymous',
+  'revoked',
+  'outsider',
+  'inference',
+  'viewer',
+  'auditor',
+  'autoscaler',
+  'admin',
+  'colleague',
+  'owner',
+] as const;
 export type Role = (typeof ROLES)[number];
 
 /** A real coordinator with PostgreSQL in this process, one real agent for jobs and a scripted one for completions. */
@@ -92,8 +103,8 @@ async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
 
   const url = `http://127.0.0.1:${coordinator.port}`;
   const admin = createGridClient({ url, key: coordinator.firstKey ?? '' });
-  const newKey = async (tenant: string, role?: string) =>
-    (await admin.post('/api/keys', { name: 'a key', tenant, role })) as { id: string; key: string };
+  const newKey = async (tenant: string, role?: string, pool?: string) =>
+    (await admin.post('/api/keys', { name: 'a key', tenant, role, pool })) as { id: string; key: string };
   const newToken = async (): Promise<string> => ((await admin.post('/api/tokens', {})) as { token: string }).token;
   const revoked = await newKey(TENANT);
   await admin.post(`/api/keys/${revoked.id}/revoke`);
@@ -104,6 +115,7 @@ async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
     inference: (await newKey(TENANT, 'inference')).key,
     viewer: (await newKey(TENANT, 'viewer')).key,
     auditor: (await newKey(TENANT, 'auditor')).key,
+    autoscaler: (await newKey(TENANT, 'autoscaler', (await admin.createPool({ name: 'scaled' })).name)).key,
     admin: coordinator.firstKey ?? '',
     colleague: (await newKey(TENANT)).key,
     owner: (await newKey(TENANT)).key,

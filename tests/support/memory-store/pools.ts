@@ -40,10 +40,16 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
 
   return {
     poolRules: () => connection.read('poolRules', rules),
+    autoscalers: () => connection.read('autoscalers', () => new Map(tables.autoscalers)),
+    setAutoscaler: (pool, autoscaler) =>
+      connection.transaction('setAutoscaler', async (tx) => {
+        await tx.statement();
+        if (pools.has(pool)) tx.put(tables.autoscalers, pool, structuredClone(autoscaler));
+      }),
     poolSnapshot: (known) =>
       connection.read('poolSnapshot', () => {
         if (poolStamp.stamp === known) return null;
-        const rows = Array.from(tables.devices.values(), ({ row }) => row);
+        const rows = Array.from(tables.devices.values(), ({ row }) => row).filter(({ retired }) => !retired);
         const devices = new Map(rows.map(({ id, name, trusted, pools }) => [id, { name, trusted, ...poolsField(pools) }]));
         return { stamp: poolStamp.stamp, rules: rules(), devices };
       }),
@@ -66,6 +72,7 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
         if (exists) tx.remove(pools, name);
         if (poolLimits.has(name)) tx.remove(poolLimits, name);
         if (poolSettings.has(name)) tx.remove(poolSettings, name);
+        if (tables.autoscalers.has(name)) tx.remove(tables.autoscalers, name);
         return exists;
       }),
     bindTenant: (tenant, names) =>

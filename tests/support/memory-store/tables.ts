@@ -47,6 +47,7 @@ import type { NoticeRow } from '#store/notices.ts';
 import type { SecretRow } from '#store/secrets.ts';
 import type { ScheduleRow, ScheduleStep } from '#store/schedules/schedules.ts';
 import type { TenantPolicy } from '#store/tenant-policy.ts';
+import type { Autoscaler } from '#store/pools.ts';
 import type { Transaction } from './transaction.ts';
 
 export type Mutable<Row> = { -readonly [Key in keyof Row]: Row[Key] };
@@ -127,6 +128,7 @@ export interface Tables {
   /** The tenants of each pool, and the pools of each bound tenant. */
   readonly pools: Map<string, readonly string[]>;
   readonly poolBindings: Map<string, readonly string[]>;
+  readonly autoscalers: Map<string, Autoscaler>;
   readonly poolLimits: Map<string, MachineLimits>;
   readonly poolSettings: Map<string, PoolSettings>;
   readonly poolStamp: { stamp: string };
@@ -222,6 +224,7 @@ export function emptyTables(): Tables {
     devices: new Map(),
     pools: new Map(),
     poolBindings: new Map(),
+    autoscalers: new Map(),
     poolLimits: new Map(),
     poolSettings: new Map(),
     poolStamp: { stamp: FIRST_STAMP },

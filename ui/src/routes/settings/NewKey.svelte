@@ -23,6 +23,7 @@
   let role = $state<Role>('submitter');
   let days = $state<number | null>(null);
   let models = $state('');
+  let pool = $state('');
   let made = $state.raw<{ key: string; source: CliSource; endsAt: number | undefined } | null>(null);
 
   const callsModels = $derived(role === 'submitter' || role === 'inference');
@@ -30,7 +31,7 @@
 
   async function create(): Promise<void> {
     const patterns = callsModels ? models.split(',').map((model) => model.trim()).filter(Boolean) : [];
-    const body = { name: name.trim(), tenant: tenant.trim(), role, ...(days !== null && { ttlSeconds: days * 86_400 }), ...(patterns.length > 0 && { models: patterns }) };
+    const body = { name: name.trim(), tenant: tenant.trim(), role, ...(role === 'autoscaler' && { pool: pool.trim() }), ...(days !== null && { ttlSeconds: days * 86_400 }), ...(patterns.length > 0 && { models: patterns }) };
     const source = await http.cliSource();
     const { key, issuedBy, expiresAt } = await http.createKey(body);
     made = { key, source, endsAt: issuedBy === undefined ? undefined : expiresAt };
@@ -42,6 +43,7 @@
   <Form submit="Create the key" onsubmit={create} oncancel={onclose}>
     <TextField label="Name" name="name" hint="The user or program that the key is for." required maxlength={120} bind:value={name} />
     <SelectField label="Role" name="role" hint={ROLE_DESCRIPTIONS[role]} options={ROLES.map((value) => ({ value, text: value }))} bind:value={role} />
+    {#if role === 'autoscaler'}<TextField label="Pool" name="pool" required bind:value={pool} />{/if}
     <TextField label="Tenant" name="tenant" hint={isNewTenant ? 'This creates a new tenant.' : 'Keys of one tenant share their jobs and quotas.'} required list={id} bind:value={tenant} />
     <datalist {id}>{#each tenants.value ?? [] as known (known.name)}<option value={known.name}></option>{/each}</datalist>
     <NumberField label="Expires after (days)" name="ttlSeconds" placeholder="never" min={1} max={3_650} bind:value={days} />

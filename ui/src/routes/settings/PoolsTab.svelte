@@ -3,7 +3,7 @@
   import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
 
   import { useSession } from '../../app/context.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { count } from '../../parts/format.ts';
@@ -14,13 +14,12 @@
   import PoolForm from './PoolForm.svelte';
 
   const { http } = useSession();
-  const reading = createAction();
-  let pools = $state.raw<readonly PoolSummary[] | null>(null);
+  const reading = usePolled(http.pools, () => [], 5_000);
+  const pools = $derived(reading.value);
   let edited = $state.raw<PoolSummary | null>(null);
   let confirm: Confirm;
 
-  const refresh = (): void => void reading.run(async () => (pools = await http.pools()));
-  refresh();
+  const refresh = (): void => void reading.refresh();
 </script>
 
 <div class="toolbar">
@@ -42,6 +41,7 @@
         <th scope="col" class="n" style:width="110px">Connected</th>
         <th scope="col" class="n" style:width="84px">Trusted</th>
         <th scope="col" class="n" style:width="84px">Builders</th>
+        <th scope="col" class="n" style:width="84px" title="Waiting shards and model requests that another machine could serve">Demand</th>
         <th scope="col" style:width="64px">Peers</th>
         <th scope="col" style:width="156px"><span class="hidden">Actions</span></th>
       </tr>
@@ -56,6 +56,7 @@
           <td data-label="Connected" class="n">{count(pool.connected)} of {count(pool.devices.length)}</td>
           <td data-label="Trusted" class="n">{count(pool.trusted)}</td>
           <td data-label="Builders" class="n">{count(pool.builders)}</td>
+          <td data-label="Demand" class="n">{pool.demand === undefined ? 'unknown' : count(pool.demand)}</td>
           <td data-label="Peers">{pool.peers ? 'on' : 'off'}</td>
           <td class="row-actions">
             <Button aria-label="Edit {pool.name}" onclick={() => (edited = pool)}>Edit</Button>
@@ -65,6 +66,7 @@
       {/each}
     </tbody>
   </table>
+  {#each pools as { name, autoscaler } (name)}{#if autoscaler}<p class="quiet">Autoscaler of {name}: {autoscaler}.</p>{/if}{/each}
 {:else if pools}
   <p>There is no pool.</p>
 {:else if !reading.problem}

@@ -6,4 +6,5 @@ export const ROLE_DESCRIPTIONS: Readonly<Record<Role, string>> = {
   inference: 'Only calls models, also in the playground.',
   viewer: 'Only reads its tenant’s jobs and the state of the grid.',
   auditor: 'Only reads the usage and the audit log of all tenants.',
+  autoscaler: 'Only requests temporary devices for one pool.',
 };

@@ -1,0 +1,124 @@
+import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { open, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { EXIT, note, printJson } from '#bin/terminal/print.ts';
+import { urlForOthers } from '#bin/terminal/url-for-others.ts';
+import { MAX_MACHINES, type PoolScale } from '#contract/api/pools.ts';
+import { backoffMs } from '#runtime/actor/backoff.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
+import { connectionOf } from '#sdk/client/credentials.ts';
+import { parseSeconds } from '#sdk/client/run-flags/units.ts';
+
+import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
+import { untilStopped } from '../until-stopped.ts';
+import { pinForOthers } from './pin-for-others.ts';
+
+export interface AutoscaleOptions extends GridOptions {
+  readonly max: string;
+  readonly startTimeout: string;
+}
+
+const POLL_MS = 1_000;
+const BACKOFF = { minMs: 5_000, maxMs: 900_000 };
+const OUTPUT_BYTES = 4_096;
+/** Trying again does not help with these. */
+const FINAL_CODES = new Set(['UNAUTHENTICATED', 'FORBIDDEN', 'NOT_FOUND', 'BAD_REQUEST']);
+
+const say = (text: string): void => note(`${new Date().toISOString()} ${text}`);
+
+/** The command may last as long as its machine, as `sbatch --wait` does. It outlives the autoscaler, so it writes to a file instead of a pipe. */
+async function runCommand(
+  [program = '', ...args]: readonly string[],
+  env: NodeJS.ProcessEnv,
+): Promise<{ failure?: string; output: string }> {
+  const name = path.join(tmpdir(), `corpgrid-autoscale-${randomUUID()}.log`);
+  await using log = await open(name, 'ax+', 0o600);
+  await rm(name);
+  const child = spawn(program, args, { env, stdio: ['ignore', log.fd, log.fd], detached: true, windowsHide: true });
+  child.unref();
+  const [code, signal] = await once(child, 'exit');
+  const { buffer, bytesRead } = await log.read(
+    Buffer.alloc(OUTPUT_BYTES),
+    0,
+    OUTPUT_BYTES,
+    Math.max(0, (await log.stat()).size - OUTPUT_BYTES),
+  );
+  return { ...(code !== 0 && { failure: signal ?? `exit code ${code}` }), output: buffer.toString('utf8', 0, bytesRead).trimEnd() };
+}
+
+function scaleText({ demand, machines, requested, unserved }: PoolScale): string {
+  const rest =
+    unserved === 0 ? '' : `; these machines cannot serve ${unserved} of the waiting jobs and models (\`corpgrid jobs\` says why)`;
+  return `${demand > 0 ? 'work is waiting' : 'no demand'}: ${machines} running, ${requested} requested${rest}`;
+}
+
+/** Requests one machine at a time, so that a broken command fails once before it backs off. */
+export async function autoscale(pool: string, command: readonly string[], options: AutoscaleOptions): Promise<void> {
+  const max = parseWhole(options.max, '--max', 1, MAX_MACHINES);
+  const ttlSeconds = parseSeconds(options.startTimeout, '--start-timeout', 30);
+  const [client, { url, key }, run] = [clientOf(options), connectionOf(options), randomUUID()];
+  let scale = await client.autoscalePool(pool, { run, max, isFailing: false });
+  const reachable = url.includes(',') ? url : await urlForOthers(url);
+  if (reachable === null) note('only this machine can reach the grid; for other machines, start it with --listen 0.0.0.0 --tls auto');
+  const inherited = Object.fromEntries(Object.entries(process.env).filter(([, value]) => key === undefined || !value?.includes(key)));
+  /** The tokens of failed commands, which count against the bound until the grid has revoked them. */
+  const failed = new Set<string>();
+  let [failures, retryAt, shown] = [0, 0, ''];
+  const show = (text: string): void => void (text !== shown && say((shown = text)));
+
+  async function request(): Promise<void> {
+    const { id, token, ...pins } = await client.createPoolToken(pool, { max, ttlSeconds });
+    const grid = { CORPGRID_URL: reachable ?? url, CORPGRID_PIN: (await pinForOthers(options, pins)) ?? '', CORPGRID_TOKEN: token };
+    say(`requesting a machine with the token ${id}`);
+    const ended = runCommand(command, { ...inherited, ...grid, CORPGRID_CREDENTIALS: 'none' })
+      .catch((error: unknown) => ({ failure: messageOf(error), output: '' }))
+      .then(({ failure, output }) => {
+        if (failure === undefined) failures = 0;
+        else say(`the command for the token ${id} failed: ${failure}`);
+        if (failure !== undefined) failed.add(id);
+        if (output !== '') note(output.replaceAll(token, '(the token)'));
+      });
+    await Promise.race([ended, sleep(POLL_MS)]);
+  }
+
+  async function withdrawFailed(): Promise<void> {
+    for (const id of failed) {
+      // A token that was used belongs to a machine that did start, and was cancelled or has expired since.
+      if ((await client.revokePoolToken(pool, id)).revoked) {
+        const waitMs = backoffMs(++failures, BACKOFF);
+        retryAt = performance.now() + waitMs;
+        say(`the next machine is requested in ${waitMs / 1_000} s at the earliest`);
+      }
+      failed.delete(id);
+    }
+  }
+
+  async function step(): Promise<boolean> {
+    await withdrawFailed();
+    const { machines } = scale;
+    scale = await client.autoscalePool(pool, { run, max, isFailing: failures > 0 });
+    if (scale.machines > machines) failures = 0;
+    show(scaleText(scale));
+    if (scale.wanted === 0 || performance.now() < retryAt) return false;
+    await request();
+    return true;
+  }
+
+  let signal: string | undefined;
+  void untilStopped().stopped.then((by) => (signal = by));
+  for (let isStopped = false; !isStopped; isStopped = signal !== undefined) {
+    const hasRequested = await step().catch((error: unknown) => {
+      if (error instanceof GridError && FINAL_CODES.has(error.code)) throw error;
+      show(`${messageOf(error)}; trying again`);
+    });
+    if (hasRequested !== true) await sleep(POLL_MS);
+  }
+  await withdrawFailed();
+  if (options.json) printJson(scale);
+  process.exitCode = signal === 'SIGINT' ? EXIT.interrupted : EXIT.done;
+}

@@ -1,0 +1,113 @@
+import type { DeviceService } from '#actors/device/devices.protocol.ts';
+import type { Demand } from '#actors/placement/demand.ts';
+import type { AutoscalerReport, PoolScale, PoolSummary } from '#contract/api/pools.ts';
+import type { JobWait } from '#contract/jobs/why-pending.ts';
+import type { PoolRules } from '#contract/pools/pool-rules.ts';
+import type { DemandService } from '#gateway/context.ts';
+import type { Autoscaler } from '#store/pools.ts';
+import { principalOfPool } from '#store/principal.ts';
+import type { DeviceRow } from '#store/rows.ts';
+
+import { machinesWanted, observe, type ScaledPool, whyUnserved } from './scaling-rules.ts';
+import { idleNodeOf, type Waiting, waitingShards, type WaitingSources, watchWaitingWork } from './waiting-work.ts';
+
+/** An autoscaler or a temporary device that has been silent for this long is taken to have ended. */
+const SILENT_MS = 60_000;
+
+const sumOf = (work: readonly Waiting[]): number => work.reduce((sum, { count }) => sum + count, 0);
+
+/**
+ * The demand of each pool, and the grid's side of its autoscaler. A machine counts against the bound from the creation of its token, so the
+ * autoscaler itself needs no state.
+ */
+export class PoolDemand implements DemandService {
+  readonly waiting: () => Promise<readonly Waiting[]>;
+  readonly #sources: WaitingSources;
+  readonly #devices: Pick<DeviceService, 'find'>;
+
+  constructor(sources: WaitingSources, devices: Pick<DeviceService, 'find'>) {
+    this.waiting = watchWaitingWork(sources);
+    this.#sources = sources;
+    this.#devices = devices;
+  }
+
+  async annotate(pools: readonly PoolSummary[], tenant: string | null): Promise<PoolSummary[]> {
+    if (pools.length === 0) return [];
+    const { store, clock } = this.#sources;
+    const [rules, all] = await Promise.all([store.poolRules(), this.waiting()]);
+    const scaled = await this.#scaledPools(rules);
+    return pools.map((summary) => {
+      const work = all.filter((one) => one.tenant === (tenant ?? one.tenant) && one.mayRunIn({ pools: [summary.name], rules }));
+      const pool = scaled.find(({ name }) => name === summary.name);
+      if (pool === undefined) return { ...summary, demand: sumOf(work) };
+      const { machines, requested, max, isFailing } = pool.autoscaler;
+      const autoscaler = `${machines} running and ${requested} requested, of at most ${max}${isFailing ? '; its command fails' : ''}`;
+      return { ...summary, demand: sumOf(work.filter((one) => whyUnserved(pool, one, clock.wall()) === null)), autoscaler };
+    });
+  }
+
+  async scale(name: string, report: AutoscalerReport): Promise<PoolScale> {
+    const { store, clock } = this.#sources;
+    // The work is read last, so that a machine has not taken any of it if it was seen working.
+    const { requested, devices } = await this.machinesOf(name);
+    const connected = await Promise.all(devices.flatMap(({ id, state }) => (state === 'present' ? this.#devices.find(id) : [])));
+    const [rules, stored, all] = await Promise.all([store.poolRules(), store.autoscalers(), this.waiting()]);
+    const [now, known] = [clock.wall(), stored.get(name)];
+    const current = { ...report, requested, machines: devices.length, seenAt: now };
+    const before: Autoscaler = known?.run === report.run ? known : { ...current, startedAt: now, unused: {}, declined: {} };
+    const own = devices.filter(({ enrolledAt }) => enrolledAt >= before.startedAt).map(({ id }) => id);
+    const isWorking = new Map(
+      connected
+        .filter(({ id }) => own.includes(id))
+        .map(({ id, running, models }) => [id, running > 0 || models.some(({ state }) => state !== 'failed')]),
+    );
+    const work = all.filter((one) => one.mayRunIn({ pools: [name], rules }));
+    const autoscaler = { ...before, ...current, ...observe(before, isWorking, work, now), sample: own.at(-1) ?? before.sample };
+    await store.setAutoscaler(name, autoscaler);
+    const pool = await this.#scaledPool(name, autoscaler, rules);
+    const served = work.filter((one) => whyUnserved(pool, one, now) === null);
+    // A shared reading may be older than the first leases of a machine that has just started to work.
+    const isSettled = [...isWorking.keys()].every((id) => before.unused[id] === null);
+    const wanted = isSettled ? machinesWanted(pool, served) : 0;
+    return { demand: sumOf(served), wanted, requested, machines: devices.length, unserved: work.length - served.length };
+  }
+
+  async machinesOf(pool: string): Promise<{ requested: number; devices: DeviceRow[] }> {
+    const { store, clock } = this.#sources;
+    const isOwn = ({ principal }: { readonly principal: string }): boolean => principal === principalOfPool(pool);
+    // In this order, a machine that enrols meanwhile counts twice instead of not at all.
+    const tokens = (await store.listEnrolmentTokens(clock.wall())).filter(isOwn);
+    const rows = (await store.listDevices()).filter(
+      (row) => isOwn(row) && row.state !== 'revoked' && (row.state !== 'absent' || clock.wall() - (row.lastSeenAt ?? 0) < SILENT_MS),
+    );
+    const devices = rows.filter(({ capabilities }) => capabilities !== null);
+    return { requested: tokens.length + rows.length - devices.length, devices };
+  }
+
+  /** Adds to the reason of a job that lacks a machine what the autoscalers of its pools are doing about that. */
+  readonly explain = async (wait: JobWait, job: string, demand: Demand, rules: PoolRules): Promise<JobWait> => {
+    const [work, now] = [waitingShards(job, demand, 1), this.#sources.clock.wall()];
+    const pools = (await this.#scaledPools(rules)).filter(({ name }) => work.mayRunIn({ pools: [name], rules }));
+    const serving = pools.filter((pool) => whyUnserved(pool, work, now) === null);
+    const pool = serving.find(({ autoscaler: { machines, max, isFailing } }) => machines < max && !isFailing) ?? serving[0] ?? pools[0];
+    if (pool === undefined) return wait;
+    const [{ name, autoscaler }, why] = [pool, whyUnserved(pool, work, now)];
+    if (why !== null) return { ...wait, text: `${wait.text}; the pool ${name} starts none for it, because its machines ${why}` };
+    if (autoscaler.machines >= autoscaler.max || Object.values(autoscaler.unused).some((one) => one?.jobs.includes(job))) return wait;
+    const failing = autoscaler.isFailing ? ', but the autoscaler’s command fails; an admin finds the cause in its output' : '';
+    return { status: 'waiting', reason: 'starting', text: `machines are being started in the pool ${name}${failing}` };
+  };
+
+  async #scaledPools(rules: PoolRules): Promise<ScaledPool[]> {
+    const { store, clock } = this.#sources;
+    const running =
+      rules.admitted.size === 0 ? [] : [...(await store.autoscalers())].filter(([, { seenAt }]) => clock.wall() - seenAt < SILENT_MS);
+    return Promise.all(running.map(([name, autoscaler]) => this.#scaledPool(name, autoscaler, rules)));
+  }
+
+  async #scaledPool(name: string, autoscaler: Autoscaler, rules: PoolRules): Promise<ScaledPool> {
+    const row = autoscaler.sample === undefined ? null : await this.#sources.store.findDevice(autoscaler.sample);
+    const sample = row === null ? undefined : idleNodeOf({ ...row, builder: true, trusted: false, pools: [name] }, rules);
+    return { name, autoscaler, sample, builds: rules.settings?.get(name)?.temporaryBuilders === true };
+  }
+}

@@ -1,0 +1,69 @@
+import type { FleetNode } from '#actors/placement/fleet-node.ts';
+import type { Autoscaler } from '#store/pools.ts';
+
+import type { Waiting } from './waiting-work.ts';
+
+/** How many machines an autoscaler should request, as pure functions. Times are in ms. */
+
+/** A new machine has declined a job if it stays idle beside it for this long, or for the shorter time and then ends. */
+const IDLE_MS = { connected: 20_000, ended: 2_000 };
+/** Afterwards the job gets machines again, one at a time, because the cause may have been that one machine's. */
+const DECLINED_MS = 3_600_000;
+/** The most machines that are requested before the first one has shown their size. */
+const MAX_UNSEEN = 8;
+const MAX_WATCHED_JOBS = 100;
+
+export interface ScaledPool {
+  readonly name: string;
+  readonly autoscaler: Autoscaler;
+  /** What its next machine is expected to be like. */
+  readonly sample: FleetNode | undefined;
+  readonly builds: boolean;
+}
+
+/** Why the pool's machines do not help this work; null if they may. The text continues "its machines". */
+export function whyUnserved({ name, autoscaler, sample, builds }: ScaledPool, work: Waiting, now: number): string | null {
+  if (work.needsTrust) return 'are not trusted';
+  if (work.isBuild && !builds) return `may not build environments (corpgrid pools set ${name} --temporary-builders on)`;
+  if (sample !== undefined && work.capacityOf(sample) === 0) return `do not meet the requirements (corpgrid devices ${sample.device})`;
+  const hasDeclined = now - (autoscaler.declined[work.job ?? ''] ?? -Infinity) < DECLINED_MS;
+  return hasDeclined ? 'took none of it, as happens if their lifetime is too short, or a quorum needs another source' : null;
+}
+
+/** @param isWorking by connected device */
+export function observe(
+  before: Autoscaler,
+  isWorking: ReadonlyMap<string, boolean>,
+  work: readonly Waiting[],
+  now: number,
+): Pick<Autoscaler, 'unused' | 'declined'> {
+  const waiting = new Set(work.flatMap(({ job }) => job ?? []));
+  const declined = new Map(Object.entries(before.declined).filter(([job, at]) => waiting.has(job) || now - at < DECLINED_MS));
+  const unused = new Map<string, Autoscaler['unused'][string]>();
+  for (const device of new Set([...Object.keys(before.unused), ...isWorking.keys()])) {
+    const fresh = (): string[] =>
+      [...waiting].filter((job) => now - (declined.get(job) ?? -Infinity) >= DECLINED_MS).slice(0, MAX_WATCHED_JOBS);
+    const known = before.unused[device];
+    if (known === null || isWorking.get(device) === true) {
+      if (isWorking.has(device)) unused.set(device, null);
+      continue;
+    }
+    const { since, jobs } = { since: known?.since ?? now, jobs: known?.jobs.filter((job) => waiting.has(job)) ?? [] };
+    const isOver = before.seenAt - since >= IDLE_MS[isWorking.has(device) ? 'connected' : 'ended'];
+    if (isOver) for (const job of jobs) declined.set(job, now);
+    if (isWorking.has(device)) unused.set(device, isOver || jobs.length === 0 ? { since: now, jobs: fresh() } : { since, jobs });
+  }
+  return { unused: Object.fromEntries(unused), declined: Object.fromEntries(declined) };
+}
+
+/** @param work what the pool's machines may serve */
+export function machinesWanted({ autoscaler, sample }: ScaledPool, work: readonly Waiting[]): number {
+  const { max, requested, machines, unused, declined } = autoscaler;
+  // Another machine would stay idle too.
+  if (Object.values(unused).some((one) => one !== null)) return 0;
+  const needs = work.map((one) =>
+    Math.min(one.count / (sample ? one.capacityOf(sample) : 1), one.job === undefined || one.job in declined ? 1 : Infinity),
+  );
+  const needed = Math.min(Math.ceil(needs.reduce((sum, one) => sum + one, 0) - 1e-9), sample ? Infinity : MAX_UNSEEN);
+  return Math.max(0, Math.min(needed, max - machines) - requested);
+}

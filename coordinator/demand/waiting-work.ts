@@ -1,0 +1,142 @@
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
+import { type JobOutline, outlineOf } from '#actors/job/explain/job-outline.ts';
+import { readWhy } from '#actors/job/explain/read-why.ts';
+import type { ModelsRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
+import { type Demand, demandOf } from '#actors/placement/demand.ts';
+import { type FleetNode, fleetNode } from '#actors/placement/fleet-node.ts';
+import { reputationBlock } from '#actors/placement/hard-filters.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
+import { shared } from '#actors/quorum/roster.ts';
+import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
+import { permits } from '#contract/inference/model-settings.ts';
+import { mayHave, type Membership, type PoolRules } from '#contract/pools/pool-rules.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import type { DeviceRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+/** The shards of a job, or the requests for a model, that wait only for a machine. Calls and entities' turns travel in shards. */
+export interface Waiting {
+  readonly job?: string;
+  readonly tenant: string;
+  readonly count: number;
+  readonly needsTrust: boolean;
+  readonly isBuild: boolean;
+  mayRunIn(membership: Membership): boolean;
+  /** How many of them this idle machine would take at once. */
+  capacityOf(node: FleetNode): number;
+}
+
+export interface WaitingSources {
+  readonly store: Store;
+  readonly placement: GridPlacement;
+  readonly models: Pick<ModelsRef, 'list'>;
+  readonly clock: Clock;
+}
+
+const VALID_MS = 500;
+/** Placement checks every device for each kind of job. Further kinds count unchecked. */
+const MAX_CHECKS = 20;
+const MAX_LOADS = 500;
+
+/** The device as placement would see it if it were connected and idle, so that only its hardware and software can exclude it. */
+export function idleNodeOf({ id, capabilities, trusted, builder, pools = [] }: DeviceRow, rules: PoolRules): FleetNode | undefined {
+  if (capabilities === null) return undefined;
+  return fleetNode({
+    device: id,
+    capabilities,
+    vitals: { ...UNKNOWN_VITALS, power: 'mains' },
+    trusted,
+    isBuilder: builder,
+    membership: { pools, rules },
+  });
+}
+
+export function waitingShards(job: string, demand: Demand, count: number): Waiting {
+  const { scope, isBuild, cores, memoryMiB, gpus } = demand;
+  return {
+    job,
+    tenant: scope.tenant,
+    count,
+    needsTrust: scope.needsTrust,
+    isBuild,
+    mayRunIn: (membership) => mayHave(membership, scope),
+    capacityOf(node) {
+      if (reputationBlock(node, demand, undefined, 0) !== null) return 0;
+      const times = Math.min(node.slots, node.cores / cores, node.memoryMiB / memoryMiB, gpus > 0 ? node.gpus.length / gpus : Infinity);
+      return Math.max(1, Math.floor(times));
+    },
+  };
+}
+
+/** Requests that were refused lately count too, because their clients will try again. */
+function waitingRequests({ unserved = [], settings, stored, minBytes, replicas }: PoolReport): Waiting[] {
+  const isReady = replicas.some(({ state }) => state === 'ready');
+  return unserved.flatMap(({ scope, waiting, refused }) => {
+    const [count, limits] = [waiting + (isReady ? 0 : refused), [settings ?? {}, scope.limits ?? {}]];
+    if (count === 0 || stored === null) return [];
+    return {
+      tenant: scope.tenant,
+      count,
+      needsTrust: limits.some(({ trustedOnly }) => trustedOnly),
+      isBuild: false,
+      mayRunIn: (membership) => mayHave(membership, scope) && limits.every(({ pools }) => permits({ pools }, membership)),
+      capacityOf(node) {
+        const mib = node.gpus.reduce((sum, { totalMiB }) => sum + totalMiB, node.memoryMiB);
+        const isAllowed = mayHave(node.membership, scope) && limits.every((one) => permits(one, { ...node, pools: node.membership.pools }));
+        return isAllowed && node.kinds.includes('inference') && mib * 1024 ** 2 >= (minBytes ?? 0) ? count : 0;
+      },
+    };
+  });
+}
+
+/** Returns a function that reads the waiting work of the whole grid. Its callers share a reading. */
+export function watchWaitingWork(sources: WaitingSources): () => Promise<readonly Waiting[]> {
+  const { store, placement, models, clock } = sources;
+  const jobs = new Map<string, { readonly outline: JobOutline; readonly demand: Demand; readonly kind: string }>();
+  let all: readonly Waiting[] = [];
+
+  async function load(running: ReadonlyMap<string, number>): Promise<void> {
+    for (const id of jobs.keys()) if (!running.has(id)) jobs.delete(id);
+    for (const id of [...running.keys()].filter((one) => !jobs.has(one)).slice(0, MAX_LOADS)) {
+      const row = await store.findJob(id);
+      if (row?.state !== 'running') continue;
+      const demand = demandOf(row.spec, row.tenant);
+      jobs.set(id, { outline: outlineOf(row), demand, kind: JSON.stringify({ ...demand, work: '' }) });
+    }
+  }
+
+  async function readShards(): Promise<Waiting[]> {
+    const attempts = await placement.attemptCounts(undefined, SLOW_ASK);
+    await load(attempts);
+    if (jobs.size === 0) return [];
+    const [tallies, policies] = await Promise.all([store.tallyJobs([...jobs.keys()]), store.tenantPolicies()]);
+    const quotas = new Map(Array.from(policies, ([tenant, { maxRunning }]) => [tenant, maxRunning ?? Infinity]));
+    const charge = (tenant: string, count: number): void => void quotas.set(tenant, (quotas.get(tenant) ?? Infinity) - count);
+    for (const [id, { outline }] of jobs) charge(outline.tenant, attempts.get(id) ?? 0);
+    const lacksMachine = new Map<string, boolean>();
+    const found: Waiting[] = [];
+    for (const [id, { outline, demand, kind }] of jobs) {
+      const [counts, held] = [tallies.get(id)?.counts, attempts.get(id) ?? 0];
+      if (counts === undefined) continue;
+      // A shard stays `leased` when it loses its attempt.
+      const open = counts.pending + Math.max(0, counts.leased + counts.voting - held);
+      const count = Math.min(open, (outline.maxParallel ?? Infinity) - held, quotas.get(outline.tenant) ?? Infinity);
+      if (count <= 0) continue;
+      const key = counts.pending > 0 ? kind : id;
+      if (!lacksMachine.has(key) && lacksMachine.size < MAX_CHECKS) {
+        const { why } = await readWhy(sources, { job: outline, index: null, counts: { ...counts, leased: 0 }, devices: [] });
+        lacksMachine.set(key, why.hold === 'none' && why.eligible === 0 && (counts.pending > 0 || why.shard !== null));
+      }
+      if (lacksMachine.get(key) === false) continue;
+      charge(outline.tenant, count);
+      found.push(waitingShards(id, demand, count));
+    }
+    return found;
+  }
+
+  const refresh = shared(clock, VALID_MS, async () => {
+    const [shards, reports] = await Promise.all([readShards(), models.list(undefined, SLOW_ASK)]);
+    all = [...shards, ...reports.flatMap(waitingRequests)];
+  });
+  return () => refresh().then(() => all);
+}

@@ -1,0 +1,78 @@
+import { expect, it } from 'vitest';
+
+import { createDeviceService } from '#actors/device/device-service.ts';
+import { demandOf } from '#actors/placement/demand.ts';
+import { poolSummaries } from '#actors/services/pools/pool-summaries.ts';
+import { PoolDemand } from '#coordinator/demand/pool-demand.ts';
+import { sourceOfPool } from '#store/principal.ts';
+import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
+import { officeGrid } from '#tests/support/office-grid.ts';
+
+const [SECOND, HOUR] = [1_000, 3_600_000];
+const MACHINE = { isServer: true, temporary: sourceOfPool('hpc'), pools: ['hpc'], capabilities: { slots: 4, cores: 4 } };
+
+async function scene() {
+  const office = await officeGrid(1);
+  const { store, refs, host } = office;
+  await store.createPool('hpc', ['default', 'physics'], 0);
+  await office.pass(6 * SECOND);
+  const sources = { store, ...refs, clock: host.clock };
+  const demand = new PoolDemand(sources, createDeviceService(sources));
+  async function settled<T>(read: () => Promise<T>): Promise<T> {
+    await office.pass(2 * SECOND);
+    const [value] = await Promise.all([read(), host.settle()]);
+    return value;
+  }
+  async function scale(max: number, run = 'first', polls = 2) {
+    for (let n = 1; n < polls; n++) await scale(max, run, 1);
+    return settled(() => demand.scale('hpc', { run, max, isFailing: false }));
+  }
+  async function why(job: string) {
+    const row = await store.findJob(job);
+    return (
+      row &&
+      demand.explain({ status: 'unplaceable', reason: 'pool', text: '…' }, job, demandOf(row.spec, row.tenant), await store.poolRules())
+    );
+  }
+  const of = async (tenant: string | null) =>
+    (await settled(async () => demand.annotate(poolSummaries(await store.poolRules(), [], null), tenant)))[0]?.demand;
+  return { office, scale, why, of };
+}
+
+it('counts only the shards that another machine in the pool could start', async () => {
+  const { office, of } = await scene();
+  await office.store.setTenantPolicy('physics', { ...DEFAULT_POLICY, maxRunning: 5 });
+  await office.submit(100, HOUR);
+  await office.submit(100, HOUR, { maxParallel: 20 });
+  for (const tenant of ['physics', 'physics', 'sales']) await office.submit(1_000, HOUR, {}, tenant);
+  expect([await of(null), await of('physics')]).toEqual([125, 5]);
+  await office.add(MACHINE);
+  expect(await of(null)).toBe(121);
+});
+
+it('wants as many machines as the work needs, and counts queued ones against the bound across a restart', async () => {
+  const { office, scale, why } = await scene();
+  const job = await office.submit(44, HOUR);
+  expect(await scale(100)).toMatchObject({ demand: 44, wanted: 8 });
+  expect(await why(job)).toEqual({ status: 'waiting', reason: 'starting', text: 'machines are being started in the pool hpc' });
+  await office.add(MACHINE);
+  await office.store.createEnrolmentToken({ ...MACHINE, hash: 'queued', name: '', uses: 1, createdAt: 0, expiresAt: Infinity });
+  expect(await scale(100)).toEqual({ demand: 40, wanted: 9, requested: 1, machines: 1, unserved: 0 });
+  expect([(await scale(3, 'second')).wanted, (await scale(2, 'third')).wanted]).toEqual([1, 0]);
+});
+
+it.each([
+  ['do not meet the requirements', { resources: { cores: 64 } }],
+  ['took none of it', { quorum: 2 }],
+])('stops starting machines that %s, and says so', async (words, changes) => {
+  const { office, scale, why } = await scene();
+  const job = await office.submit(1, 10, changes);
+  expect(await scale(9)).toMatchObject({ wanted: 1 });
+  const agent = await office.add(MACHINE);
+  expect(await scale(9, 'first', 4)).toMatchObject({ wanted: 0 });
+  agent.crash(false);
+  expect(await scale(9, 'first', 50)).toEqual({ demand: 0, wanted: 0, requested: 0, machines: 0, unserved: 1 });
+  expect((await why(job))?.text).toContain(`the pool hpc starts none for it, because its machines ${words}`);
+  await office.submit(1, HOUR);
+  expect(await scale(9)).toMatchObject({ wanted: 1 });
+});
