@@ -30,6 +30,7 @@ import { link } from './link.ts';
 import { longChat } from './long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
+import { modelPool } from './model-pool.ts';
 import { office } from './office.ts';
 import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';
@@ -75,6 +76,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   'long-chat': longChat,
   machine,
   'memory-ledger': memoryLedger,
+  'model-pool': modelPool,
   office,
   partitions,
   pipeline,

@@ -207,7 +207,7 @@ class World {
         load: (model, gpus) => this.#load(machine, model, gpus, tell),
         askToGo: (model) => {
           this.counts.evictions += 1;
-          poolOf(model)?.makeRoom(name);
+          poolOf(model)?.makeRoom({ device: name });
         },
         refuse: (model, reason) => {
           this.counts.refused += 1;
@@ -411,7 +411,7 @@ class World {
   #unloadIdle(): void {
     const machine = this.#any(this.#machines);
     const model = [...machine.resident.keys()].find((one) => ![...machine.running.values()].includes(one));
-    this.#pools.find((p) => p.name === model)?.ref.makeRoom(machine.name);
+    this.#pools.find((p) => p.name === model)?.ref.makeRoom({ device: machine.name });
   }
 }
 

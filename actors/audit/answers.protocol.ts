@@ -3,6 +3,7 @@ import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
+import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 
 import type { SeenAnswer } from './answer-check.ts';
 
@@ -16,6 +17,7 @@ export interface FinishedAnswer {
   readonly tenant: string;
   /** The device pools of the job that sent the prompt. Its audits stay in them. */
   readonly pools?: readonly string[] | undefined;
+  readonly deviceLimits?: DeviceLimits | undefined;
   readonly modelName: string;
   readonly pool: ModelPoolRef;
   readonly seen: SeenAnswer;

@@ -111,7 +111,7 @@ async function ask(tools: AuditTools, answer: FinishedAnswer, notOn: readonly st
 
 async function compute(
   { clock, devices, randomId, generate }: AuditTools,
-  { receipt, seen, modelName, pool, tenant, pools, quorum }: FinishedAnswer,
+  { receipt, seen, modelName, pool, tenant, pools, deviceLimits, quorum }: FinishedAnswer,
   { notOn, readyOnly }: { readonly notOn: readonly string[]; readonly readyOnly: boolean },
   toleranceOf: (audit: GenerationResult) => Promise<Tolerance>,
 ): Promise<Opinion | null> {
@@ -128,6 +128,7 @@ async function compute(
     usage: quorum === undefined ? ACCOUNT : { tenant, apiKey: quorum.apiKey },
     tenant,
     pools,
+    deviceLimits,
     notOn,
     readyOnly,
     // No client waits for an audit, so it never preempts another generation.

@@ -79,6 +79,7 @@ export class Availability {
     const { context, args, id, status, inference, attempts } = this.#parts;
     args.placement().hold({ ...id, why: 'suspended', on: true });
     status.condition.isDisconnected = true;
+    for (const pool of inference.models.pools) pool.disconnected({ device: id.device, on: true });
     inference.stages.conditionChanged();
     inference.generations.turn(status.condition.stay);
     // Callers wait for a leased worker, and its agent ends the lease anyway.
@@ -91,6 +92,7 @@ export class Availability {
   resumed(): void {
     const { args, id, status, inference, attempts, renewLease } = this.#parts;
     status.condition.isDisconnected = false;
+    for (const pool of inference.models.pools) pool.disconnected({ device: id.device, on: false });
     attempts.returned();
     inference.stages.conditionChanged();
     args.placement().hold({ ...id, why: 'suspended', on: false });

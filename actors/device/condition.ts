@@ -62,6 +62,11 @@ export class Condition {
     return modelBarOf(this.#vitals);
   }
 
+  /** Its user has paused the agent, and may resume it at any time. */
+  get isPausedByUser(): boolean {
+    return this.paused && this.#vitals.outsideHours !== true && !this.#draining.on;
+  }
+
   /** The machine's temperature is the only reason why it takes no work, so the state is temporary. */
   get coolsDown(): boolean {
     return this.#tooHot && !this.#draining.on && !this.paused;

@@ -47,6 +47,7 @@ export const deviceActor = defineActor({
       leased: (grants) => attempts.leased(grants),
       reclaim: (fences) => attempts.reclaim(fences),
       promised: (share) => models.jobs(share),
+      freeForJob: (share) => models.freeForJob(share),
       jobEnded: (job) => attempts.jobEnded(job),
       onRecord(leased) {
         for (const stray of attempts.strays(leased)) void takeBack(services, stray, context.clock.wall());
@@ -99,6 +100,7 @@ export const deviceActor = defineActor({
       unloadModel: ({ model, pool }) => models.unload(model, pool),
       loadModel: (order) => models.load(order),
       keepModel: (model) => models.keeps(model),
+      modelStanding: ({ model, standing, isStage }) => models.standing(model, standing, isStage),
       reportHeld: (job) => attempts.reportTo(job),
       recall: (fences) => attempts.recall(fences),
       drain: ({ on, graceSeconds }) => availability.drain(on, graceSeconds),

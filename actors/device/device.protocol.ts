@@ -17,6 +17,7 @@ import type { Fence, ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
+import type { Standing, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { Grant } from './attempts/awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
@@ -34,6 +35,7 @@ export interface LoadOrder {
   /** How `needsBytes` depends on the settings. Only for a stored model. */
   readonly sizing?: ModelSizing | undefined;
   readonly file?: ModelDelivery;
+  readonly urgency?: Urgency;
 }
 
 export interface StopOrder {
@@ -63,6 +65,8 @@ export const DeviceProtocol = protocol('device', {
   reclaim: tell<readonly Fence[]>(),
   /** From placement: the memory granted to jobs on this device, including leases that are not committed yet. */
   promised: tell<MemoryShare>(),
+  /** From placement: a waiting shard needs this memory, which models hold. */
+  freeForJob: tell<MemoryShare>(),
   /** The job has ended, so no commands will arrive for its pending leases. */
   jobEnded: tell<string>(),
   /** From the periodic scan: this device's stored leases that were also present at the previous scan. */
@@ -99,6 +103,8 @@ export const DeviceProtocol = protocol('device', {
   loadModel: tell<LoadOrder>(),
   /** From the pool of a model that was asked to free memory: the model is busy. */
   keepModel: tell<string>(),
+  /** From the pool of a loaded model, when the standing has changed. */
+  modelStanding: tell<{ model: string; standing: Standing; isStage: boolean }>(),
   /** Does nothing if the model's name now belongs to another pool. `pool` is absent if the model has none. */
   unloadModel: tell<{ model: string; pool?: ModelPoolRef | undefined }>(),
   /** `table`: the hash of the model's range table, if it has one. */

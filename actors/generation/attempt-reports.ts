@@ -57,6 +57,8 @@ export class AttemptReports {
     if (from + count > maxValuesOf(work)) return this.#reject();
     if (from + count <= attempt.values) return this.#onProgress();
     attempt.values = from + count;
+    if ((vectors ?? scores) !== undefined && attempt.values === maxValuesOf(work))
+      attempt.speed.computed(this.#generation.context.clock.now());
     this.#attempts.expectOutput(firstTokenTimeoutMs);
     if (from > log.values) return this.#reject(`value ${log.values} expected, got ${from}`);
     // A task that moved restarts; results that are already known are not sent twice, except for an audit.

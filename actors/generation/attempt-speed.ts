@@ -1,4 +1,4 @@
-import type { SpeedSample } from '#actors/model-pool/model-pool.protocol.ts';
+import type { SpeedSample, Timing } from '#actors/model-pool/model-pool.protocol.ts';
 
 /** Tokens that arrive within a shorter time may have been batched on the way, and say nothing about the engine. */
 const MIN_SPAN_MS = 50;
@@ -14,6 +14,28 @@ export class AttemptSpeed {
   #first: Output | null = null;
   #last: Output | null = null;
   #firstTokenMs: number | null = null;
+  #valuesAt: number | null = null;
+  readonly #startedAt: number;
+
+  constructor(startedAt: number) {
+    this.#startedAt = startedAt;
+  }
+
+  /** A task that reads its inputs has delivered its last result. */
+  computed(at: number): void {
+    this.#valuesAt = at;
+  }
+
+  /** For routing. An agent that holds tokens back only moves time from one part to the other. */
+  get timing(): Timing | undefined {
+    if (this.#valuesAt !== null) return { readMs: this.#valuesAt - this.#startedAt, writeMs: 0, tokens: 0 };
+    if (this.#first === null || this.#last === null) return undefined;
+    return {
+      readMs: this.#first.at - this.#startedAt,
+      writeMs: this.#last.at - this.#first.at,
+      tokens: Math.max(0, this.#last.tokens - 1),
+    };
+  }
 
   /** @param askedAt when the completion was requested; null if it had output before this attempt */
   output(at: number, tokens: number, askedAt: number | null): void {

@@ -28,8 +28,8 @@ export interface Attempt {
   reports: number;
 }
 
-export function newAttempt(start: Omit<Attempt, 'leaving' | 'output' | 'speed' | 'values' | 'reports'>): Attempt {
-  return { ...start, leaving: false, output: new TextBuffer(), speed: new AttemptSpeed(), values: 0, reports: 0 };
+export function newAttempt(start: Omit<Attempt, 'leaving' | 'output' | 'speed' | 'values' | 'reports'>, now: number): Attempt {
+  return { ...start, leaving: false, output: new TextBuffer(), speed: new AttemptSpeed(now), values: 0, reports: 0 };
 }
 
 /** What the coordinator saw of the attempt, which its device's statement must match. */

@@ -37,6 +37,8 @@ export class Attempts {
     const generation = this.#generation;
     const { attempt, log, history, args } = generation;
     generation.replicaRequest.queuedIn(null);
+    if (args.isProbe === true)
+      return this.#end.succeed({ finish: 'stop', device: found.device, promptTokens: 0, completionTokens: 0, cachedTokens: 0 });
     const isWanted = !log.lacksTokens && (attempt === undefined ? generation.phase.name === 'waiting' : attempt.leaving !== false);
     // Another file of the same name can neither continue the output nor audit a completion of this one.
     const isBoundToFile = log.tokens.length > 0 || log.values > 0 || generation.isAudit;
@@ -189,7 +191,7 @@ export class Attempts {
     const position = { tokensFrom: generation.log.tokens.length, textFrom: generation.log.textLength };
     generation.phase = {
       name: 'generating',
-      attempt: newAttempt({ id, began, device, ref, unwatch: generation.watch(ref), pool, ...position }),
+      attempt: newAttempt({ id, began, device, ref, unwatch: generation.watch(ref), pool, ...position }, generation.context.clock.now()),
     };
     this.expectOutput(generation.firstTokenTimeoutMs);
   }
@@ -235,10 +237,10 @@ export class Attempts {
   /** The note from which another coordinator can resume the attempt. */
   #noteFor(attempt: string): { note?: string } {
     const { args, work, modelFile: file, history, log } = this.#generation;
-    const { generation, model, shown, usage, pools, coordinator } = args;
+    const { generation, model, shown, usage, pools, deviceLimits, coordinator } = args;
     if (shown === undefined || !('request' in work)) return {};
     const state = { generation, attempt, model, file, coordinator, ...usage, pools, moves: history.lost, pieces: log.pieces, shown };
-    const note = sealNote(args.services.key, state, work.request);
+    const note = sealNote(args.services.key, { ...state, ...(deviceLimits && { deviceLimits }) }, work.request);
     return note === undefined ? {} : { note };
   }
 

@@ -2,6 +2,7 @@ import type { AnswersRef } from '#actors/audit/answers.protocol.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Services } from '#actors/services.ts';
+import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 
 import type { GenerationNote } from './generation-note.ts';
 import type { GenerationSink } from './generation-sink.ts';
@@ -26,6 +27,10 @@ export interface GenerationArgs {
   readonly tenant?: string;
   /** The device pools of the job that sent the prompt. Without them, the tenant's apply. */
   readonly pools?: readonly string[] | undefined;
+  /** For a fallback: the limits of the model that the client named. */
+  readonly deviceLimits?: DeviceLimits | undefined;
+  /** It ends as soon as a machine could take the work, which is neither done nor charged. */
+  readonly isProbe?: boolean;
   /** Another choice of the same reply accounts for the prompt. */
   readonly sharesPrompt?: boolean;
   readonly sink: GenerationSink;

@@ -79,10 +79,10 @@ export class GenerationEnd {
   submitReceipt(attempt: Attempt, receipt: SignedAnswer, end: Pick<SeenAnswer, 'outcome' | 'promptTokens' | 'routes'>): void {
     const { args, work, log, modelFile, quorum, context } = this.#generation;
     if (args.answers === null || !('request' in work)) return;
-    const { generation: id, usage, pools, model, pool } = args;
+    const { generation: id, usage, pools, deviceLimits, model, pool } = args;
     const seen = { ...seenOf(attempt, log), model: modelFile, request: work.request, contextSize: args.contextSize, ...end };
     const confirmation = quorum === 1 ? {} : { quorum: { devices: quorum, apiKey: usage.apiKey, asker: context.self } };
-    args.answers.finished({ id, tenant: usage.tenant, pools, modelName: model, pool, seen, receipt, ...confirmation });
+    args.answers.finished({ id, tenant: usage.tenant, pools, deviceLimits, modelName: model, pool, seen, receipt, ...confirmation });
   }
 
   stop(): void {
@@ -104,6 +104,7 @@ export class GenerationEnd {
     this.#generation.releaseAll('stopped');
     this.#generation.phase = signing ?? { name: 'ended' };
     this.#forgetCleanup();
+    if (args.isProbe === true) return true;
     const tokens = { promptTokens: args.sharesPrompt === true ? 0 : promptTokens, completionTokens };
     const request = { id: args.generation, ...args.usage, model: args.model, device: attempt?.device ?? null };
     const used = { ...request, ...tokens, outcome, at: context.clock.wall(), outlives: args.shown !== undefined };

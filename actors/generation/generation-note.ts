@@ -19,6 +19,8 @@ const Likelihood = {
   bytes: z.array(z.number()).transform((bytes): Uint8Array => Uint8Array.from(bytes)),
 };
 
+const Names = z.array(z.string()).readonly().optional();
+
 const NoteBody = z.strictObject({
   /** The id under which usage is recorded: that of the first attempt. */
   generation: z.uuid(),
@@ -29,7 +31,8 @@ const NoteBody = z.strictObject({
   /** The coordinator that continues it while that coordinator is alive. Older versions did not set this. */
   coordinator: z.string().optional(),
   tenant: z.string(),
-  pools: z.array(z.string()).readonly().optional(),
+  pools: Names,
+  deviceLimits: z.strictObject({ trustedOnly: z.literal(true).optional(), sites: Names, pools: Names }).optional(),
   apiKey: z.string(),
   moves: z.number().int().nonnegative(),
   /** The output of earlier attempts, in the pieces that the client received. */

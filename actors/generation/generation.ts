@@ -83,6 +83,8 @@ export class Generation {
       owner: context.self,
       tokens: log.takeUncharged(this.work),
       speed: attempt.speed.sample,
+      // A resumed attempt has also read the earlier output.
+      timing: attempt.tokensFrom === 0 ? attempt.speed.timing : undefined,
     });
     log.earlierText += attempt.output.text;
   }

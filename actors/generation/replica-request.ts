@@ -5,6 +5,7 @@ import type { AnyRef } from '#runtime/actor/ref.ts';
 import type { GenerationArgs } from './generation-args.ts';
 import type { GenerationRef } from './generation.protocol.ts';
 import { promptChain } from './prompt-chain.ts';
+import { aboutTokens } from './generation-work.ts';
 
 type Acquire = Parameters<ModelPoolRef['acquire']>[0];
 
@@ -18,12 +19,15 @@ export class ReplicaRequest {
 
   /** @param watch reports the end of a pool to the generation, and returns a function that cancels the watch */
   constructor(owner: GenerationRef, args: GenerationArgs, watch: (ref: AnyRef) => () => void) {
-    const { work, usage, tenant = usage.tenant, pools, readyOnly = false, priority = 0 } = args;
+    const { work, usage, tenant = usage.tenant, pools, deviceLimits: limits, isProbe, readyOnly = false, priority = 0 } = args;
     const request = 'request' in work ? work.request : undefined;
     const prompt = request && promptChain(request, tenant);
     this.#pool = args.pool;
     const images = request && hasImages(request) && { images: true };
-    this.#request = { owner, key: usage.apiKey, scope: { tenant, pools }, prompt, priority, readyOnly, ...images };
+    const size = 'task' in work ? { taskTokens: aboutTokens(work.task) } : { maxTokens: work.request.sampling.maxTokens };
+    // A probe does not queue behind the requests of its key.
+    const key = isProbe === true ? `probe ${usage.apiKey}` : usage.apiKey;
+    this.#request = { owner, key, scope: { tenant, pools, limits }, prompt, priority, readyOnly, isProbe, ...size, ...images };
     this.#watch = watch;
   }
 

@@ -7,10 +7,11 @@ import { sortedNames } from '#contract/pools/pool-rules.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
+import { generatesText } from '#contract/inference/model-kind.ts';
 
 import { chooseContext } from './choose-context.ts';
 import { checkLoadable } from './model-need.ts';
-import type { ModelsRef } from './model-pool.protocol.ts';
+import type { FoundModel, ModelsRef } from './model-pool.protocol.ts';
 
 /** `split` is set by a load, and null ends it. */
 type SettingsChange = ConfigureModel & { readonly split?: number | null };
@@ -27,7 +28,8 @@ export async function configureModel(
   given: string,
   change: SettingsChange,
 ): Promise<ModelSettingsRow> {
-  const served = (await models.names(undefined, SLOW_ASK)).map(({ model }) => model.name);
+  const known = await models.names(undefined, SLOW_ASK);
+  const served = known.map(({ model }) => model.name);
   const [rows, storedModels] = await refuseWhileUnavailable(() => Promise.all([store.listModelSettings(), store.listStoredModels()]));
   // The settings of a model whose agents are gone can still be changed, so that its aliases can be freed.
   const names = new Set([...served, ...rows.map((row) => row.name)]);
@@ -36,6 +38,7 @@ export async function configureModel(
     throw new GridError('NOT_FOUND', `there is no model ${given}`, { path: 'name', fix: '`corpgrid models` lists them' });
   const stored = storedModels.find((row) => row.name === name);
   checkLoadSettings(name, stored, change);
+  if (change.fallback != null) checkFallback(name, change.fallback, known);
   await requirePools(store, change.pools, rows.find((row) => row.name === name)?.settings.pools);
 
   const settings = await refuseWhileUnavailable(() =>
@@ -58,6 +61,7 @@ function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
   const minReplicas = change.minReplicas ?? minReplicasOf({ ...before, keepLoaded });
   const values = Object.entries({ ...before.sampling, ...change.sampling }).filter(([, value]) => value !== null);
   const { trustedOnly = before.trustedOnly, sites = before.sites ?? [], pools = before.pools ?? [], split = before.split } = change;
+  const { fallback = before.fallback } = change;
   return {
     sequences,
     kvCache,
@@ -66,6 +70,7 @@ function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
     aliases: [...new Set(aliases)],
     keepLoaded: minReplicas > 0,
     ...(minReplicas > 1 && { minReplicas }),
+    ...(fallback != null && { fallback }),
     ...((change.drafts ?? before.drafts) === false && { drafts: false }),
     ...(trustedOnly === true && { trustedOnly }),
     ...(sites.length > 0 && { sites: [...new Set(sites)] }),
@@ -100,6 +105,16 @@ export function checkLoadSettings(name: string, stored: Pick<StoredModelRow, 'he
     const why = purpose === 'text' ? 'its attention heads are not known to be a multiple of 32 values long' : 'it generates no text';
     throw new GridError('BAD_REQUEST', `the KV cache of ${name} cannot be quantized: ${why}`, { path: 'kvCache', fix: 'use f16' });
   }
+}
+
+function checkFallback(name: string, given: string, known: readonly FoundModel[]): void {
+  const refusal = (message: string, fix: string): GridError => new GridError('BAD_REQUEST', message, { path: 'fallback', fix });
+  const fallback = known.find(({ model, settings }) => model.name === given || settings?.aliases.includes(given));
+  if (fallback === undefined) throw refusal(`there is no model ${given}`, '`corpgrid models` lists them');
+  if (fallback.model.name === name) throw refusal(`${name} cannot be its own fallback`, 'name another model');
+  const unfit = known.find((one) => (one === fallback || one.model.name === name) && !generatesText(one.kind));
+  if (unfit !== undefined)
+    throw refusal(`${unfit.model.name} is a model for ${unfit.kind}`, 'use a fallback only between models that generate text');
 }
 
 function checkAliases(name: string, aliases: readonly string[], served: readonly string[], all: readonly ModelSettingsRow[]): void {

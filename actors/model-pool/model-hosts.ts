@@ -8,8 +8,8 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 import { fitKindOf } from './fit-kind.ts';
 import { acceptsImages, type ImageSupport, whyNoImages } from './image-support.ts';
 import { minBytesOf, type ModelNeed, needOf } from './model-need.ts';
-import type { PoolReport, PoolRoom, ServingDevice } from './model-pool.protocol.ts';
-import { bestCandidate, loadable, type Replica } from './model-pool.state.ts';
+import type { PoolReport, PoolRoom, RequestScope, ServingDevice } from './model-pool.protocol.ts';
+import { bestCandidate, loadable, type Replica, type UsualMs } from './model-pool.state.ts';
 import type { PoolSituation } from './no-replica.ts';
 
 export interface ModelHostsArgs {
@@ -50,9 +50,9 @@ export class ModelHosts {
     return permits(this.settings, this.serving.get(device) ?? {});
   }
 
-  mayHave(device: string, scope: WorkScope): boolean {
+  mayHave(device: string, scope: RequestScope): boolean {
     const one = this.serving.get(device);
-    return deviceMayHave(one?.rules ?? NO_RULES, one ?? {}, scope);
+    return deviceMayHave(one?.rules ?? NO_RULES, one ?? {}, scope) && permits(scope.limits ?? {}, one ?? {});
   }
 
   poolsOf(device: string): readonly string[] {
@@ -117,10 +117,15 @@ export class ModelHosts {
    * @param known the replicas of devices that have, or have had, the file
    * @param fresh the devices that could download it
    */
-  best<R extends Replica>(known: readonly R[], fresh: readonly ServingDevice[], now: number): R | ServingDevice | undefined {
+  best<R extends Replica>(
+    known: readonly R[],
+    fresh: readonly ServingDevice[],
+    now: number,
+    usualMs: UsualMs,
+  ): R | ServingDevice | undefined {
     const gpusHold = (device: string): boolean => this.#gpusHold(device);
     const rank = ({ device, avoided }: Pick<Replica, 'device' | 'avoided'>): number => (avoided ? 2 : 0) + (gpusHold(device) ? 0 : 1);
-    const replica = loadable(known, now, gpusHold);
+    const replica = loadable(known, now, gpusHold, usualMs);
     const candidate = bestCandidate(fresh, this.minBytes);
     return replica !== undefined && (candidate === undefined || rank(replica) <= rank(candidate)) ? replica : candidate;
   }

@@ -4,12 +4,13 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
+import { MachineWaits } from './machine-waits.ts';
+import { MemoryTurns } from './memory-turns.ts';
 import { ModelHosts } from './model-hosts.ts';
 import { ModelPoolProtocol, type ModelPoolRef, type ModelsRef, type ServingDevice } from './model-pool.protocol.ts';
 import { PeerPools } from './peer-pools.ts';
 import { PoolSize } from './pool-size.ts';
 import { RecentSpeeds } from './recent-speeds.ts';
-import { isComing } from './replica-entry.ts';
 import { AVOIDED_IDLE_MS, Replicas } from './replicas.ts';
 import { RequestQueues } from './request-queues.ts';
 import { RequestScheduler } from './request-scheduler.ts';
@@ -55,8 +56,9 @@ export const modelPoolActor = defineActor({
     const splits = new Splits({ context, services, hosts, replicas, allModels, hasQueue: () => queues.size > 0, changed: serve });
     const parts = { context, hosts, replicas, splits, queues };
     const slots = new Slots(parts);
-    const peers = new PeerPools(parts, slots);
-    const scheduler = new RequestScheduler(parts, slots, peers);
+    const [waits, turns] = [new MachineWaits(parts), new MemoryTurns(parts, slots)];
+    const peers = new PeerPools(parts, slots, waits);
+    const scheduler = new RequestScheduler(parts, slots, peers, waits);
     const size = new PoolSize(parts);
     const speeds = new RecentSpeeds();
 
@@ -68,8 +70,9 @@ export const modelPoolActor = defineActor({
     for (const offer of offers) replicas.offered(offer);
     context.every(AVOIDED_IDLE_MS / 2, () => replicas.releaseIdle());
     context.every(SCALE_MS, () => {
-      // No message announces that a download is too slow, so check periodically.
-      if (queues.size > 0 && replicas.all.some(isComing)) serve();
+      // No message announces that a download is too slow, or that a wait or a turn is over.
+      serve();
+      turns.publish();
       if (!slots.isClosed) size.restoreKept();
       size.scale();
     });
@@ -101,11 +104,12 @@ export const modelPoolActor = defineActor({
         serve();
       },
       back: (session) => void replicas.resume(session),
-      state({ device, memoryBytes, engine = null, ...report }) {
+      state({ device, memoryBytes, engine = null, hold, ...report }) {
         const entry = replicas.wholeAt(device);
         if (entry === undefined) return;
         entry.memoryBytes = memoryBytes;
         entry.engine = engine;
+        turns.reported(entry, report.state, hold);
         replicas.state(entry, report);
         serve();
       },
@@ -122,7 +126,7 @@ export const modelPoolActor = defineActor({
       limitsChanged(device) {
         const entry = replicas.wholeAt(device);
         if (entry?.state !== 'failed') return;
-        Object.assign(entry, { state: 'offered', reason: '' });
+        Object.assign(entry, { state: 'offered', reason: '', hold: undefined });
         serve();
       },
       stage: (event) => splits.onEvent(event),
@@ -145,7 +149,8 @@ export const modelPoolActor = defineActor({
         slots.forget(owner);
         endWhenClosed();
       },
-      release({ device, owner, tokens, unused = false, speed }) {
+      release({ device, owner, tokens, unused = false, speed, timing }) {
+        if (timing !== undefined) slots.measured(device, owner, timing);
         if (speed !== undefined) speeds.add({ ...speed, device }, context.clock.now());
         if (slots.release(device, owner, unused ? null : tokens)) serve();
       },
@@ -171,10 +176,18 @@ export const modelPoolActor = defineActor({
         serve();
         endWhenClosed();
       },
-      makeRoom: (device) => size.makeRoom(device),
+      makeRoom: ({ device, to }) => turns.makeRoom(device, to),
+      mayStay: (device) => turns.mayStay(device),
+      lacksMemory: ({ device, ...why }) => waits.lacksMemory(device, why),
+      disconnected: ({ device, on }) => void Object.assign(replicas.wholeAt(device) ?? {}, { isDisconnected: on }),
       load: ({ device }) => size.load(device),
       unload: ({ device }) => size.unload(device),
-      report: () => ({ ...replicas.report(queues.size, splits.reports), queued: queues.size, speeds: speeds.at(context.clock.now()) }),
+      report: () => ({
+        ...replicas.report(queues.size, splits.reports),
+        queued: queues.size,
+        unserved: waits.report,
+        speeds: speeds.at(context.clock.now()),
+      }),
     };
   },
 });

@@ -15,6 +15,7 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
+import type { Claimant, Hold } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { ModelNeed } from './model-need.ts';
 import type { SplitPlan } from './split/plan-split.ts';
@@ -42,6 +43,8 @@ export interface ServingDevice extends Partial<Membership> {
   readonly coolsDown?: boolean;
   /** Why it loads no model now. */
   readonly bar?: ModelBar | undefined;
+  /** Its user has paused the agent. */
+  readonly isPaused?: boolean;
   readonly site?: string | undefined;
   readonly trusted?: boolean;
   /** The device's ways to run a stage of a split model with all of its memory free. Absent if its agent runs none. */
@@ -85,6 +88,13 @@ export interface SpeedSample {
   readonly tokensPerSecond: number | null;
 }
 
+/** What the coordinator observed of one attempt: the time until its first output, and the time and number of its further tokens. */
+export interface Timing {
+  readonly readMs: number;
+  readonly writeMs: number;
+  readonly tokens: number;
+}
+
 export interface DeviceSample extends SpeedSample {
   readonly device: string;
 }
@@ -93,15 +103,25 @@ export interface ReplicaReport extends ModelReplica {
   readonly state: 'offered' | 'downloading' | 'loading' | 'ready' | 'failed';
 }
 
+/** For a fallback, `limits` are those of the model that the client named. They apply in addition to the fallback's own. */
+export type RequestScope = WorkScope & { readonly limits?: DeviceLimits | undefined };
+
 /** A generation's request for a replica. `key` is the API key to charge; `exclude` lists devices that must not serve it. */
 export interface Acquirer {
   readonly owner: GenerationRef;
   readonly key: string;
   readonly exclude: readonly string[];
   /** Whose prompt it is. Devices that may not have it are excluded too. */
-  readonly scope: WorkScope;
+  readonly scope: RequestScope;
   /** The prefix hashes of the prompt. A replica that has the prefix cached is preferred. */
   readonly prompt?: PromptChain | undefined;
+  readonly maxTokens?: number | undefined;
+  /** The estimated tokens of a task's inputs. */
+  readonly taskTokens?: number | undefined;
+  /** It only asks whether a machine can serve the model. It may start a load, but takes no slot and waits for no machine. */
+  readonly isProbe?: boolean | undefined;
+  /** Its time in the queues of other pools. */
+  readonly waitedMs?: number;
   /** The model's pools on other coordinators, which are asked in turn if this one has no replica available. */
   readonly elsewhere?: readonly ModelPoolRef[];
   /** The pools that have already forwarded this request. */
@@ -110,7 +130,7 @@ export interface Acquirer {
   readonly redirects?: number;
   /** Why a split replica has failed in one of the pools that have forwarded it. */
   readonly splitFailure?: string | undefined;
-  /** The last pool in `elsewhere` has a machine that is cooling down, and queues the request if no other pool can serve it. */
+  /** The last pool in `elsewhere` has a machine that is worth waiting for, and queues the request if no other pool can serve it. */
   readonly lastWaits?: boolean;
   /** Use only a ready replica; do not load the model for this request. */
   readonly readyOnly?: boolean;
@@ -137,11 +157,24 @@ export interface PoolReport {
   /** Acquirers in the queues, and the recent measurements. Coordinators of an older version leave both out. */
   readonly queued?: number;
   readonly speeds?: readonly DeviceSample[];
+  /** The requests that lack a machine, by scope. */
+  readonly unserved?: readonly Unserved[];
   /** The capacity of a single pool. Absent in a merged report, and from coordinators of an older version. */
   readonly room?: PoolRoom | undefined;
 }
 
+export interface Unserved {
+  readonly scope: RequestScope;
+  /** Queued requests for which no machine has the model or is loading it. */
+  readonly waiting: number;
+  /** Requests that were refused for that reason, or went to a fallback, within the last minute. */
+  readonly refused: number;
+  readonly reason: string;
+}
+
 export interface PoolRoom {
+  /** The time of a standard request on each replica that was measured recently, in ms. */
+  readonly usualMs?: ReadonlyMap<string, number>;
   /** The number of queued requests. */
   readonly waiting: number;
   /** The number of slots of each device whose replica is ready and accepts requests. */
@@ -174,13 +207,21 @@ export const ModelPoolProtocol = protocol('model-pool', {
     memoryBytes: number;
     engine?: ModelEngine | null;
     reason?: string;
+    /** The load was refused only because the memory is in use. */
+    hold?: Hold | undefined;
     /** The bytes of the file that it has downloaded, or loaded. */
     receivedBytes?: number | undefined;
     sequences?: number | undefined;
     cpuBytes?: number | undefined;
   }>(),
-  /** From a device that needs memory for another model: unloads the replica there, unless it is busy. */
-  makeRoom: tell<string>(),
+  /** From a device that needs memory: unloads the replica there if it gives way `to` that work. Without any, only if it is idle. */
+  makeRoom: tell<{ device: string; to?: Claimant | undefined }>(),
+  /** The device withdraws `makeRoom`. */
+  mayStay: tell<string>(),
+  /** What a load waits for. */
+  lacksMemory: tell<{ device: string; reason: string; hold: Hold }>(),
+  /** The device's connection is lost, but its session may resume. */
+  disconnected: tell<{ device: string; on: boolean }>(),
   /** From a device, about its stage of a split replica. */
   stage: tell<{ pipeline: string; device: string; event: StageEvent }>(),
   /** The device has the head of a split replica from an earlier session. */
@@ -200,7 +241,14 @@ export const ModelPoolProtocol = protocol('model-pool', {
   /** The reply to `preempt` from a generation that cannot move. */
   stays: tell<GenerationRef>(),
   /** Frees a slot and charges the key for the `tokens` generated in it. `unused`: the generation declined the slot. */
-  release: tell<{ device: string; owner: GenerationRef; tokens: number; unused?: boolean; speed?: SpeedSample | undefined }>(),
+  release: tell<{
+    device: string;
+    owner: GenerationRef;
+    tokens: number;
+    unused?: boolean;
+    speed?: SpeedSample | undefined;
+    timing?: Timing | undefined;
+  }>(),
   /** The reputation of a device that serves the model has changed. */
   judged: tell(),
   /** The grid stores the file, so any device can download it. Null: the file was removed. */

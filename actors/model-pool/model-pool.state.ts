@@ -30,8 +30,14 @@ export interface Replica {
   avoided: boolean;
   /** The replica is surplus, and is unloaded as soon as it is idle. */
   retiring: boolean;
+  /** The replica gives way to other work: it takes no request, and is unloaded after its last one. */
+  isYielding?: boolean;
+  isDisconnected?: boolean;
   reason: string;
 }
+
+/** The measured time of a usual request. */
+export type UsualMs = (replica: Replica) => number | undefined;
 
 /** A replica that failed to load is not tried again before this many milliseconds. */
 export const RETRY_MS = 30_000;
@@ -45,23 +51,30 @@ const LAST_RESORT = 1e9;
 
 /**
  * The ready replica with the lowest cost for a prompt: the blocks to compute, the cached blocks to evict, and its running completions. Ties
- * go to the most empty sequences, then the lower device id. Full replicas are skipped: recomputing elsewhere beats waiting.
+ * go to the most empty sequences, then the lower device id. Full replicas are skipped.
+ *
+ * @param expectedMs replaces that cost once speeds are measured
  */
 export function bestFor<R extends Replica & { readonly warm: WarmPrompts }>(
   prompt: PromptChain,
   replicas: Iterable<R>,
   exclude: readonly string[],
+  expectedMs?: (replica: R) => number,
 ): R | undefined {
   let best: { readonly replica: R; readonly cost: number } | undefined;
   for (const r of replicas) {
-    if (r.state !== 'ready' || r.draining || r.active >= r.capacity || exclude.includes(r.device)) continue;
-    const slower = (r.avoided || r.retiring ? LAST_RESORT : 0) + (r.engine === null ? CPU_PENALTY_BLOCKS : 0);
-    const cost = slower + r.active * BLOCKS_PER_GENERATION + r.warm.cost(prompt);
+    if (r.state !== 'ready' || r.draining || r.isYielding === true || r.active >= r.capacity || exclude.includes(r.device)) continue;
+    const time = expectedMs?.(r) ?? (r.engine === null ? CPU_PENALTY_BLOCKS : 0) + r.active * BLOCKS_PER_GENERATION + r.warm.cost(prompt);
+    const cost = (isLastResort(r) ? LAST_RESORT : 0) + time;
     const equal = best !== undefined && cost === best.cost;
     const colder = best !== undefined && (r.warm.cold - best.replica.warm.cold || (r.device < best.replica.device ? 1 : -1)) > 0;
     if (best === undefined || cost < best.cost || (equal && colder)) best = { replica: r, cost };
   }
   return best?.replica;
+}
+
+export function isLastResort({ avoided, retiring, isDisconnected = false }: Replica): boolean {
+  return avoided || retiring || isDisconnected;
 }
 
 /** Whether the replica may be loaded now. */
@@ -71,23 +84,27 @@ export function mayLoad(r: Replica, now: number): boolean {
 
 /**
  * The replica to load next when none is ready: one that is untried or failed long ago. Prefers a device that accepts load, then one whose
- * GPUs can hold the model.
+ * GPUs can hold the model, then the one that was fastest.
  */
 export function loadable<R extends Replica>(
   replicas: Iterable<R>,
   now: number,
   gpusHold: (device: string) => boolean = () => false,
+  usualMs: UsualMs = () => undefined,
 ): R | undefined {
   const may = [...replicas].filter((r) => mayLoad(r, now));
   const last = (r: R): number => (r.avoided ? 2 : 0) + (gpusHold(r.device) ? 0 : 1);
-  return may.sort((a, b) => last(a) - last(b) || (a.device < b.device ? -1 : 1))[0];
+  return may.sort((a, b) => last(a) - last(b) || (usualMs(a) ?? 0) - (usualMs(b) ?? 0) || (a.device < b.device ? -1 : 1))[0];
 }
 
-/** The assignable replica to unload first when there are too many: a last-resort replica, then the least busy one. */
-export function retired<R extends Replica>(replicas: Iterable<R>): R | undefined {
+/** The assignable replica to unload first when there are too many: a last-resort replica, then the slowest, then the least busy. */
+export function retired<R extends Replica>(replicas: Iterable<R>, usualMs: UsualMs): R | undefined {
   const ready = [...replicas].filter((r) => !r.retiring);
   if (ready.length < 2) return undefined;
-  return ready.sort((a, b) => Number(b.avoided) - Number(a.avoided) || a.active - b.active || (a.device < b.device ? 1 : -1))[0];
+  const slowness = (r: R): number => usualMs(r) ?? (r.engine === null ? LAST_RESORT : 0);
+  return ready.sort(
+    (a, b) => Number(b.avoided) - Number(a.avoided) || slowness(b) - slowness(a) || a.active - b.active || (a.device < b.device ? 1 : -1),
+  )[0];
 }
 
 /** When a failed replica may be tried again. */

@@ -4,12 +4,12 @@ import { poolsText } from '#contract/pools/pool-words.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { ServingDevice } from './model-pool.protocol.ts';
-import type { Replica } from './model-pool.state.ts';
+import type { Entry } from './replica-entry.ts';
 
 /** The facts from which a pool explains why it cannot serve or load its model. */
 export interface PoolSituation {
   readonly model: string;
-  readonly replicas: readonly Pick<Replica, 'device' | 'reason'>[];
+  readonly replicas: readonly Pick<Entry, 'device' | 'reason' | 'hold' | 'isYielding'>[];
   readonly serving: ReadonlyMap<string, ServingDevice>;
   /** Null if the grid does not store the model. */
   readonly needsBytes: number | null;
@@ -38,9 +38,10 @@ export const UNAVAILABLE = 'the device is being drained, was paused by its owner
 /** MODEL_FAILED when a load was tried and never succeeded; otherwise UNREACHABLE, so that a caller that can wait retries later. */
 export function noReplicaError(situation: PoolSituation, hasRun: boolean, whyNotSplit: string): GridError {
   const reasons = failuresOf(situation);
-  const code = reasons !== '' && !hasRun ? 'MODEL_FAILED' : 'UNREACHABLE';
+  const code = reasons !== '' && !hasRun && situation.replicas.every(({ hold }) => hold === undefined) ? 'MODEL_FAILED' : 'UNREACHABLE';
   const why =
-    [reasons, barsOf(situation), isRuledOut(situation) ? '' : whyNotSplit].filter((part) => part !== '').join('; ') || whyNone(situation);
+    [reasons, barsOf(situation), pausesOf(situation), isRuledOut(situation) ? '' : whyNotSplit].filter((part) => part !== '').join('; ') ||
+    whyNone(situation);
   const where = situation.inside === undefined ? '' : ` by the devices ${situation.inside}`;
   return new GridError(code, `model ${situation.model} cannot be served now${where}: ${why}`, {
     fix: '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
@@ -75,6 +76,13 @@ function barsOf({ serving, permits }: PoolSituation): string {
     .join('; ');
 }
 
+function pausesOf({ serving, permits }: PoolSituation): string {
+  const { length } = [...serving.values()].filter(({ device, isPaused }) => isPaused === true && permits(device));
+  return length === 0
+    ? ''
+    : `on ${length} ${length === 1 ? 'device' : 'devices'}, the user has paused the agent (\`corpgrid agent resume\`)`;
+}
+
 function whyNone(situation: PoolSituation): string {
   const { serving, replicas, needsBytes, hasQuarantine, pools } = situation;
   if (isRuledOut(situation)) {
@@ -84,6 +92,7 @@ function whyNone(situation: PoolSituation): string {
   }
   if (serving.size > 0 && [...serving.values()].every(({ draining }) => draining))
     return 'the devices that serve models are being drained, were paused by their owners, are outside their hours or are too hot';
+  if (replicas.some(({ isYielding }) => isYielding)) return 'it is giving its memory to other work';
   if (replicas.length > 0) return hasQuarantine ? 'no device that is not in quarantine has it ready' : 'no replica is ready';
   if (needsBytes === null) return 'no connected device offers it';
   if (serving.size === 0) return 'no connected device serves models';

@@ -12,15 +12,18 @@ import {
 import type { PoolParts } from './pool-parts.ts';
 import { canWait } from './request-queues.ts';
 import type { Slots } from './slots.ts';
+import type { MachineWaits } from './machine-waits.ts';
 
 /** Passes requests to the model's pools on other coordinators, which it learns from the requests themselves. */
 export class PeerPools {
   readonly #parts: PoolParts;
   readonly #slots: Slots;
+  readonly #waits: MachineWaits;
   #known = new Set<ModelPoolRef>();
   #isAsking = false;
 
-  constructor(parts: PoolParts, slots: Slots) {
+  constructor(parts: PoolParts, slots: Slots, waits: MachineWaits) {
+    this.#waits = waits;
     this.#parts = parts;
     this.#slots = slots;
   }
@@ -30,12 +33,15 @@ export class PeerPools {
   }
 
   /** Sends the request to the first live pool. If there is none, its generation is told why it has no replica. */
-  forward(request: Acquirer, pools: readonly ModelPoolRef[]): void {
+  forward({ since, ...request }: Acquirer & { readonly since?: number }, pools: readonly ModelPoolRef[]): void {
     const { context, replicas, splits } = this.#parts;
     const asked = [...new Set([...(request.asked ?? []), context.self])];
     const splitFailure = splits.failure ?? request.splitFailure;
-    if (acquireAny({ ...request, asked, splitFailure }, pools) === undefined)
-      request.owner.noReplica(replicas.whyNot(request, splits.whyNot(splitFailure)));
+    const waited = since !== undefined && { waitedMs: context.clock.now() - since };
+    if (acquireAny({ ...request, ...waited, asked, splitFailure }, pools) !== undefined) return;
+    // An audit, or a completion that looks for a second machine, is no demand.
+    if (request.readyOnly !== true && request.exclude.length === 0) this.#waits.refused(request);
+    request.owner.noReplica(replicas.whyNot(request, splits.whyNot(splitFailure)));
   }
 
   /** Moves queued requests to other coordinators that have free slots, or that alone could have the model ready soon. */
@@ -67,7 +73,7 @@ export class PeerPools {
     return false;
   }
 
-  /** Whether the request is waiting for a machine to cool down, or for a download that is too slow. */
+  /** Whether the request is waiting for a machine or its memory, or for a download that is too slow. */
   #isStuck(request: Acquirer): boolean {
     const { replicas } = this.#parts;
     const exclude = replicas.excludedFor(request);

@@ -2,6 +2,7 @@ import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import { mayHave } from '#contract/pools/pool-rules.ts';
 
 import type { Acquirer, ModelPoolRef, PoolReport, ReplicaReport } from './model-pool.protocol.ts';
+import { crowding } from './replica-speeds.ts';
 
 /** A model's pool on one coordinator, with its latest report. */
 export interface ReportedPool {
@@ -19,8 +20,8 @@ export async function reportsOf(pools: readonly ModelPoolRef[]): Promise<Reporte
 }
 
 /**
- * Sorts pools by how soon they can serve a request: those with a free slot, then those with ready replicas (both by load per slot), then
- * those that are loading, then the rest.
+ * Sorts pools by how soon they can serve a request: those with a free slot (the fastest first), then those with ready replicas (both by
+ * load per slot), then those that are loading, then the rest.
  *
  * @param exclude devices that must not serve the request
  */
@@ -75,7 +76,11 @@ function waitOf({ report, sent }: ReportedPool, exclude: readonly string[]): num
     const sum = (of: (replica: ReplicaReport) => number): number => ready.reduce((total, replica) => total + of(replica), 0);
     const queue = (room?.waiting ?? 0) + sent;
     const free = sum((replica) => Math.max(0, slotsOf(replica) - replica.active)) - queue;
-    return (free > 0 ? 0 : FULL) + (sum(({ active }) => active) + queue) / sum((replica) => Math.min(slotsOf(replica), ASSUMED_SLOTS));
+    const msOn = (one: ReplicaReport): number => (room?.usualMs?.get(one.device) ?? 0) * crowding(one, one.active + queue / ready.length);
+    const soonestMs = Math.min(FULL / 2, ...ready.filter((replica) => replica.active < slotsOf(replica)).map(msOn));
+    return (
+      (free > 0 ? soonestMs : FULL) + (sum(({ active }) => active) + queue) / sum((replica) => Math.min(slotsOf(replica), ASSUMED_SLOTS))
+    );
   }
   const soon = room?.soon?.filter((device) => !excluded.has(device));
   if (soon?.length === 0) return NOTHING;
@@ -103,6 +108,7 @@ export function mergedReport(reports: readonly PoolReport[]): PoolReport | null 
     fitsGpusOf: [...new Set(reports.flatMap(({ fitsGpusOf }) => fitsGpusOf))].sort(),
     room: undefined,
     queued: reports.reduce((sum, { queued = 0 }) => sum + queued, 0),
+    unserved: reports.flatMap(({ unserved = [] }) => unserved),
     speeds: reports.flatMap(({ speeds = [] }) => speeds),
     replicas: reports.flatMap(({ replicas }) => replicas),
   };

@@ -5,9 +5,9 @@ import { GridError } from '#runtime/errors.ts';
 import { Autoscale, type PoolLoad } from './autoscale.ts';
 import { checkLoadable } from './model-need.ts';
 import type { PoolParts } from './pool-parts.ts';
-import { type Entry, isComing } from './replica-entry.ts';
+import type { Entry } from './replica-entry.ts';
 
-/** Adds and removes replicas: by the load, for a device that needs the memory, and for an operator. */
+/** Adds and removes replicas: by the load, and for an operator. */
 export class PoolSize {
   readonly #parts: PoolParts;
   readonly #autoscale = new Autoscale();
@@ -32,16 +32,6 @@ export class PoolSize {
     const scopes = [...new Map(queues.items.map(({ scope }) => [keyOfScope(scope), scope])).values()];
     const useless = new Set([...hosts.outside(scopes), ...(forImages ? replicas.textOnly : [])]);
     if (!replicas.grow(scaling.grow, useless) && !forImages && !hosts.fitsWhole) splits.grow(false, scopes[0]);
-  }
-
-  /** The device needs the memory of this model. It is told to keep a replica that is needed. */
-  makeRoom(device: string): void {
-    const { context, hosts, replicas, queues } = this.#parts;
-    const entry = replicas.wholeAt(device);
-    // After a crash, the pool does not know the replicas that it had loaded.
-    if (entry === undefined) hosts.serving.get(device)?.ref.unloadModel({ model: hosts.model.name, pool: context.self });
-    else if (entry.active > 0 || isComing(entry) || queues.size > 0 || replicas.isKept(entry)) entry.ref.keepModel(hosts.model.name);
-    else replicas.release(entry);
   }
 
   load(device: string | undefined): void {

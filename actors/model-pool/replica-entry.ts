@@ -1,5 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
+import type { Claimant, Hold, Standing } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { Arrival } from './arrival.ts';
 import type { ServingDevice } from './model-pool.protocol.ts';
@@ -27,6 +28,16 @@ export type Entry = Replica & {
   hasFile: boolean;
   crashes: number;
   usedAt: number;
+  /** When its last load was ordered or started, and when its last request of normal priority ended. */
+  loadingAt: number;
+  requestedAt: number;
+  turnEndsAt: number;
+  /** The device has reported on its last load. */
+  isStarted?: boolean;
+  /** The work for which it was last loaded. */
+  claimant?: Claimant | undefined;
+  /** Its memory is in use. The load was refused if the replica is `failed`, and waits if it is `loading`. */
+  hold?: Hold | undefined;
   /** The replica is drained only until its machine has cooled down. */
   coolsDown: boolean;
   /** Set if the device is only the head of a split replica. Its pipeline then maintains the entry. */
@@ -34,6 +45,7 @@ export type Entry = Replica & {
     /** The devices of all its stages. */
     devices: readonly string[];
     readonly unload: () => void;
+    tell?: (standing: Standing) => void;
   };
 };
 
@@ -46,7 +58,7 @@ export function newEntry(
   const { draining = false, avoided = false, coolsDown = false } = serving ?? {};
   return {
     device, ref, capacity, state: 'offered', memoryBytes: 0, engine: null, active: 0, failedAt: 0, retryMs: RETRY_MS, reason: '', draining,
-    avoided, coolsDown, retiring: false, crashes: 0, usedAt: 0, hasFile: false, arrival,
+    avoided, coolsDown, retiring: false, crashes: 0, usedAt: 0, hasFile: false, arrival, loadingAt: 0, requestedAt: -Infinity, turnEndsAt: 0,
     warm: new WarmPrompts(Number.isFinite(capacity) ? capacity : ASSUMED_SEQUENCES),
   }; // prettier-ignore
 }
@@ -68,9 +80,14 @@ export function isComing({ state }: Pick<Entry, 'state'>): boolean {
   return state === 'loading' || state === 'downloading';
 }
 
+/** Whether the replica is on its way, and has its memory. */
+export function isArriving(entry: Entry): boolean {
+  return isComing(entry) && entry.hold === undefined;
+}
+
 /** A late replica is not worth waiting for, unless a second one is on its way too: then the machine is not the cause. */
 export function awaitedOf(replicas: readonly Entry[], now: number): Entry[] {
-  const coming = replicas.filter(isComing);
+  const coming = replicas.filter(isArriving);
   return coming.length > 1 ? coming : coming.filter(({ arrival }) => !arrival.isLate(now));
 }
 

@@ -1,12 +1,16 @@
 import type { ReplicaReport } from './model-pool.protocol.ts';
 
-type Replica = Omit<ReplicaReport, 'progress'> & { readonly reason: string; readonly doneBytes?: number | undefined };
+type Replica = Omit<ReplicaReport, 'progress'> & {
+  readonly reason: string;
+  readonly hold?: unknown;
+  readonly doneBytes?: number | undefined;
+};
 
 /** @param fileBytes the size of the model's file */
 export function replicaReport(replica: Replica, fileBytes: number): ReplicaReport {
   const { device, state, memoryBytes, engine, active, sequences, cpuBytes, reason, doneBytes } = replica;
   const report = { device, state, memoryBytes, engine, active, sequences, cpuBytes };
-  if (state === 'failed') return { ...report, reason };
+  if (state === 'failed' || replica.hold !== undefined) return { ...report, reason };
   const hasProgress = (state === 'downloading' || state === 'loading') && doneBytes !== undefined && fileBytes > 0;
   return hasProgress ? { ...report, progress: Math.min(1, doneBytes / fileBytes) } : report;
 }

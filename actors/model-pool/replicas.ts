@@ -4,6 +4,7 @@ import type { Services } from '#actors/services.ts';
 import { haveSamePools, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { GridError } from '#runtime/errors.ts';
+import type { Claimant, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
 import { Arrival } from './arrival.ts';
 import { deliveryOf } from './model-delivery.ts';
@@ -12,9 +13,10 @@ import type { ModelNeed } from './model-need.ts';
 import type { Acquirer, ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn, within } from './no-replica.ts';
-import { awaitedOf, type Entry, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
+import { awaitedOf, type Entry, isArriving, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
 import { replicaReport } from './replica-report.ts';
 import { WarmPrompts } from './warm-prompts.ts';
+import { ReplicaSpeeds } from './replica-speeds.ts';
 
 /** A replica that may be tried again within this time is worth waiting for. */
 const WORTH_WAITING_MS = 5_000;
@@ -50,6 +52,7 @@ export class Replicas {
   #hasRun = false;
   /** Devices that are excluded because of wrong completions. */
   quarantined: readonly string[] = [];
+  readonly speeds = new ReplicaSpeeds();
 
   constructor(args: ReplicasArgs) {
     this.#args = args;
@@ -79,6 +82,8 @@ export class Replicas {
   excludedFor({ exclude: given, scope, notAvoided, images }: Acquirer): readonly string[] {
     const exclude = images === true ? [...given, ...this.textOnly] : given;
     const barred = [...this.barred, ...this.all.flatMap(({ device }) => (this.#hosts.mayHave(device, scope) ? [] : device))];
+    // The limits of another model cannot be checked for stages on other coordinators.
+    if (scope.limits !== undefined) barred.push(...this.#heads.keys());
     const avoided = notAvoided === true ? this.avoided : [];
     return this.withHeads(barred.length + avoided.length === 0 ? exclude : [...exclude, ...barred, ...avoided]);
   }
@@ -93,7 +98,7 @@ export class Replicas {
   /** The replicas that may be assigned requests. */
   get open(): Entry[] {
     return this.all.filter(
-      ({ device, state, draining }) => state === 'ready' && !draining && !this.quarantined.includes(device) && this.#permits(device),
+      (r) => r.state === 'ready' && !r.draining && !r.isYielding && !this.quarantined.includes(r.device) && this.#permits(r.device),
     );
   }
 
@@ -198,17 +203,23 @@ export class Replicas {
   }
 
   /** For a waiting request: on a device that is not excluded, unless one of those is already loading and will be ready soon. */
-  loadFor(exclude: readonly string[], scope: WorkScope): 'loading' | 'later' | 'nowhere' {
+  loadFor(exclude: readonly string[], scope: WorkScope, claimant: Claimant): 'loading' | 'later' | 'nowhere' {
     const { context, changed } = this.#args;
     const others = this.all.filter((r) => !exclude.includes(r.device));
     const now = context.clock.now();
-    const next = this.#additional(others.filter(isComing), (device) => this.#hosts.mayHave(device, scope) && !exclude.includes(device));
-    if (next !== undefined) this.load(next);
-    if (next !== undefined || others.some(isComing)) return 'loading';
-    const soonest = Math.min(...others.filter((r) => r.state === 'failed' && !r.draining && this.#mayLoadOn(r.device)).map(retryAt));
+    const next = this.#additional(others.filter(isArriving), (device) => this.#hosts.mayHave(device, scope) && !exclude.includes(device));
+    if (next !== undefined) this.load(next, { claimant });
+    if (next !== undefined || others.some(isArriving)) return 'loading';
+    const failed = others.filter((r) => r.state === 'failed' && r.hold === undefined && !r.draining && this.#mayLoadOn(r.device));
+    const soonest = Math.min(...failed.map(retryAt));
     if (!(soonest - now <= WORTH_WAITING_MS)) return 'nowhere';
     context.after(Math.max(1, soonest - now), changed);
     return 'later';
+  }
+
+  /** The replicas outside `exclude` that lack only their memory. */
+  lackingMemory(exclude: readonly string[]): Entry[] {
+    return this.all.filter((r) => (r.hold ?? r.isYielding) && !r.draining && !exclude.includes(r.device) && this.#mayLoadOn(r.device));
   }
 
   /** Whether a machine outside `exclude` could serve the model once it has cooled down. */
@@ -249,22 +260,24 @@ export class Replicas {
 
   shrink(): void {
     this.#suspended.clear();
-    const entry = retired(this.open);
+    const entry = retired(this.open, (r) => this.speeds.usualMs(r));
     if (entry === undefined || this.isKept(entry)) return;
     this.#args.services.log.info({ model: this.#hosts.model.name, device: entry.device }, 'unloaded a replica that is no longer needed');
     entry.retiring = true;
     this.releaseDrained(entry);
   }
 
-  load(entry: Entry): void {
+  load(entry: Entry, urgency: Urgency = {}): void {
     const { context, services, changed } = this.#args;
     const { model } = this.#hosts;
     if (!this.#mayLoadOn(entry.device)) return;
     entry.state = 'loading';
     entry.arrival = this.#arrival();
     entry.doneBytes = undefined;
+    Object.assign(entry, { loadingAt: context.clock.now(), claimant: urgency.claimant, isStarted: false });
+    if (urgency.waits !== true) entry.hold = undefined;
     services.log.info({ model: model.name, device: entry.device }, 'loading model');
-    const order = { model: model.name, sha256: model.sha256, pool: context.self, ...this.#hosts.needAt(entry.device) };
+    const order = { model: model.name, sha256: model.sha256, pool: context.self, urgency, ...this.#hosts.needAt(entry.device) };
     const stored = this.#hosts.storedFor(entry.device);
     if (stored === null) return void entry.ref.loadModel(order);
     // The download URLs are always sent, because only the device knows whether it still has the file.
@@ -273,6 +286,7 @@ export class Replicas {
       if (this.#all.get(entry.device) !== entry || entry.state !== 'loading') return;
       if (result.ok) return void entry.ref.loadModel({ ...order, file: result.value });
       services.log.warn({ model: model.name, error: result.error }, 'the model’s file could not be handed out');
+      entry.hold = undefined;
       this.#failed(entry, 'the grid’s object store does not answer');
       changed();
     });
@@ -281,6 +295,7 @@ export class Replicas {
   /** Applies a device's report on its replica. */
   state(entry: Entry, { state, reason = 'unknown', receivedBytes, sequences, cpuBytes }: StateOfReplica): void {
     entry.doneBytes = receivedBytes;
+    entry.isStarted = true;
     // A report of the engine's progress changes no state, and does not extend the time that a load may take.
     if (state === 'loading' && receivedBytes !== undefined) return;
     entry.sequences = sequences;
@@ -306,7 +321,7 @@ export class Replicas {
 
   /** Frees the replica's memory. It gets no further requests, and is loaded again on demand. */
   release(entry: Entry): void {
-    entry.state = 'offered';
+    Object.assign(entry, { state: 'offered', reason: '', hold: undefined, isYielding: false });
     entry.warm.forget();
     this.#args.services.log.info({ model: this.#hosts.model.name, device: entry.device }, 'unloading model');
     if (entry.split === undefined) this.#unload(entry);
@@ -322,7 +337,7 @@ export class Replicas {
     for (const entry of this.all) {
       if (device !== undefined && entry.device !== device) continue;
       if (entry.state === 'ready' || isComing(entry)) this.release(entry);
-      else entry.state = 'offered';
+      else Object.assign(entry, { state: 'offered', hold: undefined });
     }
   }
 
@@ -334,7 +349,7 @@ export class Replicas {
     // A replica in other device pools may serve other tenants.
     const isPeer = ({ device }: Entry): boolean => haveSamePools(this.#hosts.poolsOf(device), this.#hosts.poolsOf(entry.device));
     const others = this.open.some((r) => r !== entry && !r.avoided && !r.retiring && isPeer(r));
-    if (entry.draining || ((entry.avoided || entry.retiring) && others)) this.release(entry);
+    if (entry.draining || entry.isYielding === true || ((entry.avoided || entry.retiring) && others)) this.release(entry);
   }
 
   /** Marks a device as preferring no load, or clears the mark. */
@@ -390,6 +405,7 @@ export class Replicas {
         waiting,
         slots,
         soon,
+        usualMs: this.speeds.recent(this.open, this.#args.context.clock.now()),
         members: this.#hosts.membersOf([...slots.keys(), ...soon]),
         avoided: this.avoided,
         textOnly: this.textOnly,
@@ -426,7 +442,7 @@ export class Replicas {
 
   get #soon(): string[] {
     const now = this.#args.context.clock.now();
-    const known = this.all.filter((r) => (isComing(r) ? !r.draining && !r.arrival.isLate(now) : mayLoad(r, now + WORTH_WAITING_MS)));
+    const known = this.all.filter((r) => (isArriving(r) ? !r.draining && !r.arrival.isLate(now) : mayLoad(r, now + WORTH_WAITING_MS)));
     const fresh = this.#fresh.filter((one) => this.#hosts.canHold(one));
     return [...known, ...fresh].flatMap(({ device }) =>
       this.quarantined.includes(device) || !this.#permits(device) || this.#barOf(device) ? [] : [device],
@@ -437,7 +453,7 @@ export class Replicas {
   #next(eligible: (device: string) => boolean): Entry | undefined {
     const known = this.all.filter(({ device }) => eligible(device) && this.#mayLoadOn(device));
     const fresh = this.#fresh.filter(({ device }) => eligible(device));
-    const best = this.#hosts.best(known, fresh, this.#args.context.clock.now());
+    const best = this.#hosts.best(known, fresh, this.#args.context.clock.now(), (r) => this.speeds.usualMs(r));
     return best === undefined || 'state' in best ? best : this.enter(best);
   }
 

@@ -1,5 +1,6 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { keyOfScope } from '#contract/pools/pool-rules.ts';
+import type { Claimant } from '#actors/services/scheduling/memory-rule.ts';
 
 import { FairQueue } from './fair-queue.ts';
 import type { Acquirer } from './model-pool.protocol.ts';
@@ -8,10 +9,18 @@ import { type Active, runningByKey } from './model-pool.state.ts';
 /** The capacity of each queue. When it is full, the key with the most queued requests gets BUSY. */
 const MAX_WAITING = 4_096;
 
-export type Waiting = Acquirer & { readonly since: number };
+export type Waiting = Acquirer & { readonly since: number; readonly kind: string };
 
 /** True for batches and other low-priority requests. */
 export const canWait = ({ priority = 0 }: Pick<Acquirer, 'priority'>): boolean => priority < 0;
+
+export const claimantOf = (request: Acquirer): Claimant => (canWait(request) ? 'batch' : 'request');
+
+/** Requests of one kind may use the same devices. */
+export function kindOf(request: Acquirer): string {
+  const { exclude, notAvoided = false, images = false, scope } = request;
+  return `${exclude.join()} ${notAvoided} ${images} ${canWait(request)} ${keyOfScope(scope)} ${JSON.stringify(scope.limits)}`;
+}
 
 /**
  * The requests that wait for a slot. Low-priority requests have a second queue, which is served after the first. Each queue is fair between
@@ -60,10 +69,9 @@ export class RequestQueues {
       for (const key of queue.keys(runningByKey(running.values(), queue === this.#later))) {
         const tried = new Set<string>();
         for (const next of queue.itemsOf(key)) {
-          const not = `${next.exclude.join()} ${next.notAvoided === true} ${next.images === true} ${keyOfScope(next.scope)}`;
-          if (!tried.has(not)) yield next;
+          if (!tried.has(next.kind)) yield next;
           if (!withOthers) break;
-          tried.add(not);
+          tried.add(next.kind);
         }
       }
     }

@@ -1,12 +1,14 @@
 import { GridError } from '#runtime/errors.ts';
 
 import type { Acquirer, ModelPoolRef } from './model-pool.protocol.ts';
-import { bestFor } from './model-pool.state.ts';
+import { bestFor, isLastResort } from './model-pool.state.ts';
 import type { PeerPools } from './peer-pools.ts';
 import type { PoolParts } from './pool-parts.ts';
 import type { Entry } from './replica-entry.ts';
-import { canWait, type Waiting } from './request-queues.ts';
+import { canWait, claimantOf, kindOf, type Waiting } from './request-queues.ts';
 import type { Slots } from './slots.ts';
+import type { MachineWaits } from './machine-waits.ts';
+import { blocksOf } from './replica-speeds.ts';
 
 /** Pools whose views of the devices differ could otherwise send a request back and forth. */
 const MAX_REDIRECTS = 3;
@@ -19,10 +21,12 @@ export class RequestScheduler {
   readonly #parts: PoolParts;
   readonly #slots: Slots;
   readonly #peers: PeerPools;
+  readonly #waits: MachineWaits;
   /** The pool that has replaced this one after a reload. */
   #reloadedAs: ModelPoolRef | null = null;
 
-  constructor(parts: PoolParts, slots: Slots, peers: PeerPools) {
+  constructor(parts: PoolParts, slots: Slots, peers: PeerPools, waits: MachineWaits) {
+    this.#waits = waits;
     this.#parts = parts;
     this.#slots = slots;
     this.#peers = peers;
@@ -32,13 +36,13 @@ export class RequestScheduler {
     const { context, hosts, replicas, queues } = this.#parts;
     if (this.#reloadedAs !== null) return this.#peers.forward(request, [this.#reloadedAs, ...(request.elsewhere ?? [])]);
     this.#peers.learn(request);
+    const waiting = { ...request, kind: kindOf(request), since: context.clock.now() - (request.waitedMs ?? 0) };
     // When no request is waiting, none can be overtaken.
-    const free = queues.size > 0 ? undefined : bestFor(request.prompt ?? [], replicas.all, replicas.excludedFor(request));
-    if (free !== undefined) {
+    const free = queues.size > 0 ? undefined : this.#choose(waiting, replicas.excludedFor(request));
+    if (typeof free === 'object') {
       queues.of(canWait(request)).pass(request.key);
       return this.#admit(request, free);
     }
-    const waiting = { ...request, since: context.clock.now() };
     const dropped = queues.push(waiting);
     dropped?.owner.noReplica(new GridError('BUSY', `too many requests wait for model ${hosts.model.name}`));
     if (dropped !== waiting) this.serve();
@@ -47,6 +51,7 @@ export class RequestScheduler {
   /** Serves the waiting requests that can be served now. */
   serve(): void {
     while (this.#parts.queues.size > 0 && this.#serveOne());
+    this.#waits.dropClaims();
   }
 
   /** Passes the waiting requests to the pool that replaces this one. After a reload, later requests go there too. */
@@ -60,10 +65,11 @@ export class RequestScheduler {
     const { replicas, queues } = this.#parts;
     let wantsSlot: Acquirer | undefined;
     const hasFree = bestFor([], replicas.all, replicas.barred) !== undefined;
-    // A request that waits for a machine to cool down starts no load, so it must not block the requests behind it.
-    for (const next of queues.inTurn(this.#slots.active, hasFree || replicas.coolsDown([]))) {
+    // A request that waits for a machine must not block the requests behind it, which may have others.
+    for (const next of queues.inTurn(this.#slots.active, hasFree || replicas.open.length === 0 || replicas.coolsDown([]))) {
       const exclude = replicas.excludedFor(next);
-      const entry = bestFor(next.prompt ?? [], replicas.all, exclude);
+      const entry = this.#choose(next, exclude);
+      if (entry === 'a faster one') continue;
       if (entry !== undefined) {
         queues.take(next);
         this.#admit(next, entry);
@@ -77,28 +83,54 @@ export class RequestScheduler {
     return false;
   }
 
+  /** The replica on which the request will finish first. That may be one without a free slot, for which it then waits. */
+  #choose(request: Waiting, exclude: readonly string[]): Entry | 'a faster one' | undefined {
+    const { context, replicas, queues } = this.#parts;
+    const open = replicas.open.filter(({ device }) => !exclude.includes(device));
+    if (request.isProbe === true) return open[0] ?? replicas.lackingMemory(exclude).find(({ hold }) => hold !== 'other');
+    const expectedMs = open.length > 1 ? replicas.speeds.forecast(request, open) : undefined;
+    const free = bestFor(request.prompt ?? [], open, [], expectedMs);
+    // A batch uses every slot, and a completion that moves must not pause.
+    if (free === undefined || expectedMs === undefined || canWait(request) || request.exclude.length > 0) return free;
+    const [queued, waitedMs] = [Math.max(1, queues.of(false).size), context.clock.now() - request.since];
+    for (const full of open) {
+      if (full.active < full.capacity || isLastResort(full) || !replicas.speeds.isFaster(full, free)) continue;
+      // A longer queue needs the throughput of all replicas.
+      if (queued > Math.ceil(full.capacity / 2)) continue;
+      if (waitedMs + expectedMs(full, full.capacity - 1) * (1 + queued / full.capacity) >= expectedMs(free)) continue;
+      this.#slots.preemptBatchOn(full.device);
+      return 'a faster one';
+    }
+    return free;
+  }
+
   /** For a request that no ready replica may serve. */
   #loadOrForward(request: Waiting, exclude: readonly string[]): 'waits' | 'forwarded' {
-    const { context, replicas, queues } = this.#parts;
+    const { context, queues } = this.#parts;
     const { elsewhere = [], lastWaits = false, redirects = 0, readyOnly = false } = request;
     const load = readyOnly ? 'nowhere' : this.#loadFor(request, exclude);
     if (load === 'loading' || load === 'later') return 'waits';
-    const coolsDown = load === 'nowhere' && !readyOnly && replicas.coolsDown(exclude, request.scope);
-    // No other replica is left to ask.
-    if (coolsDown && elsewhere.length === 0) return 'waits';
+    const lack = load === 'nowhere' && !readyOnly && request.isProbe !== true ? this.#waits.lackOf(request, exclude) : null;
+    // No other pool is left to ask.
+    if (lack !== null && elsewhere.length === 0) {
+      if (lack === 'memory') this.#waits.claimMemory(request, exclude);
+      return 'waits';
+    }
     queues.take(request);
     if (load !== 'nowhere')
       this.#peers.forward({ ...request, redirects: redirects + 1 }, [load, ...elsewhere.filter((pool) => pool !== load)]);
-    else if (coolsDown && !lastWaits) this.#peers.forward({ ...request, lastWaits: true }, [...elsewhere, context.self]);
+    else if (lack !== null && !lastWaits) this.#peers.forward({ ...request, lastWaits: true }, [...elsewhere, context.self]);
     else this.#peers.forward(request, elsewhere);
     return 'forwarded';
   }
 
   /** Starts a load for a waiting request. A pool is returned if a split replica is starting on its coordinator. */
-  #loadFor({ images, scope, redirects = 0 }: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'nowhere' | ModelPoolRef {
+  #loadFor(request: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'nowhere' | ModelPoolRef {
     const { replicas, splits } = this.#parts;
-    const whole = replicas.loadFor(exclude, scope);
+    const { images, scope, redirects = 0 } = request;
+    const whole = replicas.loadFor(exclude, scope, claimantOf(request));
     if (whole !== 'nowhere' || images === true || replicas.coolsDown(exclude, scope)) return whole;
+    if (scope.limits !== undefined || replicas.lackingMemory(exclude).length > 0) return whole;
     const split = splits.loadFor(exclude, scope);
     return typeof split !== 'string' && redirects >= MAX_REDIRECTS ? 'nowhere' : split;
   }
@@ -108,8 +140,10 @@ export class RequestScheduler {
     const { owner, prompt } = request;
     // If the generation has stopped because its client left, it takes no slot.
     if (owner.replica({ device: entry.device, ref: entry.ref, pool: context.self, file: hosts.model.sha256 }) !== 'accepted') return;
+    if (request.isProbe === true) return;
+    const blocks = blocksOf(request, entry.warm.uncached(prompt ?? []));
     if (prompt !== undefined && prompt.length > 0) entry.warm.used(prompt);
-    this.#slots.take(request, entry);
+    this.#slots.take(request, entry, blocks);
     queues.of(canWait(request)).charge(request.key, 1);
   }
 }

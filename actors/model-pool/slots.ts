@@ -1,6 +1,6 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 
-import type { Acquirer } from './model-pool.protocol.ts';
+import type { Acquirer, Timing } from './model-pool.protocol.ts';
 import { type Active, victimOf } from './model-pool.state.ts';
 import type { PoolParts } from './pool-parts.ts';
 import type { Entry } from './replica-entry.ts';
@@ -15,6 +15,8 @@ export class Slots {
   readonly active = new Map<GenerationRef, Active>();
   /** The replicas on which each generation holds a slot (several while it moves), and the function that stops watching it. */
   readonly #held = new Map<GenerationRef, { readonly replicas: Entry[]; readonly unwatch: () => void }>();
+  /** The blocks that the newest attempt of each generation had to read, and the completions that were running beside it. */
+  readonly #starts = new WeakMap<GenerationRef, { readonly entry: Entry; readonly blocks: number; readonly others: number }>();
   /** The pool is closed. It stays alive for its generations, which may still ask for another replica and need a reply. */
   isClosed = false;
 
@@ -31,14 +33,22 @@ export class Slots {
   }
 
   /** Records the slot and watches its owner, so that the slot is freed if the generation ends without releasing it. */
-  take({ owner, key, priority }: Pick<Acquirer, 'owner' | 'key' | 'priority'>, entry: Entry): void {
+  take({ owner, key, priority }: Pick<Acquirer, 'owner' | 'key' | 'priority'>, entry: Entry, blocks?: number): void {
     const { context } = this.#args;
+    if (blocks !== undefined) this.#starts.set(owner, { entry, blocks, others: entry.active });
     entry.active += 1;
     this.active.set(owner, { owner, key, device: entry.device, canWait: canWait({ priority }), leaving: false, stays: false });
     const held = this.#held.get(owner);
     if (held !== undefined) return void held.replicas.push(entry);
     // A watch notification overtakes the generation's last messages, so `gone` is queued behind them.
     this.#held.set(owner, { replicas: [entry], unwatch: context.watch(owner, () => void context.self.gone(owner)) });
+  }
+
+  /** Records the speed of an attempt, before its slot is released. */
+  measured(device: string, owner: GenerationRef, timing: Timing): void {
+    const { entry, blocks = 0, others = 0 } = this.#starts.get(owner) ?? {};
+    if (entry?.device === device)
+      this.#args.replicas.speeds.add(entry, timing, blocks, Math.max(others, entry.active - 1), this.#args.context.clock.now());
   }
 
   /** False if the generation has no slot there. `tokens` is null when the slot was not used at all. */
@@ -53,6 +63,7 @@ export class Slots {
     // A newer session of the device has slots of its own.
     if (replicas.at(device) === entry) replicas.releaseDrained(entry);
     const known = this.active.get(owner);
+    if (known?.canWait === false) entry.requestedAt = entry.usedAt;
     if (known !== undefined && tokens !== null) queues.of(known.canWait).charge(known.key, tokens);
     if (known?.device === device) {
       // A generation that declined a new replica keeps running on its old one.
@@ -77,6 +88,15 @@ export class Slots {
     const waits = canWait(request);
     const active = [...this.active.values()];
     const victim = victimOf({ key: request.key, exclude: replicas.excludedFor(request), canWait: waits, queue: queues.of(waits), active });
+    this.#preempt(victim);
+  }
+
+  preemptBatchOn(device: string): void {
+    const running = [...this.active.values()].filter((one) => one.device === device);
+    if (!running.some(({ leaving }) => leaving)) this.#preempt(running.findLast((one) => one.canWait && !one.stays));
+  }
+
+  #preempt(victim: Active | undefined): void {
     if (victim === undefined) return;
     victim.leaving = true;
     victim.owner.preempt();

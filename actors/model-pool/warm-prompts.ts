@@ -34,6 +34,11 @@ export class WarmPrompts {
     return chain.length - shared + lost;
   }
 
+  /** The blocks to compute. */
+  uncached(chain: PromptChain): number {
+    return chain.length - this.#place(chain).shared;
+  }
+
   /** The number of empty sequences. */
   get cold(): number {
     return Math.max(0, this.#capacity - this.#prompts.length);

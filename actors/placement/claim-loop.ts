@@ -145,6 +145,8 @@ export class ClaimLoop {
   scheduleRescan(): void {
     this.#rescans ??= this.#context.every(RESCAN_MS, () => {
       this.rescan();
+      const { eviction } = this.#placement.reservation;
+      if (eviction !== null) this.#sessions.refOf(eviction.device)?.freeForJob(eviction.share);
       if (this.#placement.jobs.size > 0) return;
       this.#rescans?.cancel();
       this.#rescans = undefined;

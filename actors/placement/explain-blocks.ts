@@ -2,7 +2,7 @@ import { BUSY_REASONS, type DeviceReason } from '#contract/jobs/why-pending.ts';
 
 import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
-import { largeShardBlock, reputationBlock, roomBlock } from './hard-filters.ts';
+import { isBlockedByModels, largeShardBlock, reputationBlock, roomBlock } from './hard-filters.ts';
 import type { Blocks, BlocksQuestion } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 
@@ -34,6 +34,7 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
     if (reason === null) eligible += 1;
     else reasons.set(reason, (reasons.get(reason) ?? 0) + 1);
   }
+  const models = nodes.filter(({ device }) => busy.has(device)).flatMap((node) => modelsInTheWay(node, large ?? job.demand));
   const idleSystems = idleSystemsFor(job.demand, placement.nodes.values(), at);
   return {
     reasons,
@@ -41,8 +42,14 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
     connected,
     overQuota: placement.tenants.isOverQuota(job),
     holders: placement.held.countByJob(busy),
+    ...(models.length > 0 && { models }),
     ...(idleSystems.size > 0 && { idleSystems }),
   };
+}
+
+function modelsInTheWay(node: FleetNode, demand: Demand): readonly string[] {
+  if (node.models.isAwaited === true) return ['a model that requests wait for'];
+  return isBlockedByModels(node, demand, node.models.loaded) ? (node.models.holders ?? []) : [];
 }
 
 function idleSystemsFor(demand: Demand, nodes: Iterable<FleetNode>, at: number): Map<string, number> {

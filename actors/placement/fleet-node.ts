@@ -27,11 +27,17 @@ export interface MemoryShare {
 
 /** The memory that is unavailable to jobs. `models` is the part of it that models hold, if they hold any. */
 export interface TakenMemory extends MemoryShare {
-  readonly models?: MemoryShare;
+  readonly models?: MemoryShare | undefined;
+  /** The part of `models` that gives way to jobs. */
+  readonly yielding?: MemoryShare | undefined;
+  /** Words for the loaded models. */
+  readonly holders?: readonly string[];
+  /** A request for a model waits for the memory of the running shards. */
+  readonly isAwaited?: boolean;
 }
 
 /** What model-room.ts knows and decides about a machine. */
-interface NodeModels {
+interface NodeModels extends Pick<TakenMemory, 'yielding' | 'holders' | 'isAwaited'> {
   /** The name of each model that the machine offers, and the MiB that it needs. */
   readonly own: readonly (readonly [name: string, needMiB: number])[];
   readonly downloads: boolean;
@@ -236,10 +242,24 @@ export function readLoad(node: FleetNode, { load, memoryFreeBytes }: { load: num
 }
 
 /** Records the memory that is unavailable to jobs according to the device's ledger. */
-export function readTaken(node: FleetNode, { memoryMiB, vramMiB, models }: TakenMemory): void {
+export function readTaken(node: FleetNode, { memoryMiB, vramMiB, models, ...more }: TakenMemory): void {
   node.takenMemoryMiB = memoryMiB;
-  node.models.loaded = models;
+  Object.assign(node.models, more, { loaded: models });
   for (const [i, gpu] of node.gpus.entries()) gpu.takenMiB = vramMiB[i] ?? 0;
+}
+
+/** A copy of the machine without a share of its models: by default, those that give way to jobs. The machine itself if there is none. */
+export function withoutModels(node: FleetNode, gone = node.models.yielding): FleetNode {
+  const { loaded } = node.models;
+  if (gone === undefined || loaded === undefined) return node;
+  const less = (mib: number, gpu?: number): number => Math.max(0, mib - (gpu === undefined ? gone.memoryMiB : (gone.vramMiB[gpu] ?? 0)));
+  return {
+    ...node,
+    takenMemoryMiB: less(node.takenMemoryMiB),
+    foreignMemoryMiB: less(node.foreignMemoryMiB),
+    gpus: node.gpus.map((gpu, at) => ({ ...gpu, takenMiB: less(gpu.takenMiB, at), foreignMiB: less(gpu.foreignMiB, at) })),
+    models: { ...node.models, loaded: { memoryMiB: less(loaded.memoryMiB), vramMiB: loaded.vramMiB.map(less) } },
+  };
 }
 
 /** The memory reserved for jobs; null if it equals `reported`, the figure last sent to the device. */

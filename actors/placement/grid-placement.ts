@@ -18,6 +18,7 @@ function together(answers: readonly (Blocks | null)[]): Blocks | null {
     reasons: sumByKey(all.map(({ reasons }) => reasons)),
     holders: sumByKey(all.map(({ holders }) => holders)),
     idleSystems: sumByKey(all.map(({ idleSystems }) => idleSystems)),
+    models: all.flatMap(({ models = [] }) => models),
     eligible: all.reduce((sum, { eligible }) => sum + eligible, 0),
     connected: all.flatMap(({ connected }) => connected),
     overQuota: all.some(({ overQuota }) => overQuota),

@@ -10,7 +10,17 @@ import { mayHave } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
-import { allowedMemoryMiB, fitsGpu, freeCores, freeMemoryMiB, hasDriverFor, reservedOn, suitsGpu, type FleetNode } from './fleet-node.ts';
+import {
+  allowedMemoryMiB,
+  fitsGpu,
+  freeCores,
+  freeMemoryMiB,
+  hasDriverFor,
+  reservedOn,
+  suitsGpu,
+  type FleetNode,
+  withoutModels,
+} from './fleet-node.ts';
 import { crowdsOutModel } from './model-room.ts';
 
 /** The standing of a device with one app. */
@@ -93,6 +103,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
 export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null {
   if (node.freeSlots < 1) return 'slots';
   if (freeCores(node) < demand.cores) return node.ceilings.cores < node.cores ? 'limitReached' : 'cores';
+  if (node.models.isAwaited === true) return 'memory';
   const memoryMiB = reservedOn(node, demand);
   if (freeMemoryMiB(node) < memoryMiB) return allowedMemoryMiB(node) < memoryMiB ? 'limitReached' : 'memory';
   if (demand.diskMiB > 0 && node.ceilings.diskMiB - node.claimedDiskMiB < demand.diskMiB) return 'limitReached';
@@ -119,6 +130,11 @@ export function hasRoomAlone(node: FleetNode, demand: Demand): boolean {
   const gpus = node.gpus.map((gpu) => ({ ...gpu, claimedMiB: 0 }));
   const unclaimed = { claimedCores: 0, claimedMemoryMiB: 0, claimedDiskMiB: 0, claimedInputMiB: 0 };
   return roomBlock({ ...node, gpus, freeSlots: node.slots, ...unclaimed }, demand) === null;
+}
+
+/** Whether only this share of the machine's models keeps an attempt from it. */
+export function isBlockedByModels(node: FleetNode, demand: Demand, share = node.models.yielding): boolean {
+  return share !== undefined && roomBlock(node, demand) !== null && roomBlock(withoutModels(node, share), demand) === null;
 }
 
 /** The owners that work or have voted on a shard. */
@@ -151,7 +167,7 @@ export function shardBlock(node: FleetNode, bars: ShardBars): DeviceReason | nul
 export function memoryOffers(nodes: Iterable<FleetNode>, demand: Demand, headroom = 0): number[] {
   return [...nodes].flatMap((node) => {
     const vitals = { ...node.vitals, paused: undefined, power: 'mains', owner: 'away', celsius: null } as const;
-    const idle = { ...node, vitals, suspended: false, tooHot: false, claimedMemoryMiB: 0 };
+    const idle = { ...withoutModels(node), vitals, suspended: false, tooHot: false, claimedMemoryMiB: 0 };
     if (reputationBlock(idle, demand, undefined, 0) !== null) return [];
     return freeMemoryMiB({ ...idle, memoryMiB: Math.floor((1 - headroom) * node.memoryMiB) });
   });

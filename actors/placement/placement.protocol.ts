@@ -49,6 +49,8 @@ export interface Blocks {
   readonly overQuota: boolean;
   /** Attempts per job on the devices that could run it but are busy. A coordinator of an earlier release omits it. */
   readonly holders?: ReadonlyMap<string, number>;
+  /** Words for the models whose memory would let a shard start. */
+  readonly models?: readonly string[];
   /** By system: the idle devices that could take a shard if the job named their system. */
   readonly idleSystems?: ReadonlyMap<string, number>;
 }

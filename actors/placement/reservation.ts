@@ -1,8 +1,8 @@
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 
 import type { Demand } from './demand.ts';
-import { fitsGpu, freeCores, freeMemoryMiB, type FleetNode } from './fleet-node.ts';
-import { hasRoomAlone, roomBlock } from './hard-filters.ts';
+import { charge, fitsGpu, freeCores, freeMemoryMiB, type FleetNode, type MemoryShare, withoutModels } from './fleet-node.ts';
+import { hasRoomAlone, isBlockedByModels, roomBlock } from './hard-filters.ts';
 import type { OpenJob } from './job-order.ts';
 
 /**
@@ -28,6 +28,15 @@ export class Reservation {
 
   get isHeld(): boolean {
     return this.#held !== null;
+  }
+
+  /** The memory that the models of the reserved machine must leave, once nothing else is in the job's way. */
+  get eviction(): { readonly device: string; readonly share: MemoryShare } | null {
+    if (this.#held === null || !isBlockedByModels(this.#held.node, this.#held.job.demand)) return null;
+    const { node, job } = this.#held;
+    const { memoryMiB, gpus } = charge(withoutModels(node), job.demand);
+    const vramMiB = node.gpus.map((_, at) => gpus.find(({ index }) => index === at)?.memoryMiB ?? 0);
+    return { device: node.device, share: { memoryMiB, vramMiB } };
   }
 
   foundRoom({ job }: OpenJob): void {
@@ -56,7 +65,7 @@ export class Reservation {
     let nearest: FleetNode | undefined;
     let max = Number.NEGATIVE_INFINITY;
     for (const node of [...able.slice(from), ...able.slice(0, from)]) {
-      const part = partOf(node, job.demand);
+      const part = isBlockedByModels(node, job.demand) ? 1 : partOf(node, job.demand);
       if (part <= max || tried.has(node.device)) continue;
       nearest = node;
       max = part;
@@ -116,13 +125,14 @@ export class Reservation {
 
 /**
  * The machine would have capacity if no attempts ran there, and the demand exceeds one slot's share of it. A smaller job gets the next free
- * slot without a reservation.
+ * slot without a reservation, unless models must leave for it.
  */
 export function couldServe(node: FleetNode, demand: Demand): boolean {
+  if (isBlockedByModels(node, demand)) return true;
   const { slots, ceilings } = node;
   const [cores, memoryMiB] = [Math.min(node.cores, ceilings.cores), Math.min(node.memoryMiB, ceilings.memoryMiB)];
   if (demand.gpus === 0 && demand.cores * slots <= cores && demand.memoryMiB * slots <= memoryMiB) return false;
-  return hasRoomAlone(node, demand);
+  return hasRoomAlone(withoutModels(node), demand);
 }
 
 /** The free fraction of the demand's scarcest resource on the node. */

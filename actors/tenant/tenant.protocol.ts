@@ -2,6 +2,7 @@ import type { Role, TokenSummary } from '#contract/api/access.ts';
 import { ask, protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
+import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 
 /** The holder of a valid API key. */
 export interface Principal {
@@ -17,9 +18,11 @@ export interface Principal {
   readonly job?: string;
   /** The device pools to which that job is limited. */
   readonly pools?: readonly string[];
+  /** While a fallback answers a request: the limits of the model that the request named. */
+  readonly deviceLimits?: DeviceLimits | undefined;
 }
 
-export interface NewKey extends Omit<Principal, 'keyId' | 'job' | 'pools'> {
+export interface NewKey extends Omit<Principal, 'keyId' | 'job' | 'pools' | 'deviceLimits'> {
   /** Absent: the key does not expire. */
   readonly ttlSeconds?: number | undefined;
   readonly session?: true;

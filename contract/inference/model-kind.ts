@@ -4,6 +4,10 @@ import type { ModelFacts } from './models.ts';
 export const MODEL_KINDS = ['chat', 'text', 'embeddings', 'rerank', 'transcription'] as const;
 export type ModelKind = (typeof MODEL_KINDS)[number];
 
+export function generatesText(kind: ModelKind = 'chat'): boolean {
+  return kind === 'chat' || kind === 'text';
+}
+
 const BY_PURPOSE = { vectors: 'embeddings', scores: 'rerank', speech: 'transcription' } as const;
 
 /** A model with unknown facts is assumed to be a chat model, as most are. */

@@ -5,6 +5,9 @@ import { KV_CACHE_TYPES, type KvCacheType } from '../gguf/memory-estimate.ts';
 /** The feature of agents that load a model by a `LoadPlan`, and audit only completions of their own KV cache type. */
 export const LOAD_PLANS = 'load-plans';
 
+/** Names the model that has answered in place of the requested one. */
+export const FALLBACK_HEADER = 'x-corpgrid-fallback';
+
 export const KvCache = z.enum(KV_CACHE_TYPES);
 export const Sequences = z.number().int().min(1).max(64);
 
@@ -57,6 +60,8 @@ export interface ModelSettings extends DeviceLimits {
   readonly keepLoaded: boolean;
   /** How many replicas `keepLoaded` keeps at each coordinator, if more than one. */
   readonly minReplicas?: number | undefined;
+  /** The model that answers completions while no machine can serve this one. */
+  readonly fallback?: string | undefined;
   /** Turns speculative decoding off. */
   readonly drafts?: false | undefined;
   /** The number of machines over which a load has split the model. It holds until the model is unloaded. */

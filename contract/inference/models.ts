@@ -93,6 +93,7 @@ export const ConfigureModel = z.strictObject({
   keepLoaded: z.boolean().optional(),
   /** How many replicas stay loaded while the model is idle. It also sets `keepLoaded`. */
   minReplicas: z.number().int().min(0).max(1_000).optional(),
+  fallback: ModelName.nullish(),
   /** False turns speculative decoding off. */
   drafts: z.boolean().optional(),
   trustedOnly: z.boolean().optional(),
@@ -184,6 +185,8 @@ export interface ModelReport {
   readonly split?: SplitPreview;
   /** Requests that wait for a slot or for a load. */
   readonly queued: number;
+  /** Those of them that wait for a machine or its memory, and why. A key without the role admin sees those of its tenant. */
+  readonly waiting?: { readonly requests: number; readonly reason: string };
   readonly speed: ModelSpeed;
   readonly replicas: readonly (ModelReplica & { readonly speed: ModelSpeed })[];
 }
@@ -201,7 +204,7 @@ export interface ModelReplica {
   readonly cpuBytes?: number | undefined;
   /** While it is downloading or loading: the finished share of that step, from 0 to 1, if the agent reports it. */
   readonly progress?: number;
-  /** Why it failed. */
+  /** Why it failed, or what holds the memory that its load waits for. */
   readonly reason?: string;
   /** For a split replica: its stages in the order of their layers. `device` is the last one, and `memoryBytes` their sum. */
   readonly stages?: readonly StageReport[];

@@ -1,4 +1,4 @@
-import { idleSystemsText } from '#actors/job/explain/explain-pending.ts';
+import { remediesText } from '#actors/job/explain/explain-pending.ts';
 import { poolLack } from '#actors/job/explain/explain-pools.ts';
 import type { ExplainedWait } from '#actors/job/explain/read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
@@ -102,7 +102,7 @@ export function describeWait(facts: WaitFacts): JobWait {
   const { why, blocks, ahead } = facts;
   if (why.hold !== 'none' || why.eligible > 0) return { status: 'waiting', reason: why.hold, text: why.text };
   const busy = why.reasons.find(({ reason }) => BUSY_REASONS.has(reason));
-  const idle = idleSystemsText(blocks);
+  const idle = remediesText(blocks);
   if (busy !== undefined) {
     const wait = { status: 'waiting', reason: busy.reason } as const;
     if (ahead !== undefined) return { ...wait, text: `behind ${ahead.name}${idle}`, ahead };

@@ -25,7 +25,7 @@ const RECORDED_FIELDS = [
   'name', 'tenant', 'role', 'models', 'ttlSeconds', 'uses', 'owner', 'temporary', 'pool', 'temporaryBuilders', 'trusted', 'weight', 'maxRunning', 'maxGpus',
   'storageBytes', 'cacheSeconds', 'eraseAfterJob', 'forbidExec', 'restore', 'priority',
   'requestsPerMinute', 'tokensPerMinute', 'monthlyTokens', 'device', 'app', 'graceSeconds', 'dryRun', 'quarantine', 'size',
-  'aliases', 'contextSize', 'sequences', 'kvCache', 'keepLoaded', 'minReplicas', 'drafts', 'trustedOnly', 'sites', 'split', 'allowHosts',
+  'aliases', 'contextSize', 'sequences', 'kvCache', 'keepLoaded', 'minReplicas', 'fallback', 'drafts', 'trustedOnly', 'sites', 'split', 'allowHosts',
   'pools', 'tenants', 'devices', 'peers', 'cron', 'timeZone', 'missed', 'overlap',
   'currency', 'coreHour', 'gpuHour', 'millionPromptTokens', 'millionCompletionTokens',
 ];

@@ -1,10 +1,13 @@
 import type { FastifyReply } from 'fastify';
 
+import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { imagesOf } from '#contract/inference/chat-image.ts';
 import { GridError } from '#runtime/errors.ts';
+import { FALLBACK_HEADER } from '#contract/inference/model-settings.ts';
 
 import type { Completion, Dialect, WholeCompletion } from './dialect.ts';
 import { EventStream } from './event-stream.ts';
+import { fallbackFor } from './fallback.ts';
 import { fitConversation } from './fit-conversation.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
@@ -54,16 +57,11 @@ export async function completeWhole(context: InferenceContext, dialect: Dialect<
   return startWhole(await accept(context, dialect, call));
 }
 
-async function accept<Parsed extends WholeCompletion>(
-  context: InferenceContext,
-  dialect: Dialect<Parsed>,
-  call: Call,
-): Promise<Accepted<Parsed>> {
-  const { args } = context;
-  const newSeed = (): number => Math.floor(args.host.random() * 0x1_0000_0000);
-  const { completion, known, defaults } = await admitAndParse(context, call, async (body) => {
-    const named = NamedBody.safeParse(body).data;
-    const found = named === undefined ? null : await findModel(context, call.by, named.model);
+/** Parses the request for the model that will answer it. */
+async function parseForModel<Parsed extends WholeCompletion>(context: InferenceContext, dialect: Dialect<Parsed>, asked: Call) {
+  const newSeed = (): number => Math.floor(context.args.host.random() * 0x1_0000_0000);
+  const named = NamedBody.safeParse(asked.body).data;
+  function parse(call: Call, found: FoundModel | null, isFallback = false) {
     const sampling = defaultsFor(
       dialect.samplingField === undefined ? named : named?.[dialect.samplingField],
       found?.settings?.sampling ?? {},
@@ -73,13 +71,28 @@ async function accept<Parsed extends WholeCompletion>(
     const given = {
       created: nowInSeconds(context),
       newSeed,
+      isFallback,
       sampling,
       modelHash: found?.model.sha256,
       kind: found?.kind,
       images: found?.images,
     };
-    return { completion: dialect.parse(resolved, given), known: found, defaults: sampling };
-  });
+    return { completion: dialect.parse(resolved, given), known: found, defaults: sampling, call, isFallback };
+  }
+  const own = parse(asked, named === undefined ? null : await findModel(context, asked.by, named.model));
+  const fallback = own.known && (await fallbackFor(context, asked, own.known, own.completion));
+  return fallback === null ? own : parse({ ...asked, by: fallback.by }, fallback.found, true);
+}
+
+async function accept<Parsed extends WholeCompletion>(
+  context: InferenceContext,
+  dialect: Dialect<Parsed>,
+  asked: Call,
+): Promise<Accepted<Parsed>> {
+  const { args } = context;
+  const { completion, known, defaults, call, isFallback } = await admitAndParse(context, asked, () =>
+    parseForModel(context, dialect, asked),
+  );
   const instructed = completion.requests.map((request) => withSystemPrompt(request, known));
   const fitting =
     completion.dropsOldTurns === true && known !== null
@@ -101,7 +114,12 @@ async function accept<Parsed extends WholeCompletion>(
   return {
     completion,
     choices,
-    headers: { ...admitted.headers, ...(scoring?.generates !== false && receipts.headers), ...ignoredHeader(completion.ignored) },
+    headers: {
+      ...admitted.headers,
+      ...(scoring?.generates !== false && receipts.headers),
+      ...ignoredHeader(completion.ignored),
+      ...(isFallback && { [FALLBACK_HEADER]: model }),
+    },
     formatError: (error) => dialect.formatError(error, call.requestId),
     start(sink, resumeState) {
       const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState };
@@ -117,7 +135,7 @@ function startWhole({ completion, headers, formatError, start }: Accepted<WholeC
   let device: string | undefined;
   const started = start({
     started(where) {
-      device ??= where;
+      device = where;
       renderer.started?.();
     },
     text: (index, text, logprobs) => renderer.text(index, text, logprobs),

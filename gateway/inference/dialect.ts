@@ -28,6 +28,8 @@ export interface RequestDefaults {
   /** The SHA-256 that identifies the weights of the model that the request names, if that model exists. */
   readonly modelHash?: string | undefined;
   readonly kind?: ModelKind | undefined;
+  /** The model answers in place of the one that the client named. */
+  readonly isFallback?: boolean;
   /** Whether that model can read images. */
   readonly images?: ImageInput | undefined;
   /** The model's values for sampling fields that the request leaves out. The core applies them; a dialect only reports them. */

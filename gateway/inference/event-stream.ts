@@ -65,8 +65,9 @@ export class EventStream {
     return this.#over.promise;
   }
 
+  /** A completion may move before its first output. */
   set device(device: string) {
-    this.#device ??= device;
+    this.#device = device;
   }
 
   /** Whether the client has not yet read the earlier output. */

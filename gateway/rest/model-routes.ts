@@ -18,13 +18,16 @@ import { mayCall } from '../inference/model-names.ts';
 export function modelRoutes(serve: Serve, { models, deviceService, services }: GatewayArgs): void {
   serve('GET /api/models', async ({ by }) => {
     const reports = await models.list(undefined, SLOW_ASK);
-    const listed = await withPlans(reports.filter(({ model }) => isInScope(by.models, model.name)));
+    const listed = await withPlans(
+      reports.filter(({ model }) => isInScope(by.models, model.name)),
+      by,
+    );
     return listed.sort((a, b) => (a.name < b.name ? -1 : 1));
   });
 
   serve('GET /api/models/:name/settings', async ({ params, by }) => {
     const pool = await poolOf(params.name, by);
-    return reportOf(pool);
+    return reportOf(pool, by);
   });
 
   serve('GET /api/models/:name/fit', async ({ params, query, by }) => {
@@ -86,19 +89,19 @@ export function modelRoutes(serve: Serve, { models, deviceService, services }: G
     await configureModel({ store: services.store, models }, model.name, { split: split ?? null });
   }
 
-  async function reportOf(pool: ModelPoolRef): Promise<ModelReport> {
-    return (await withPlans([await pool.report(undefined, SLOW_ASK)]))[0] as ModelReport;
+  async function reportOf(pool: ModelPoolRef, by?: Principal): Promise<ModelReport> {
+    return (await withPlans([await pool.report(undefined, SLOW_ASK)], by))[0] as ModelReport;
   }
 
   /** Adds the plan to the report of each model that would be split. */
-  async function withPlans(reports: readonly PoolReport[]): Promise<ModelReport[]> {
+  async function withPlans(reports: readonly PoolReport[], by?: Principal): Promise<ModelReport[]> {
     const isSplit = ({ stored, fitsOn, settings }: PoolReport): boolean =>
       stored !== null && (fitsOn.length === 0 || settings?.split !== undefined);
     const machines = reports.some(isSplit) ? await models.machines(undefined, SLOW_ASK) : [];
     return reports.map((report) => {
       const { model, stored, settings = DEFAULT_SETTINGS } = report;
       const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
-      return { ...modelReport(report), ...(split && { split }) };
+      return { ...modelReport(report), ...waitingOf(report, by), ...(split && { split }) };
     });
   }
 
@@ -111,6 +114,14 @@ export function modelRoutes(serve: Serve, { models, deviceService, services }: G
 
 export function unknownModel(name: string): GridError {
   return new GridError('NOT_FOUND', `there is no model ${name}`, { path: 'name', fix: '`corpgrid models` lists them' });
+}
+
+/** A reason names the device pools of its tenant. */
+function waitingOf({ unserved = [] }: PoolReport, by: Principal | undefined): Pick<ModelReport, 'waiting'> {
+  const own = unserved.filter(
+    ({ scope, waiting }) => waiting > 0 && (by === undefined || by.role === 'admin' || scope.tenant === by.tenant),
+  );
+  return own[0] === undefined ? {} : { waiting: { requests: own.reduce((sum, { waiting }) => sum + waiting, 0), reason: own[0].reason } };
 }
 
 function modelReport({

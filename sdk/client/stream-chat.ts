@@ -2,6 +2,7 @@ import { createParser } from 'eventsource-parser';
 import { z } from 'zod';
 
 import { GridError } from '#runtime/errors.ts';
+import { FALLBACK_HEADER } from '#contract/inference/model-settings.ts';
 
 import { bytesOf, type GridClient } from './grid-client.ts';
 
@@ -90,7 +91,9 @@ export async function streamChat(
   const reply = { id: '', model: request.model, content: '', reasoning: '', finishReason: 'stop', usage };
   try {
     const body = { ...request, stream: true, stream_options: { include_usage: true } };
-    for await (const data of eventsOf(await client.openCompletion('chat/completions', body, signal))) {
+    const response = await client.openCompletion('chat/completions', body, signal);
+    reply.model = response.headers.get(FALLBACK_HEADER) ?? reply.model;
+    for await (const data of eventsOf(response)) {
       if (data === '[DONE]') return reply;
       const { id, choices, usage: used } = chunkOf(data);
       const [reasoning, content] = [choices[0]?.delta.reasoning_content ?? '', choices[0]?.delta.content ?? ''];

@@ -6,11 +6,11 @@ const STEP_MS = 10;
 const PROOF = { engine: 'simulated cpu', prompt: 'a'.repeat(64) };
 
 /** The engine of a whole model in virtual time. The token at a position is that position, and every audit agrees. */
-export function simulatedEngine({ scheduler }: Host): StartEngine {
+export function simulatedEngine({ scheduler }: Host, { memoryBytes = 1, slowdown = (): number => 1 } = {}): StartEngine {
   return (events) => {
     const running = new Set<string>();
     let isAlive = true;
-    const later = (run: () => void): void => void scheduler.after(STEP_MS, () => isAlive && run());
+    const later = (run: () => void): void => void scheduler.after(STEP_MS * slowdown(), () => isAlive && run());
     const tell = (message: FromHost): void => later(() => events.onMessage(message));
 
     function exit(): void {
@@ -32,7 +32,7 @@ export function simulatedEngine({ scheduler }: Host): StartEngine {
       pid: undefined,
       kill: exit,
       send(message) {
-        if (message.type === 'load') tell({ type: 'loaded', memoryBytes: 1, contextSize: 512 });
+        if (message.type === 'load') tell({ type: 'loaded', memoryBytes, contextSize: 512 });
         if (message.type === 'unload') exit();
         if (message.type === 'cancel') running.delete(message.id);
         if (message.type !== 'generate' && message.type !== 'compute') return;

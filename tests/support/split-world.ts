@@ -62,6 +62,8 @@ export interface MachineOptions {
   /** Its agent knows nothing of stages. */
   readonly isOld?: boolean;
   readonly offersWhole?: boolean;
+  /** Further whole models, which take 1.5 GiB each. */
+  readonly offers?: readonly string[];
 }
 
 /** Sees every command that reaches a machine, and the sampling seed of each row that its stage computes. */
@@ -70,7 +72,9 @@ export interface Watcher {
   computed(machine: Machine, seed: number): void;
 }
 
-interface StreamOptions extends Partial<Pick<GenerationArgs, 'quorum' | 'notOn' | 'tenant' | 'model' | 'pools' | 'priority'>> {
+interface StreamOptions extends Partial<
+  Pick<GenerationArgs, 'quorum' | 'notOn' | 'tenant' | 'model' | 'pools' | 'priority' | 'isProbe' | 'deviceLimits'>
+> {
   readonly at?: string;
   readonly seed?: number;
 }
@@ -78,6 +82,7 @@ interface StreamOptions extends Partial<Pick<GenerationArgs, 'quorum' | 'notOn' 
 export interface Stream {
   readonly id: string;
   text: string;
+  device?: string;
   /** Undefined while it runs. */
   end?: 'length' | GridError;
 }
@@ -97,6 +102,8 @@ export class Machine {
   /** The types of all commands that it has received, and the number of frames among them. */
   readonly commands = new Set<string>();
   frames = 0;
+  /** The factor by which its whole models are slowed. */
+  slowdown = 1;
   at: string;
   readonly #world: SplitWorld;
   readonly #key: KeyPair;
@@ -118,14 +125,17 @@ export class Machine {
 
   start(): void {
     const { network, key: gridKey, random, crashes } = this.#world;
-    const { gib = 2.2, site, isOld = false, offersWhole = false } = this.#options;
+    const { gib = 2.2, site, isOld = false, offersWhole = false, offers = [] } = this.#options;
     const process = virtualProcess(this.#world.host, this.name);
     const { host } = process;
     const file = { sha256: 'c'.repeat(64), size: 1 };
-    const whole = offersWhole ? [{ name: WHOLE_MODEL, contextSize: 512 }] : [];
+    const whole = [
+      ...(offersWhole ? [{ name: WHOLE_MODEL, contextSize: 512, file }] : []),
+      ...offers.map((name, n) => ({ name, contextSize: 512, file: { sha256: String(n).repeat(64), size: 1.5 * 1024 ** 3 } })),
+    ];
     const capabilities: Capabilities = {
       agentVersion: 'simulated', hostname: this.name, os: 'linux', arch: 'x64', cores: 2, memoryBytes: Math.round(gib * 1024 ** 3), slots: 0,
-      kinds: ['inference'], gpus: [], models: whole.map((one) => ({ ...one, ...file })), ...(site && { site }),
+      kinds: ['inference'], gpus: [], models: whole.map(({ file, ...one }) => ({ ...one, ...file })), ...(site && { site }),
       features: ['generation-2', 'drain', 'receipts', 'load-plans', ...(isOld ? [] : [STAGES])],
     }; // prettier-ignore
     const slices = (): CachedSlice[] => this.downloads.filter((one) => one !== 'whole');
@@ -152,7 +162,7 @@ export class Machine {
       watchVitals: () => () => {}, readLoad: () => ({ load: 0, memoryFreeBytes: 0 }), onRefused() {}, onState() {},
       epochs: { all: () => ({}) }, journal: { pending: () => [], tidy: async () => {} },
       modelArgs: {
-        host, offered: whole.map((one) => ({ ...one, file, engine: simulatedEngine(host) })),
+        host, offered: whole.map((one) => ({ ...one, engine: simulatedEngine(host, { memoryBytes: one.file.size, slowdown: () => this.slowdown }) })),
         gpus: { gpus: [], uses: [], deviceFor: () => PROCESSOR }, files: () => files, gridUrl: () => 'http://grid',
         signatory: { device: this.id, key: this.#key }, sequences: 4, log: silent,
         stages: isOld ? undefined : { stock: new StageStore(slices().reverse()), start },
@@ -333,7 +343,7 @@ export class SplitWorld {
     const stream: Stream = { id: randomUUID(), text: '' };
     const request = { prompt: 'Count', sampling: { maxTokens: tokens, temperature: 0, topP: 1, seed, stop: [] } };
     const sink: GenerationArgs['sink'] = {
-      started() {},
+      started: (device) => void (stream.device = device),
       text: (text) => void (stream.text += text),
       ended: () => void (stream.end = 'length'),
       failed: (error) => void (stream.end = error),
@@ -352,6 +362,8 @@ export class SplitWorld {
       sink,
       quorum,
       notOn,
+      isProbe: options.isProbe === true,
+      deviceLimits: options.deviceLimits,
     });
     return stream;
   }

@@ -114,6 +114,7 @@ export class DeviceInference {
       avoided: condition.wantedBack,
       coolsDown: condition.coolsDown,
       bar: condition.modelBar,
+      isPaused: condition.isPausedByUser,
       site,
       trusted: row.trusted,
       ...status.gate.membership,

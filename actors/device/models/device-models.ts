@@ -6,6 +6,7 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { MIB } from '#contract/primitives.ts';
+import type { Hold, Standing } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { LoadOrder } from '../device.protocol.ts';
 import { type Grant, MIN_GPU_SHARE } from './load-choices.ts';
@@ -13,7 +14,7 @@ import { type PlannedLoad, planLoad } from './load-plan.ts';
 import { type Debit, freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
 import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
 import { ADAPTERS } from '../agent-features.ts';
-import { modelOfStageKey } from './stage-claim.ts';
+import { modelOfStageKey, stageKeyOf } from './stage-claim.ts';
 
 type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;
 
@@ -85,21 +86,24 @@ export class DeviceModels {
           if (stage === undefined) this.#order(key, gpus, grant);
           else this.#stages?.load(stage, gpus, grant);
         },
-        askToGo: (key) => {
+        askToGo: (key, to) => {
           const stage = modelOfStageKey(key);
           if (stage !== undefined) return this.#stages?.askToGo(stage);
           const pool = this.#served.get(key)?.pool;
           // Loaded for an earlier session and not requested since, or no requester is left.
-          if (pool === undefined || pool.makeRoom(device) === 'closed') this.unload(key);
+          if (pool === undefined || pool.makeRoom({ device, to }) === 'closed') this.unload(key);
         },
-        refuse: (key, reason) => {
+        mayStay: (key) => this.#served.get(key)?.pool.mayStay(device),
+        waits: (key, reason, hold) => this.#served.get(key)?.pool.lacksMemory({ device, reason, hold }),
+        refuse: (key, reason, hold) => {
           const stage = modelOfStageKey(key);
-          if (stage === undefined) this.notLoaded(key, reason);
+          if (stage === undefined) this.notLoaded(key, reason, hold);
           else this.#stages?.refuse(stage, reason);
         },
-        taken: (bytes) => {
+        taken: (bytes, { yielding, ...forJobs }) => {
           const held = this.#memories.map(({ gpu }) => this.#memory.onGpu(gpu));
-          taken({ ...this.#shareOf(bytes), ...(held.some((part) => part > 0) && { models: this.#shareOf(held) }) });
+          const ifAny = (parts: Debit): MemoryShare | undefined => (parts.some((part) => part > 0) ? this.#shareOf(parts) : undefined);
+          taken({ ...this.#shareOf(bytes), ...forJobs, models: ifAny(held), yielding: ifAny(yielding) });
         },
       },
       now,
@@ -166,7 +170,7 @@ export class DeviceModels {
     this.#served.set(model, { pool, order, planFor, state: { name: model, state: 'loading', memoryBytes: 0 } });
     if (file?.adapter !== undefined && !this.#takesAdapters)
       return this.notLoaded(model, 'its agent is too old for models with an adapter');
-    this.#memory.want(model, need);
+    this.#memory.want(model, { ...need, ...given.urgency });
   }
 
   /** Does nothing if `by` is given and the name belongs to another pool. */
@@ -177,14 +181,25 @@ export class DeviceModels {
     }
     if (by !== undefined && (this.#served.get(model)?.pool ?? by) !== by) return;
     if (this.#memory.leaves(model)) this.#command({ type: 'unloadModel', model });
-    else this.#served.get(model)?.pool.state({ device: this.#device, state: 'unloaded', memoryBytes: 0 });
+    else this.#neverStarted(model, { state: 'unloaded' });
   }
 
   /** Reports a load as failed before the agent has allocated anything. */
-  notLoaded(model: string, reason: string): void {
+  notLoaded(model: string, reason: string, hold?: Hold): void {
     this.#memory.leaves(model);
     this.#memory.state(model, 'failed', 0);
-    this.#served.get(model)?.pool.state({ device: this.#device, state: 'failed', memoryBytes: 0, reason });
+    this.#neverStarted(model, { state: 'failed', reason, hold });
+  }
+
+  #neverStarted(model: string, end: { state: 'unloaded' | 'failed'; reason?: string; hold?: Hold | undefined }): void {
+    const served = this.#served.get(model);
+    if (served === undefined) return;
+    served.state = { name: model, state: 'unloaded', memoryBytes: 0 };
+    served.pool.state({ device: this.#device, memoryBytes: 0, ...end });
+  }
+
+  standing(model: string, standing: Standing, isStage: boolean): void {
+    this.#memory.standing(isStage ? stageKeyOf(model) : model, standing);
   }
 
   /** Called when the model's pool declines to free memory because the model is busy. */
@@ -204,8 +219,16 @@ export class DeviceModels {
   }
 
   /** Sets the total memory that placement has granted to jobs. */
-  jobs({ memoryMiB, vramMiB }: MemoryShare): void {
-    this.#memory.jobs(this.#memories.map(({ gpu }) => (gpu === null ? memoryMiB : (vramMiB[gpu] ?? 0)) * MIB));
+  jobs(share: MemoryShare): void {
+    this.#memory.jobs(this.#debitOf(share));
+  }
+
+  freeForJob(share: MemoryShare): void {
+    this.#memory.freeForJob(this.#debitOf(share));
+  }
+
+  #debitOf({ memoryMiB, vramMiB }: MemoryShare): Debit {
+    return this.#memories.map(({ gpu }) => (gpu === null ? memoryMiB : (vramMiB[gpu] ?? 0)) * MIB);
   }
 
   beat(message: Extract<FromAgent, { type: 'beat' }>): void {

@@ -1,9 +1,9 @@
-import { mibWords } from '#contract/agent/machine-limits.ts';
-import { MIB } from '#contract/primitives.ts';
+import type { Claimant, Hold, Standing, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
 import { ForeignUse } from './foreign-use.ts';
 import { type Grant, type LoadChoice, loadChoicesOf, type LoadNeed } from './load-choices.ts';
 import type { Debit, MemoryPool } from './memory-pools.ts';
+import { holderName, shortageText } from './shortage-text.ts';
 
 /**
  * The ledger of one device's memory, with one pool per GPU and one for main memory. The states of a model:
@@ -11,10 +11,11 @@ import type { Debit, MemoryPool } from './memory-pools.ts';
  *   wanted ──fits──▶ loading ──▶ ready ──eviction requested──▶ yielding ──▶ leaving ──▶ (gone)
  *      │                           ▲                              │
  *      │ waits for evictions       └──────── it is busy ──────────┘
- *      └── no eviction can make it fit ──▶ refused
+ *      └── no eviction can make it fit ──▶ refused, unless it `waits` for memory that the grid holds
  *
  * A model is debited with an estimate when its load starts, and with the engine's figure once it is ready. If it does not fit, idle models
- * are evicted, the least recently used first; only a model's pool knows whether it is idle. Nothing is evicted unless that frees enough
+ * are evicted, the least recently used first; only a model's pool knows whether it is idle. A load that waits also evicts the busy
+ * models that give way to it (memory-rule.ts). Nothing is evicted unless that frees enough
  * memory. A model gets the first of its choices (load-choices.ts) that fits now or after the evictions. The engine splits a model over
  * GPUs by their free memory at the time of the load, so no other model loads on them meanwhile.
  *
@@ -25,10 +26,27 @@ export interface ModelMemoryEvents {
   /** There is enough memory: the load may start on these GPUs, or on the CPU if the list is empty. */
   load(model: string, gpus: readonly number[], grant: Omit<Grant, 'debit'>): void;
   /** Asks the model's pool to unload it. The pool replies with `keeps` if the model is busy, or else the state `unloaded` follows. */
-  askToGo(model: string): void;
-  refuse(model: string, reason: string): void;
+  askToGo(model: string, to?: Claimant): void;
+  /** The load for which the model was asked to go is no longer wanted. */
+  mayStay?(model: string): void;
+  /** With a `hold`, the load may fit later. */
+  refuse(model: string, reason: string, hold?: Hold): void;
+  waits?(model: string, reason: string, hold: Hold): void;
   /** The memory that models and other programs use in each pool has changed. It is unavailable to jobs. */
-  taken(bytes: Debit): void;
+  taken(bytes: Debit, forJobs: ForJobs): void;
+}
+
+interface ForJobs {
+  /** The memory of the models that give way to jobs. */
+  readonly yielding: Debit;
+  readonly holders: readonly string[];
+  /** A request waits for the memory of running shards, so no further shard may start. */
+  readonly isAwaited: boolean;
+}
+
+interface Wanted extends LoadNeed, Urgency {
+  reported?: string;
+  needsJobsMemory?: boolean;
 }
 
 interface Held {
@@ -43,21 +61,29 @@ interface Held {
   stays: boolean;
   /** The load has finished. Earlier readings are assumed not to include the model, whose download may take minutes. */
   isLoaded: boolean;
+  standing?: Standing;
+  askedFor?: Claimant | undefined;
 }
 
 /** Limits the models that a device can report, because it could invent any number of names. */
 const MAX_HELD = 1_024;
+/** A batch does not take the memory that jobs had, or asked for, this recently: it would be evicted again for the next shard. */
+const BETWEEN_SHARDS_MS = 30_000;
+/** During a load and for this long after it, readings may show the memory of models as that of other programs. */
+const UNSETTLED_MS = 10_000;
 
 export class ModelMemory {
   readonly #pools: readonly MemoryPool[];
   readonly #events: ModelMemoryEvents;
   readonly #held = new Map<string, Held>();
   /** The pending loads, in order of arrival. */
-  readonly #wanted = new Map<string, LoadNeed>();
+  readonly #wanted = new Map<string, Wanted>();
   readonly #foreign: readonly ForeignUse[];
   readonly #now: () => number;
   #jobs: Debit = [];
-  #reported: Debit = [];
+  #recentJobs = { debit: this.#jobs, at: -Infinity };
+  #loadedAt = -Infinity;
+  #reported = '';
   #uses = 0;
   #limitBytes = Infinity;
 
@@ -88,10 +114,27 @@ export class ModelMemory {
   }
 
   /** As `free`, but negative for an overcommitted pool. */
-  #room(): number[] {
+  #room(claimant?: Claimant): number[] {
     return this.#pools.map(({ totalBytes, overheadBytes, gpu }, at) => {
       const allowed = gpu === null ? this.#limitBytes - this.#debited(at) : Infinity;
-      return Math.min(totalBytes - this.#besideJobs(at), allowed) - (this.#jobs[at] ?? 0) - overheadBytes;
+      return Math.min(totalBytes - this.#besideJobs(at), allowed) - this.#ofJobs(at, claimant) - overheadBytes;
+    });
+  }
+
+  #ofJobs(at: number, claimant?: Claimant): number {
+    const isRecent = claimant === 'batch' && this.#now() - this.#recentJobs.at < BETWEEN_SHARDS_MS;
+    return Math.max(this.#jobs[at] ?? 0, isRecent ? (this.#recentJobs.debit[at] ?? 0) : 0);
+  }
+
+  /** The free memory once the turns of the loaded models are over, and `without` jobs, or without anything at all. */
+  #roomLater(claimant: Claimant | undefined, without?: 'jobs' | 'anything'): number[] {
+    const all = [...this.#held.values()];
+    const isSettled = this.#now() - this.#loadedAt >= UNSETTLED_MS && all.every(({ isLoaded }) => isLoaded);
+    const fixed = without === 'anything' ? [] : all.filter(({ standing }) => standing?.fixed !== undefined);
+    return this.#pools.map(({ totalBytes, overheadBytes, gpu }, at) => {
+      const foreign = isSettled ? (this.#foreign[at]?.bytes ?? 0) : 0;
+      const staying = sum(fixed.map((held) => this.#takenBy(held, at))) + (without === undefined ? this.#ofJobs(at, claimant) : 0);
+      return Math.max(0, Math.min(totalBytes - foreign, gpu === null ? this.#limitBytes : Infinity) - overheadBytes - staying);
     });
   }
 
@@ -106,13 +149,35 @@ export class ModelMemory {
     return this.#debited(at) + (this.#foreign[at]?.bytes ?? 0);
   }
 
-  /** Requests a load. A repeated request for a pending model changes nothing. */
-  want(model: string, need: LoadNeed): void {
+  /** Requests a load. A repeated request for a pending model keeps its place. */
+  want(model: string, need: LoadNeed & Urgency): void {
     const held = this.#held.get(model);
     // The model is already accounted for. The device replies with its state.
     if (held !== undefined && held.state !== 'leaving') return this.#events.load(model, this.#gpusOf(held.debit), held.grant);
-    this.#wanted.set(model, need);
-    this.#settle();
+    this.#wanted.set(model, { ...need });
+    if (need.waits === true) this.#changed();
+    else this.#settle();
+  }
+
+  standing(model: string, standing: Standing): void {
+    const held = this.#held.get(model);
+    if (held === undefined) return;
+    held.standing = standing;
+    this.#changed();
+  }
+
+  /** Evicts the models that keep a shard from these bytes, as far as they give way to jobs. */
+  freeForJob(needs: Debit): void {
+    const most = this.#room().map((bytes, at) => bytes + this.#yielding(at));
+    this.#recentJobs = { debit: needs.map((bytes, at) => bytes + (this.#jobs[at] ?? 0)), at: this.#now() };
+    this.#changed();
+    const fits: LoadChoice = (free) =>
+      free.every((bytes, at) => bytes >= Math.min(needs[at] ?? 0, most[at] ?? 0)) ? { debit: needs } : null;
+    this.#makesRoom(fits, { claimant: 'job', waits: true });
+  }
+
+  #yielding(at: number): number {
+    return sum(Array.from(this.#held.values(), (held) => (held.standing?.givesWayTo.includes('job') ? this.#takenBy(held, at) : 0)));
   }
 
   /** Whether generations of the model are running. */
@@ -137,9 +202,9 @@ export class ModelMemory {
     // The model may have been requested again while it was unloading.
     const wasWanted = this.#wanted.delete(model);
     const held = this.#held.get(model);
-    if (held === undefined) return !wasWanted;
-    held.state = 'leaving';
-    return true;
+    if (held !== undefined) held.state = 'leaving';
+    if (wasWanted) this.#changed();
+    return held !== undefined || !wasWanted;
   }
 
   /**
@@ -172,6 +237,7 @@ export class ModelMemory {
         this.#held.set(model, found);
         for (const [at, foreign] of this.#foreign.entries()) foreign.recognise(this.#takenBy(found, at));
       } else {
+        if (!held.isLoaded) this.#loadedAt = this.#now();
         held.isLoaded = true;
         if (held.state === 'loading') held.state = 'ready';
         held.debit = debit;
@@ -196,6 +262,8 @@ export class ModelMemory {
   /** Sets the bytes of each pool that were granted to jobs. Jobs are assumed to use all of them. */
   jobs(promised: Debit): void {
     const less = this.#jobs.some((bytes, at) => (promised[at] ?? 0) < bytes);
+    const isPeak = this.#jobs.every((bytes, at) => bytes >= this.#ofJobs(at, 'batch'));
+    if (less && isPeak) this.#recentJobs = { debit: this.#jobs, at: this.#now() };
     this.#jobs = promised;
     if (less) this.#changed();
     else this.#account();
@@ -205,7 +273,7 @@ export class ModelMemory {
   reading(free: readonly (number | null)[]): void {
     let hasMoreRoom = false;
     for (let at = 0; at < this.#pools.length; at++) if (this.#read(at, free[at] ?? null)) hasMoreRoom = true;
-    if (hasMoreRoom) this.#changed();
+    if (hasMoreRoom || this.#wanted.size > 0) this.#changed();
     else this.#account();
   }
 
@@ -224,9 +292,15 @@ export class ModelMemory {
     this.#foreign.forEach((foreign, at) => foreign.ours(this.#debited(at, 'loaded') + (this.#jobs[at] ?? 0), this.#now()));
     // Without a model in it, main memory is left to placement's reading: it changes with every heartbeat of every machine.
     const taken = this.#pools.map(({ gpu }, at) => (gpu === null && this.#debited(at) === 0 ? 0 : this.#besideJobs(at)));
-    if (taken.every((bytes, at) => bytes === (this.#reported[at] ?? 0))) return;
-    this.#reported = taken;
-    this.#events.taken(taken);
+    const forJobs = {
+      yielding: taken.map((_, at) => this.#yielding(at)),
+      holders: Array.from(this.#held, ([model, { standing }]) => holderName(model, standing)),
+      isAwaited: [...this.#wanted.values()].some(({ needsJobsMemory }) => needsJobsMemory),
+    };
+    const report = sum(taken) === 0 && !forJobs.isAwaited ? '' : JSON.stringify([taken, forJobs]);
+    if (report === this.#reported) return;
+    this.#reported = report;
+    this.#events.taken(taken, forJobs);
   }
 
   #debited(at: number, of: 'all' | 'loaded' = 'all'): number {
@@ -264,30 +338,66 @@ export class ModelMemory {
     this.#account();
   }
 
-  /** Grants or refuses what can be decided now, first come, first served. */
+  /** Grants or refuses what can be decided now: first come, first served, and batches last. */
   #settle(): void {
-    for (const [model, need] of this.#wanted) {
-      if (this.#held.has(model)) return; // it is still leaving
-      const room = this.#roomFor(need);
-      if (room === 'is being made') return;
-      this.#wanted.delete(model);
-      if (room === null) {
-        this.#events.refuse(model, `it needs about ${gib((need.fewer?.at(-1) ?? need).bytes)} GiB of memory, and ${this.#whatIsFree()}`);
+    const isBatch = ([, { claimant }]: [string, Wanted]): number => Number(claimant === 'batch');
+    // A later load must not take the memory that is being freed for an earlier one.
+    let next: string | undefined;
+    for (const [model, need] of [...this.#wanted].sort((a, b) => isBatch(a) - isBatch(b))) {
+      // An event has settled it meanwhile, or it is still leaving.
+      if (this.#wanted.get(model) !== need || this.#held.has(model)) continue;
+      const room = next === undefined ? this.#roomFor(need) : null;
+      if (room === 'is being made' && need.waits !== true) return;
+      if (room === null || room === 'is being made') {
+        this.#defer(model, need, next);
+        if (room !== null) next = model;
         continue;
       }
+      this.#wanted.delete(model);
       const { debit, ...grant } = room;
       this.#held.set(model, { debit, grant, state: 'loading', busy: 0, used: ++this.#uses, stays: false, isLoaded: false });
       this.#account();
       this.#events.load(model, this.#gpusOf(debit), grant);
     }
+    for (const [model, held] of next === undefined ? this.#held : []) {
+      if (held.state !== 'yielding' || (held.askedFor ?? 'job') === 'job') continue;
+      held.state = 'ready';
+      this.#events.mayStay?.(model);
+    }
   }
 
-  #roomFor(need: LoadNeed): Grant | 'is being made' | null {
-    const mayHaveMore = (at: number): boolean => (this.#jobs[at] ?? 0) > 0 || this.#foreign[at]?.isInDoubt === true;
-    for (const choice of loadChoicesOf(need, this.#pools, mayHaveMore)) {
-      const grant = choice(this.free);
+  /** Refuses a load that does not fit now, or reports what it waits for. */
+  #defer(model: string, need: Wanted, next: string | undefined): void {
+    const { claimant, waits = false } = need;
+    const fits = (without?: 'jobs' | 'anything'): boolean =>
+      this.#choices(need).some((choice) => choice(this.#roomLater(claimant, without)) !== null);
+    const hold = fits() ? 'turn' : fits('anything') ? 'other' : undefined;
+    const reason = this.#shortage(need) + (next === undefined ? '' : `; ${next} is loaded first`);
+    if (!waits || hold === undefined) {
+      this.#wanted.delete(model);
+      return this.#events.refuse(model, reason, hold);
+    }
+    need.needsJobsMemory ||= claimant === 'request' && hold === 'other' && fits('jobs');
+    if (need.reported !== hold + reason) this.#events.waits?.(model, reason, hold);
+    need.reported = hold + reason;
+  }
+
+  #choices(need: LoadNeed): LoadChoice[] {
+    return loadChoicesOf(need, this.#pools, (at) => (this.#jobs[at] ?? 0) > 0 || this.#foreign[at]?.isInDoubt === true);
+  }
+
+  #roomFor(need: Wanted): Grant | 'is being made' | null {
+    const free = this.#room(need.claimant).map((bytes) => Math.max(0, bytes));
+    let getsGpus = false;
+    for (const choice of this.#choices(need)) {
+      const later = need.claimant === undefined ? null : choice(this.#roomLater(need.claimant));
+      const isOnGpus = later !== null && later.gpuBytes === undefined && this.#gpusOf(later.debit).length > 0;
+      // Waiting for a turn on the GPUs is quicker than computing on the CPU.
+      if (getsGpus && !isOnGpus) return null;
+      getsGpus = isOnGpus;
+      const grant = choice(free);
       if (grant !== null) return this.#disturbs(grant.debit) ? 'is being made' : grant;
-      if (this.#makesRoom(choice)) return 'is being made';
+      if (this.#makesRoom(choice, need)) return 'is being made';
     }
     return null;
   }
@@ -306,15 +416,15 @@ export class ModelMemory {
     );
   }
 
-  /** Evicts idle models to make this choice fit. Returns false if evicting all of them would not be enough. */
-  #makesRoom(choice: LoadChoice): boolean {
-    const room = this.#room();
+  /** Evicts the models that give way, to make this choice fit. Returns false if evicting all of them would not be enough. */
+  #makesRoom(choice: LoadChoice, urgency: Urgency): boolean {
+    const room = this.#room(urgency.claimant);
     const idle: [string, Held][] = [];
     const loading: Held[] = [];
     for (const entry of this.#held) {
-      const { state, busy, stays } = entry[1];
+      const { state, stays } = entry[1];
       if (state === 'leaving' || state === 'yielding') loading.push(entry[1]);
-      else if (state === 'ready' && busy === 0 && !stays) idle.push(entry);
+      else if (state === 'ready' && !stays && mayEvict(entry[1], urgency)) idle.push(entry);
     }
     const fitsWithout = (gone: readonly [string, Held][]): boolean => {
       const all = [...loading, ...gone.map(([, held]) => held)];
@@ -327,8 +437,8 @@ export class ModelMemory {
       return choice(then) !== null;
     };
     if (!fitsWithout(idle)) return false;
-    idle.sort(([, a], [, b]) => b.used - a.used);
-    // Most recently used first: a model whose memory is not needed stays loaded.
+    idle.sort(([, a], [, b]) => b.busy - a.busy || b.used - a.used);
+    // The busiest and most recently used first: a model whose memory is not needed stays loaded.
     let evictable = idle;
     for (const entry of idle) {
       const fewer = evictable.filter((other) => other !== entry);
@@ -336,24 +446,29 @@ export class ModelMemory {
     }
     for (const [model, held] of evictable.toReversed()) {
       held.state = 'yielding';
-      this.#events.askToGo(model);
+      held.askedFor = urgency.claimant;
+      this.#events.askToGo(model, urgency.claimant);
     }
     return true;
   }
 
-  #whatIsFree(): string {
-    const { free } = this;
-    const limit = this.#limitBytes === Infinity ? '' : ` (its user or its pool limits the memory to ${mibWords(this.#limitBytes / MIB)})`;
-    if (free.length === 1) return `${gib(free[0] ?? 0)} GiB are free${limit}`;
-    const parts = this.#pools.map(({ gpu }, at) => `${gib(free[at] ?? 0)} GiB ${gpu === null ? 'of main memory' : `on GPU ${gpu}`}`);
-    return `the free memory is ${parts.join(', ')}${limit}`;
+  #shortage(need: Wanted): string {
+    const holders = [
+      ...Array.from(this.#held, ([model, { debit, standing }]) => [holderName(model, standing), sum(debit)] as const),
+      ['jobs', sum(this.#pools.map((_, at) => this.#ofJobs(at, need.claimant)))] as const,
+      ['other programs', sum(this.#foreign.map(({ bytes }) => bytes))] as const,
+    ];
+    const { bytes: needsBytes } = need.fewer?.at(-1) ?? need;
+    return shortageText({ needsBytes, holders, pools: this.#pools, free: this.free, limitBytes: this.#limitBytes });
   }
+}
+
+/** A standing may be a second old, so the model's pool has the last word. Only a load that has no other machine interrupts work. */
+function mayEvict({ busy, standing }: Held, { claimant = 'request', waits = false }: Urgency): boolean {
+  if (busy === 0 && (claimant === 'request' || standing === undefined)) return true;
+  return (busy === 0 || waits) && standing?.givesWayTo.includes(claimant) === true;
 }
 
 function sum(debit: Debit): number {
   return debit.reduce((all, bytes) => all + bytes, 0);
-}
-
-function gib(bytes: number): string {
-  return (bytes / 1024 ** 3).toFixed(1);
 }

@@ -46,14 +46,19 @@ export function explainPending({ job, shard, pending, running = 0, devices, rule
   const eligible = blocks?.eligible ?? 0;
   const { hold, text } = holdOf({ job, shard, running, blocks, at }) ?? {
     hold: 'none' as const,
-    text:
-      sentence(eligible, devices.length, reasons, poolLack(pools, new Set(counts.keys()))) + (eligible > 0 ? '' : idleSystemsText(blocks)),
+    text: sentence(eligible, devices.length, reasons, poolLack(pools, new Set(counts.keys()))) + (eligible > 0 ? '' : remediesText(blocks)),
   };
   return { job: job.id, shard: shard?.index ?? null, pending, hold, text, devices: devices.length, eligible, reasons };
 }
 
-/** Continues the reason for waiting. Empty unless devices with another system could take a shard now. */
-export function idleSystemsText(blocks: Blocks | null): string {
+/** Continues the reason for waiting, with what could let a shard start now. */
+export function remediesText(blocks: Blocks | null): string {
+  const models = [...new Set(blocks?.models)].slice(0, 3);
+  return (models.length === 0 ? '' : `; memory is held for ${models.join(' and ')}`) + idleSystemsText(blocks);
+}
+
+/** Empty unless devices with another system could take a shard now. */
+function idleSystemsText(blocks: Blocks | null): string {
   const idle = [...(blocks?.idleSystems ?? [])];
   if (idle.length === 0) return '';
   const devices = idle.map(([system, n]) => `${n} ${systemName(system)}`).join(' and ');

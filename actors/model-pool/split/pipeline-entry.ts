@@ -64,6 +64,7 @@ export class PipelineEntry {
     if (shown === this.#shown) return;
     this.#shown = shown;
     entry.split.devices = devices;
+    entry.split.tell = (standing) => chain.forEach(({ host }) => host.ref.modelStanding({ model: model.name, standing, isStage: true }));
     entry.avoided = avoided;
     entry.draining = draining;
     entry.engine = chain.every(({ status }) => status?.engine != null) ? (head?.status?.engine ?? null) : null;

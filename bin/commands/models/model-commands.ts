@@ -92,6 +92,7 @@ function printModels(models: readonly ModelReport[]): void {
       ...(hasLoad ? loadOf(m) : []),
     ]),
   );
+  for (const { waiting } of models) if (waiting) print(`\n${waiting.requests} queued, because ${waiting.reason}`);
   // The table has already said that a model without a plan fits nowhere.
   for (const model of models) if (model.split?.stages !== null || model.settings.split !== undefined) printSplit(model);
 }

@@ -19,6 +19,7 @@ type SettingKey =
   | 'alias'
   | 'keepLoaded'
   | 'minReplicas'
+  | 'fallback'
   | 'drafts'
   | 'trustedOnly'
   | 'sites'
@@ -45,6 +46,7 @@ const FLAGS: Readonly<Record<string, readonly [flag: string, takes: string]>> = 
   aliases: ['--alias', 'up to 32 model names separated by commas, or none'],
   keepLoaded: ['--keep-loaded', 'on or off'],
   minReplicas: ['--min-replicas', 'a number from 0 to 1000'],
+  fallback: ['--fallback', 'the name of a model, or none'],
   drafts: ['--drafts', 'on or off'],
   trustedOnly: ['--trusted-only', 'on or off'],
   sites: ['--sites', 'up to 64 site names separated by commas, or any'],
@@ -61,6 +63,7 @@ export function modelSettingsCommand(models: Command): void {
     .option('--alias <names>', 'further names for requests, separated by commas, or none; replaces the current aliases')
     .option('--keep-loaded <on|off>', 'keep one replica loaded while the model is idle')
     .option('--min-replicas <n>', 'keep this many replicas loaded at each coordinator; requests may add more')
+    .option('--fallback <model>', 'the model that answers when no machine can serve this one, or none')
     .option('--drafts <on|off>', 'speculative decoding with drafts from the prompt, the output and the grammar; on by default')
     .option('--trusted-only <on|off>', 'run the model, whole or split, only on trusted devices')
     .option('--sites <names>', 'run the model only on devices of these sites, separated by commas, or any')
@@ -90,6 +93,7 @@ export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<Model
     ...(settings.system === undefined ? [] : [`--system ${JSON.stringify(settings.system.replace(/(?<=^.{40}).+/su, '…'))}`]),
     ...(aliases.length === 0 ? [] : [`--alias ${aliases.join(',')}`]),
     ...(keepLoaded ? [settings.minReplicas ? `--min-replicas ${settings.minReplicas}` : '--keep-loaded on'] : []),
+    ...(settings.fallback === undefined ? [] : [`--fallback ${settings.fallback}`]),
     ...(drafts === false ? ['--drafts off'] : []),
     ...(trustedOnly === true ? ['--trusted-only on'] : []),
     ...(sites === undefined ? [] : [`--sites ${sites.join(',')}`]),
@@ -115,6 +119,7 @@ export function changeOf(options: Omit<SetOptions, keyof GridOptions>): Configur
     ...(alias !== undefined && { aliases: alias === 'none' ? [] : alias.split(',') }),
     ...(keepLoaded !== undefined && { keepLoaded: switchOf(keepLoaded) }),
     ...(options.minReplicas !== undefined && { minReplicas: numberOr(options.minReplicas, 'none', 0) }),
+    ...(options.fallback !== undefined && { fallback: options.fallback === 'none' ? null : options.fallback }),
     ...(drafts !== undefined && { drafts: switchOf(drafts) }),
     ...(trustedOnly !== undefined && { trustedOnly: switchOf(trustedOnly) }),
     ...(sites !== undefined && { sites: sites === 'any' ? [] : sites.split(',') }),

@@ -30,7 +30,8 @@ export function ollamaDialect(endpoint: Endpoint, body: unknown, clock: Clock): 
     parse({ body: resolved, requestId }, defaults) {
       const { request, model, stream, ignored, dropsOldTurns, ...forReply } = ENDPOINTS[endpoint].parse(resolved, defaults);
       const kinds = { thoughts: request.thinking !== undefined, calls: mayCallTools(request) };
-      const writer = new ReplyWriter({ endpoint, model: NamedBody.parse(body).model, requestId, ...kinds, ...forReply }, clock);
+      const shown = defaults.isFallback === true ? model : NamedBody.parse(body).model;
+      const writer = new ReplyWriter({ endpoint, model: shown, requestId, ...kinds, ...forReply }, clock);
       return {
         model,
         stream,

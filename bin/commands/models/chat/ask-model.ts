@@ -14,6 +14,7 @@ async function reasonToWait(client: GridClient, name: string): Promise<string | 
   const models = await client.models().catch(() => []);
   const model = models.find((known) => known.name === name || known.settings?.aliases.includes(name));
   if (model === undefined) return `waiting for ${name} ...`;
+  if (model.waiting !== undefined) return `waiting, because ${model.waiting.reason}`;
   if (model.replicas.some(({ state }) => state === 'ready')) return null;
   const [download] = arrivalsOf(model.replicas.filter(({ state }) => state === 'downloading'));
   return download === undefined ? `loading ${name} ...` : `loading ${name}: a device is ${download}`;
@@ -55,6 +56,7 @@ export async function askModel(
       printer?.end();
     }
   });
+  if (reply.model !== request.model) note(`answered by ${reply.model}, because no machine can serve ${request.model} now`);
   if (reply.finishReason === 'length')
     note(`the reply was cut at ${reply.usage.completionTokens === request['max_tokens'] ? 'the token limit' : 'the end of the context'}`);
   return reply;

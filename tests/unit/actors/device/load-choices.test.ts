@@ -63,9 +63,15 @@ describe('the load of a model', () => {
     expect(seen.taken.vramMiB).toEqual([8_192]);
     expect(seen.taken.memoryMiB).toBeGreaterThan(9_056 - 7_680);
     models.state({ type: 'modelState', model: 'x', state: 'ready', memoryBytes: 7_000 * MIB, gpus: [0], cpuBytes: 1_900 * MIB });
-    expect(seen.taken).toEqual({ vramMiB: [7_512], memoryMiB: 1_900, models: { vramMiB: [7_512], memoryMiB: 1_900 } });
+    expect(seen.taken).toEqual({
+      vramMiB: [7_512],
+      memoryMiB: 1_900,
+      holders: ['the model x'],
+      isAwaited: false,
+      models: { vramMiB: [7_512], memoryMiB: 1_900 },
+    });
     models.state({ type: 'modelState', model: 'x', state: 'unloaded', memoryBytes: 0 });
-    expect(seen.taken).toEqual({ vramMiB: [0], memoryMiB: 0 });
+    expect(seen.taken).toEqual({ vramMiB: [0], memoryMiB: 0, holders: [], isAwaited: false });
   });
 
   it('is refused if main memory cannot take the rest', () => {

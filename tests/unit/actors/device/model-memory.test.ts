@@ -211,6 +211,16 @@ describe('the ledger of a machine with GPUs', () => {
     expect(taken()).toEqual(['load next']);
   });
 
+  it('lets a request wait for its turn on the GPU, and use the CPU only if there will be none', () => {
+    const { memory, ready, taken } = ledger(gpu(0, 50));
+    ready('busy', 40);
+    memory.use('busy', 1);
+    memory.want('next', { bytes: 30, claimant: 'request', waits: true });
+    expect(taken()).toEqual(['load busy on 0']);
+    memory.standing('busy', { givesWayTo: [], fixed: 'kept loaded' });
+    expect(taken()).toEqual(['load next']);
+  });
+
   it('never splits a model over GPUs of different engines', () => {
     const { want, taken } = ledger(gpu(0, 80), gpu(1, 80, 'vulkan'));
     want('a', 90);

@@ -8,6 +8,7 @@ import type { Store } from '#store/store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { candidate } from '#tests/unit/actors/placement/scene.ts';
+import type { Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
 import { anybody, session, VITALS } from './scene.ts';
 
@@ -22,11 +23,12 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
   let commit = Promise.resolve();
   const store = {
     tenantPolicies: async () => new Map(),
-    openJobs: async () => [],
-    standings: async () => [],
+    openJobs: async () => pending.map((id) => ({ id, state: 'running', priority: 0 })),
+    reputations: async () => [],
     async claim({ place }: Parameters<Store['claim']>[0]) {
-      const shards = pending.splice(0).map((job) => candidate(job));
+      const shards = pending.map((job) => candidate(job));
       const leases = place(shards, new Map()).map((to) => ({ ...shards[0], ...to, fence: { ...FENCE, seq: ++placed } }));
+      if (leases.length > 0) pending.length = 0;
       await commit;
       return leases;
     },
@@ -46,6 +48,8 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
   const say = (message: FromAgent): void => void device.fromAgent({ message, consumed() {} });
   return {
     device,
+    sent,
+    placement,
     commitAfter: (done: Promise<void>) => void (commit = done),
     beat(this: void, used: number, isNews = true): void {
       const vitals = { ...VITALS, gpuUsedBytes: gpus.map(() => used * GIB) };
@@ -53,14 +57,16 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
     },
     state: (model: string, state: 'ready' | 'unloaded', gib: number) =>
       say({ type: 'modelState', model, state, memoryBytes: gib * GIB, gpus: gpus.map(() => 0) }),
-    async loads(this: void, model: string, gib: number): Promise<boolean> {
+    async loads(this: void, model: string, gib: number, urgency: Urgency = {}): Promise<boolean> {
       await stage.host.settle();
-      const pool = anybody({ makeRoom: () => device.keepModel(model) });
-      device.loadModel({ model, sha256: 'a'.repeat(64), pool, needsBytes: gib * GIB });
+      const pool = anybody({
+        makeRoom: ({ to }: { to?: string }) => (to === 'job' ? device.unloadModel({ model }) : device.keepModel(model)),
+      });
+      device.loadModel({ model, sha256: 'a'.repeat(64), pool, needsBytes: gib * GIB, urgency });
       await stage.host.settle();
       return sent.some((command) => command.type === 'loadModel' && command.model === model);
     },
-    async places(this: void, id: string, gib: number): Promise<boolean> {
+    async places(this: void, id: string, gib: number, meanwhile = async () => {}): Promise<boolean> {
       await stage.host.settle();
       const before = placed;
       const resources = onGpu ? { gpu: { vramMiB: gib * 1024 } } : { memoryMiB: gib * 1024 };
@@ -69,6 +75,7 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
       pending.splice(0, 1, id);
       placement.open({ id, tenant: 'default', spec, submittedAt: 0 });
       await stage.host.advance(100);
+      await meanwhile();
       placement.closed(id);
       return placed > before;
     },
@@ -129,6 +136,45 @@ describe.each(['GPU', 'machine'] as const)('the memory of a %s', (memory) => {
       expect([await loads('a', 6), await places('first', 6)]).toEqual([true, false]);
       state('a', 'unloaded', 0);
       expect(await places('second', 6)).toBe(true);
+    }),
+  );
+
+  it(
+    'goes from a model that gives way to a waiting job, and not back to its batch',
+    onMachine(async ({ device, loads, places, state, sent, placement }, { host }) => {
+      for (const [model, gib] of [
+        ['a', 9],
+        ['b', 1],
+      ] as const) {
+        await loads(model, gib);
+        state(model, 'ready', gib);
+      }
+      const unloads = () => sent.flatMap((command) => (command.type === 'unloadModel' ? command.model : []));
+      const isPlaced = await places('job', 10, async () => {
+        await host.advance(10_000);
+        const blocks = placement.blocks({ job: 'job', shard: null, machineClass: null, barred: [] }, { timeoutMs: 1_000 });
+        await host.settle();
+        expect([unloads(), (await blocks)?.models]).toEqual([[], ['the model a', 'the model b']]);
+        for (const model of 'ab') device.modelStanding({ model, standing: { givesWayTo: ['job'] }, isStage: false });
+        await host.advance(5_000);
+        expect(unloads()).toEqual(['a']);
+        sent.length = 0;
+        await loads('a', 9, { claimant: 'batch', waits: true });
+        state('a', 'unloaded', 0);
+        await host.advance(2_000);
+      });
+      expect([isPlaced, sent.filter(({ type }) => type === 'loadModel')]).toEqual([true, []]);
+    }),
+  );
+
+  it(
+    'goes to a waiting request when a shard ends, and to no further shard',
+    onMachine(async ({ device, loads, places, sent }) => {
+      expect(await places('job', 12)).toBe(true);
+      expect([await loads('a', 6, { claimant: 'request', waits: true }), await places('next', 2)]).toEqual([false, false]);
+      device.jobEnded('job');
+      expect(await places('next', 2)).toBe(true);
+      expect(sent).toContainEqual(expect.objectContaining({ type: 'loadModel', model: 'a' }));
     }),
   );
 

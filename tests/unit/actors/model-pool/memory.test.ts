@@ -75,11 +75,11 @@ describe('a model whose memory is needed', () => {
       const { pool, reported, ask } = await setUp(stage);
       const generation = ask();
       await stage.host.settle();
-      pool.makeRoom('a');
+      pool.makeRoom({ device: 'a' });
       await stage.host.settle();
       generation.cancel();
       await stage.host.settle();
-      pool.makeRoom('a');
+      pool.makeRoom({ device: 'a' });
       await stage.host.settle();
       expect(reported.splice(0)).toEqual(['load 7', 'replica', 'keep', 'unload']);
       ask();
@@ -97,7 +97,7 @@ describe('a model whose memory is needed', () => {
       await stage.host.advance(1_000);
       expect(stage.takeCrashes()).toHaveLength(1);
       reported.length = 0;
-      pool.makeRoom('a');
+      pool.makeRoom({ device: 'a' });
       await stage.host.settle();
       expect(reported).toEqual(['unload']);
     });
@@ -153,7 +153,7 @@ describe('a model that is kept loaded', () => {
       const { pool, reported } = await setUp(stage);
       pool.configured({ ...DEFAULT_SETTINGS, keepLoaded: true });
       await stage.host.advance(35 * 60_000);
-      pool.makeRoom('a');
+      pool.makeRoom({ device: 'a' });
       await expect(pool.unload({ device: undefined }, { timeoutMs: 1_000 })).rejects.toMatchObject({ code: 'CONFLICT' });
       expect(reported).toEqual(['load 7', 'keep']);
       pool.configured(DEFAULT_SETTINGS);

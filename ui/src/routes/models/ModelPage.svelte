@@ -12,8 +12,10 @@
   import CopyButton from '../../parts/CopyButton.svelte';
   import FigureBand from '../../parts/FigureBand.svelte';
   import { bytes, count, counted, duration, shortHash } from '../../parts/format.ts';
+  import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import RequestCode from '../playground/RequestCode.svelte';
   import FitSection from './FitSection.svelte';
@@ -86,6 +88,7 @@
   {#if model}
     {@const { facts, adapter, projector } = model}
     {#if !isSpeech}<FigureBand figures={figuresOf(model)} />{/if}
+    {#if model.waiting}<Notice tone="note" role="status"><p><Sentence text="{count(model.waiting.requests)} queued, because {model.waiting.reason}" /></p></Notice>{/if}
     <div class="columns">
       <div>
         <Section title="Replicas" hint={isSpeech ? '' : `${count(model.replicas.filter(isLoaded).length)} loaded; their number follows the requests${model.settings.keepLoaded ? `, with a minimum of ${minReplicasOf(model.settings)} if enough devices fit` : ''}`}>

@@ -2,6 +2,7 @@
   import { untrack } from 'svelte';
 
   import { KV_CACHE_TYPES } from '#contract/gguf/memory-estimate.ts';
+  import { generatesText, kindOf } from '#contract/inference/model-kind.ts';
   import type { ModelReport } from '#contract/inference/models.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
@@ -57,6 +58,9 @@
   </div>
   <TextField label="System prompt" name="system" rows={3} hint="For conversations that do not begin with one." bind:value={values.system} />
   <TextField label="Aliases" name="aliases" hint="Further names in requests, separated by commas." bind:value={values.aliases} />
+  {#if generatesText(kindOf(model.facts))}
+    <TextField label="Fallback" name="fallback" hint="The model that answers when no machine can serve this one." bind:value={values.fallback} />
+  {/if}
   <CheckField label="Use drafts (speculative decoding)" bind:checked={values.drafts} />
   <TextField label="Sites" name="sites" hint="Only devices of these sites run the model. Separated by commas; empty for any." bind:value={values.sites} />
   <TextField label="Pools" name="pools" hint="Only devices of these pools run the model. Separated by commas; empty for any." bind:value={values.pools} />

@@ -13,6 +13,7 @@ export interface SettingsValues {
   system: string;
   aliases: string;
   minReplicas: number | null;
+  fallback: string;
   drafts: boolean;
   trustedOnly: boolean;
   sites: string;
@@ -30,6 +31,7 @@ export function valuesOf({ contextSize, settings }: Pick<ModelReport, 'contextSi
     system: settings.system ?? '',
     aliases: aliases.join(', '),
     minReplicas: minReplicasOf(settings),
+    fallback: settings.fallback ?? '',
     drafts,
     trustedOnly,
     sites: sites.join(', '),
@@ -50,6 +52,7 @@ export function changeOf(before: SettingsValues, after: SettingsValues): Configu
     ...(before.system !== after.system && { system: after.system }),
     ...(before.aliases !== after.aliases && { aliases: namesOf(after.aliases) }),
     ...(before.minReplicas !== after.minReplicas && { minReplicas: after.minReplicas ?? 0 }),
+    ...(before.fallback !== after.fallback && { fallback: after.fallback.trim() || null }),
     ...(before.drafts !== after.drafts && { drafts: after.drafts }),
     ...(before.trustedOnly !== after.trustedOnly && { trustedOnly: after.trustedOnly }),
     ...(before.sites !== after.sites && { sites: after.sites.split(',').flatMap((site) => site.trim() || []) }),

@@ -16,7 +16,8 @@ export interface ChatModel {
   readonly wait?: string;
 }
 
-export function waitText({ replicas, queued }: Pick<ModelReport, 'replicas' | 'queued'>): string {
+export function waitText({ replicas, queued, waiting }: Pick<ModelReport, 'replicas' | 'queued' | 'waiting'>): string {
+  if (waiting !== undefined) return `Waiting, because ${waiting.reason}`;
   if (replicas.some(({ state }) => state === 'ready'))
     return queued > 0 ? `Waiting for a free slot, with ${counted(queued, 'request')} in the queue` : 'The model is reading the prompt';
   const arriving = replicas.find(isArriving);
@@ -29,12 +30,11 @@ export function waitText({ replicas, queued }: Pick<ModelReport, 'replicas' | 'q
 /** The models that generate text, loaded ones first. Without `mayReadReports` it lists all that read text. */
 export async function listChatModels(http: Pick<GridHttp, 'models' | 'callableModels'>, mayReadReports: boolean): Promise<ChatModel[]> {
   if (!mayReadReports) return (await http.callableModels()).data.flatMap(({ id, kind }) => (kind === 'transcription' ? [] : { name: id }));
-  const models = (await http.models()).flatMap(({ name, facts, settings, replicas, queued }) => {
+  const models = (await http.models()).flatMap((model) => {
+    const { name, facts, settings, replicas } = model;
     const mode = kindOf(facts);
     const isReady = replicas.some(({ state }) => state === 'ready');
-    return mode === 'chat' || mode === 'text'
-      ? { name, mode, defaults: settings.sampling, wait: waitText({ replicas, queued }), isReady }
-      : [];
+    return mode === 'chat' || mode === 'text' ? { name, mode, defaults: settings.sampling, wait: waitText(model), isReady } : [];
   });
   return models.sort((a, b) => Number(b.isReady) - Number(a.isReady));
 }

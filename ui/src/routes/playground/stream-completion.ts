@@ -2,6 +2,7 @@ import { createParser } from 'eventsource-parser';
 import { z } from 'zod';
 
 import { parseJson } from '#contract/json-value.ts';
+import { FALLBACK_HEADER } from '#contract/inference/model-settings.ts';
 
 import type { GridHttp } from '../../live/grid-http.ts';
 import { asProblem, GridProblem, unsupportedFormat } from '../../live/problem.ts';
@@ -45,7 +46,7 @@ export async function streamCompletion({ path, body }: ApiRequest, { http, now, 
   const sentAt = now();
   const response = await http.openCompletion(path, { ...body, stream: true, stream_options: { include_usage: true } }, signal);
   const [device, completion] = [response.headers.get('x-corpgrid-device'), response.headers.get('x-corpgrid-receipt')];
-  let reply: Reply = { ...emptyReply(String(body['model'])), device, completion };
+  let reply: Reply = { ...emptyReply(response.headers.get(FALLBACK_HEADER) ?? String(body['model'])), device, completion };
   let [lastMs, isCut] = [0, false];
   for await (const data of eventsOf(response, signal)) {
     if (data === '[DONE]') {

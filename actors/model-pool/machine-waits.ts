@@ -1,0 +1,103 @@
+import type { Acquirer, RequestScope, ServingDevice, Unserved } from './model-pool.protocol.ts';
+import type { PoolParts } from './pool-parts.ts';
+import { type Entry, isComing } from './replica-entry.ts';
+import { canWait, claimantOf, type Waiting } from './request-queues.ts';
+
+/**
+ * How long a request waits for a machine that could serve it later. The longest wait ends before the generation's own timeout and that of
+ * Node's `fetch`, so that the client gets the reason. A desk's user rarely leaves within minutes.
+ */
+const WAITS_MS = { memory: 290_000, heat: 290_000, user: 30_000 };
+type Lack = keyof typeof WAITS_MS;
+
+/** Waiting loads interrupt other work, so they are added one machine at a time. */
+const NEXT_MACHINE_MS = 5_000;
+const REFUSED_MS = 60_000;
+const MAX_REFUSALS = 4_096;
+
+/** The requests for which no machine has the model or can load it now. */
+export class MachineWaits {
+  readonly #parts: PoolParts;
+  readonly #refused: { readonly scope: RequestScope; readonly at: number }[] = [];
+
+  constructor(parts: PoolParts) {
+    this.#parts = parts;
+  }
+
+  /** What the request can wait for. Null if there is nothing, or if its time is up. */
+  lackOf(request: Waiting, exclude: readonly string[]): Lack | null {
+    const { context, hosts, replicas } = this.#parts;
+    const { scope, since, notAvoided = false } = request;
+    const isWithheld = (one: ServingDevice): boolean =>
+      (one.isPaused === true || one.bar !== undefined) &&
+      !exclude.includes(one.device) &&
+      hosts.permits(one.device) &&
+      hosts.mayHave(one.device, scope) &&
+      (replicas.wholeAt(one.device)?.hasFile === true || hosts.canHold({ ...one, draining: false }));
+    // A completion that only prefers another machine displaces nothing.
+    const held = notAvoided ? [] : replicas.lackingMemory(exclude);
+    const lack = held.length > 0 ? 'memory' : replicas.coolsDown(exclude, scope) ? 'heat' : 'user';
+    if (lack === 'user' && ![...hosts.serving.values()].some(isWithheld)) return null;
+    // Until its model's turn ended, it was waiting for a slot.
+    return context.clock.now() - Math.max(since, ...held.map(({ usedAt }) => usedAt)) < WAITS_MS[lack] ? lack : null;
+  }
+
+  /** Has the load wait for its memory on a machine that has refused it. */
+  claimMemory(request: Acquirer, exclude: readonly string[]): void {
+    const { context, replicas } = this.#parts;
+    const held = replicas.lackingMemory(exclude);
+    const waiting = held.filter(isComing);
+    const urgency = { claimant: claimantOf(request), waits: true };
+    for (const entry of waiting) if (entry.claimant === 'batch' && !canWait(request)) replicas.load(entry, urgency);
+    if (waiting.some(({ loadingAt }) => context.clock.now() - loadingAt < NEXT_MACHINE_MS)) return;
+    const rank = ({ hold, avoided }: Entry): number => (hold === 'turn' ? 0 : 2) + Number(avoided);
+    const [next] = held.filter(({ state }) => state === 'failed').sort((a, b) => rank(a) - rank(b));
+    if (next !== undefined) replicas.load(next, urgency);
+  }
+
+  lacksMemory(device: string, why: Pick<Entry, 'reason' | 'hold'>): void {
+    const entry = this.#parts.replicas.wholeAt(device);
+    if (entry?.state === 'loading') Object.assign(entry, why);
+  }
+
+  /** Cancels the waiting loads whose requests have left, or have found another machine. */
+  dropClaims(): void {
+    const { replicas } = this.#parts;
+    const waiting = replicas.all.filter((entry) => entry.hold !== undefined && isComing(entry));
+    const lacking = waiting.length === 0 ? [] : this.#lacking();
+    for (const entry of waiting)
+      if (!lacking.some(({ first, exclude }) => claimantOf(first) === entry.claimant && !exclude.includes(entry.device)))
+        replicas.release(entry);
+  }
+
+  refused({ scope }: Acquirer): void {
+    if (this.#refused.push({ scope, at: this.#parts.context.clock.now() }) > MAX_REFUSALS) this.#refused.shift();
+  }
+
+  get report(): Unserved[] {
+    const { context, replicas, splits } = this.#parts;
+    const counts = [
+      ...this.#lacking().map(({ first: { scope }, count }) => ({ scope, waiting: count })),
+      ...this.#refused.flatMap(({ scope, at }) => (context.clock.now() - at < REFUSED_MS ? { scope, waiting: 0 } : [])),
+    ];
+    const byScope = new Map<string, Unserved>();
+    for (const { scope, waiting } of counts) {
+      const key = JSON.stringify(scope);
+      const sum = byScope.get(key) ?? { scope, waiting: 0, refused: 0, reason: replicas.whyNot({ scope }, splits.whyNot()).message };
+      byScope.set(key, { ...sum, waiting: sum.waiting + waiting, refused: sum.refused + Number(waiting === 0) });
+    }
+    return [...byScope.values()];
+  }
+
+  /** The queued requests that no replica serves or will serve soon, in groups of equal ones. */
+  #lacking(): { readonly first: Waiting; readonly exclude: readonly string[]; readonly count: number }[] {
+    const { replicas, queues } = this.#parts;
+    return [...Map.groupBy(queues.items, ({ kind }) => kind).values()].flatMap(({ 0: first, length: count }) => {
+      if (first === undefined) return [];
+      const exclude = replicas.excludedFor(first);
+      // A load that the device has not confirmed may still be refused.
+      const isLoading = replicas.all.some((r) => r.isStarted === true && isComing(r) && !exclude.includes(r.device));
+      return isLoading || replicas.hasOpen(exclude) ? [] : { first, exclude, count };
+    });
+  }
+}

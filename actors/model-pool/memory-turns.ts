@@ -1,0 +1,86 @@
+import { type Claimant, givesWayTo, type Hold, type Standing, turnMs } from '#actors/services/scheduling/memory-rule.ts';
+
+import type { Active } from './model-pool.state.ts';
+import type { PoolParts } from './pool-parts.ts';
+import { type Entry, isComing } from './replica-entry.ts';
+import type { Slots } from './slots.ts';
+
+/** During its turn, a replica waits this long for the next request of the client that it has just answered. */
+const LINGER_MS = 200;
+
+/** Applies memory-rule.ts to the loaded replicas of one model. */
+export class MemoryTurns {
+  readonly #parts: PoolParts;
+  readonly #slots: Slots;
+  /** The standing that each replica's device knows. */
+  readonly #told = new WeakMap<Entry, string>();
+  readonly #lingering = new WeakMap<Entry, { cancel(): void }>();
+
+  constructor(parts: PoolParts, slots: Slots) {
+    this.#parts = parts;
+    this.#slots = slots;
+  }
+
+  /** Call it before the device's report is applied to the entry. */
+  reported(entry: Entry, state: string, hold: Hold | undefined): void {
+    const now = this.#parts.context.clock.now();
+    // Neither the wait for memory nor a download counts as loading.
+    if (entry.hold !== undefined || entry.state === 'downloading') entry.loadingAt = now;
+    entry.hold = hold;
+    this.#told.delete(entry);
+    if (state !== 'ready') return this.mayStay(entry.device);
+    entry.turnEndsAt = now + turnMs(now - entry.loadingAt);
+    if (entry.claimant !== 'batch') entry.requestedAt = now;
+  }
+
+  /** Tells the devices which standings have changed. */
+  publish(): void {
+    const running = Map.groupBy(this.#slots.active.values(), ({ device }) => device);
+    for (const entry of this.#parts.replicas.open) this.#publish(entry, running.get(entry.device) ?? []);
+  }
+
+  makeRoom(device: string, to: Claimant | undefined): void {
+    const { context, hosts, replicas, queues } = this.#parts;
+    const entry = replicas.wholeAt(device);
+    // After a crash, the pool does not know the replicas that it had loaded.
+    if (entry === undefined) return void hosts.serving.get(device)?.ref.unloadModel({ model: hosts.model.name, pool: context.self });
+    const lingerMs = Math.min(entry.usedAt + LINGER_MS, entry.turnEndsAt) - context.clock.now();
+    if (to !== undefined && entry.active === 0 && lingerMs >= 1) {
+      const timer = context.after(lingerMs, () => this.makeRoom(device, to));
+      return void this.#lingering.set(entry, timer);
+    }
+    const running = [...this.#slots.active.values()].filter((one) => one.device === device);
+    const standing = this.#publish(entry, running);
+    const leaves = to === undefined ? entry.active + queues.size === 0 && !replicas.isKept(entry) : standing.givesWayTo.includes(to);
+    if (!leaves || isComing(entry)) return void entry.ref.keepModel(hosts.model.name);
+    if (entry.active === 0) return replicas.release(entry);
+    entry.isYielding = true;
+    for (const { owner, canWait } of running) if (canWait && to !== 'batch') owner.preempt();
+  }
+
+  mayStay(device: string): void {
+    const entry = this.#parts.replicas.wholeAt(device);
+    if (entry === undefined) return;
+    entry.isYielding = false;
+    this.#lingering.get(entry)?.cancel();
+  }
+
+  #publish(entry: Entry, running: readonly Active[]): Standing {
+    const standing = this.#standingOf(entry, running);
+    const text = JSON.stringify([standing, entry.split?.devices]);
+    if (text === this.#told.get(entry)) return standing;
+    this.#told.set(entry, text);
+    if (entry.split === undefined) entry.ref.modelStanding({ model: this.#parts.hosts.model.name, standing, isStage: false });
+    else entry.split.tell?.(standing);
+    return standing;
+  }
+
+  #standingOf(entry: Entry, running: readonly Active[]): Standing {
+    if (this.#parts.replicas.isKept(entry)) return { givesWayTo: [], fixed: 'kept loaded' };
+    // A split replica needs all of its machines at once, so it could not wait for its next turn.
+    if (entry.split !== undefined && running.length > 0) return { givesWayTo: [], fixed: 'split' };
+    const now = this.#parts.context.clock.now();
+    const serves = running.length === 0 ? null : running.every(({ canWait }) => canWait) ? 'batch' : 'request';
+    return { givesWayTo: givesWayTo({ serves, sinceRequestMs: now - entry.requestedAt, isTurnOver: now >= entry.turnEndsAt }) };
+  }
+}

@@ -1,0 +1,95 @@
+import type { Acquirer, Timing } from './model-pool.protocol.ts';
+import type { Replica } from './model-pool.state.ts';
+import type { WarmPrompts } from './warm-prompts.ts';
+
+interface Sums extends Timing {
+  readonly blocks: number;
+  /** The pool's number of measurements, and the time, when the last of these was added. */
+  readonly count: number;
+  readonly at: number;
+}
+
+type RequestSize = Pick<Acquirer, 'prompt' | 'maxTokens' | 'taskTokens'>;
+type Warm = Replica & { readonly warm: WarmPrompts };
+
+const TOKENS_PER_BLOCK = 32;
+/** Replicas within this factor of the fastest count as equally fast, so that noise does not separate a chat from its cache. */
+const NOISE = 1.25;
+/** The assumed time of an unmeasured CPU over that of a GPU. */
+const CPU_SLOWDOWN = 8;
+/** A replica that takes n times as long is tried again after 10 n requests, which adds a tenth to their mean time. */
+const TRIAL_EVERY = 10;
+const MAX_UNTRIED = 100;
+const RECENT_MS = 15 * 60_000;
+
+/** How much longer a completion takes beside others. A GPU computes a batch almost as quickly as one token. */
+export function crowding({ engine }: Pick<Replica, 'engine'>, others: number): number {
+  return 1 + others * (engine === null ? 0.5 : 0.1);
+}
+
+/** The prompt blocks to compute on a replica. The last, partial block is never cached. */
+export function blocksOf({ taskTokens = 0 }: RequestSize, uncached: number): number {
+  return 1 + uncached + taskTokens / TOKENS_PER_BLOCK;
+}
+
+/** Predicts the time of a request on each replica from the coordinator's own measurements. */
+export class ReplicaSpeeds {
+  readonly #sums = new WeakMap<Replica, Sums>();
+  #usual = { blocks: 1, tokens: 0 };
+  #count = 0;
+
+  /** @param others the number of other completions on the replica meanwhile */
+  add(replica: Replica, { readMs, writeMs, tokens }: Timing, blocks: number, others: number, at: number): void {
+    const known = this.#sums.get(replica);
+    const kept = (key: keyof Sums): number => (known === undefined || this.#count - known.count >= TRIAL_EVERY ? 0 : known[key] / 2);
+    const slowdown = crowding(replica, others);
+    const times = { readMs: kept('readMs') + readMs / slowdown, writeMs: kept('writeMs') + writeMs / slowdown };
+    this.#sums.set(replica, { ...times, blocks: kept('blocks') + blocks, tokens: kept('tokens') + tokens, count: ++this.#count, at });
+    const mean = (before: number, next: number): number => before + (next - before) / Math.min(this.#count, 10);
+    this.#usual = { blocks: mean(this.#usual.blocks, blocks), tokens: mean(this.#usual.tokens, tokens) };
+  }
+
+  /** The time of a usual request that runs alone. Undefined if the replica was not measured. */
+  usualMs(replica: Replica): number | undefined {
+    const sums = this.#sums.get(replica);
+    return sums && timeOf(sums, this.#usual.blocks, this.#usual.tokens);
+  }
+
+  /** The time of a standard request by device, for other coordinators. They try a replica again once it is missing here. */
+  recent(replicas: readonly Replica[], now: number): Map<string, number> {
+    const times = new Map<string, number>();
+    for (const replica of replicas) {
+      const sums = this.#sums.get(replica);
+      if (sums !== undefined && now - sums.at < RECENT_MS) times.set(replica.device, timeOf(sums, 4, 100));
+    }
+    return times;
+  }
+
+  isFaster(one: Replica, other: Replica): boolean {
+    return (this.usualMs(one) ?? Infinity) * NOISE < (this.usualMs(other) ?? 0);
+  }
+
+  /** Returns the request's expected ms on a replica, beside a number of others. Undefined until one of the replicas is measured. */
+  forecast(request: RequestSize, replicas: readonly Warm[]): ((replica: Warm, others?: number) => number) | undefined {
+    const leastMs = Math.min(...replicas.map((replica) => this.usualMs(replica) ?? Infinity));
+    const fastest = replicas.find((replica) => this.usualMs(replica) === leastMs);
+    const best = fastest && this.#sums.get(fastest);
+    if (fastest === undefined || best === undefined || leastMs === 0) return undefined;
+    const tokens = Math.min(request.maxTokens ?? 0, this.#usual.tokens);
+    return (replica, others = replica.active) => {
+      const own = this.#sums.get(replica);
+      const assumed = replica.engine === null && fastest.engine !== null ? CPU_SLOWDOWN : 1;
+      const ratio = (this.usualMs(replica) ?? assumed * leastMs) / leastMs;
+      const blocks = blocksOf(request, replica.warm.cost(request.prompt ?? []));
+      const onFastest = timeOf(best, blocks, tokens);
+      const isDue = ratio > NOISE ? this.#count - (own?.count ?? 0) >= Math.min(TRIAL_EVERY * ratio, MAX_UNTRIED) : own === undefined;
+      // Only a request can show that a replica has become faster.
+      if (isDue && others === 0) return onFastest / 2;
+      return crowding(replica, others) * (ratio <= NOISE ? onFastest : own ? timeOf(own, blocks, tokens) : ratio * onFastest);
+    };
+  }
+}
+
+function timeOf(sums: Sums, blocks: number, tokens: number): number {
+  return (blocks * sums.readMs) / sums.blocks + (sums.tokens === 0 ? 0 : (tokens * sums.writeMs) / sums.tokens);
+}

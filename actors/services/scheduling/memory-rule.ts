@@ -1,0 +1,45 @@
+/**
+ * Who gets a machine's memory. A model's pool applies the rule, the device's ledger evicts by its result, and placement
+ * counts on the models that give way to jobs. A running shard gives way to nobody.
+ */
+
+/** The work that needs memory. `batch` stands for all low-priority requests. */
+export type Claimant = 'request' | 'batch' | 'job';
+
+export interface Urgency {
+  /** Absent if no work is queued for the load. */
+  readonly claimant?: Claimant | undefined;
+  /** No other machine has the memory, so the load waits for it instead of being refused. */
+  readonly waits?: boolean | undefined;
+}
+
+/** What keeps a load from fitting: models whose turn will end, or anything else, such as jobs. */
+export type Hold = 'turn' | 'other';
+
+/** What a device's ledger knows about the use of a loaded model. */
+export interface Standing {
+  readonly givesWayTo: readonly Claimant[];
+  /** Why its turn does not end. */
+  readonly fixed?: 'kept loaded' | 'split' | undefined;
+}
+
+export interface ModelUse {
+  /** The most urgent work that it is computing. */
+  readonly serves: 'request' | 'batch' | null;
+  readonly sinceRequestMs: number;
+  readonly isTurnOver: boolean;
+}
+
+/** Jobs and batches leave a model alone for this long after a request, so that a chat does not reload it for each message. */
+const QUIET_MS = 30_000;
+
+export function givesWayTo({ serves, sinceRequestMs, isTurnOver }: ModelUse): Claimant[] {
+  if (serves === 'request') return isTurnOver ? ['request'] : [];
+  if (sinceRequestMs < QUIET_MS) return ['request'];
+  return serves === 'batch' && !isTurnOver ? ['request', 'job'] : ['request', 'job', 'batch'];
+}
+
+/** Models that take turns spend at most a sixth of the time on loads, unless that would make a turn longer than a minute. */
+export function turnMs(loadMs: number): number {
+  return Math.min(Math.max(5 * loadMs, 5_000), 60_000);
+}
