@@ -7,7 +7,7 @@ import type { NoticeFilter, NoticeSummary } from '#contract/api/notices.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';
-import type { ScheduleDetail, ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
+import type { ScheduleChange, ScheduleDetail, ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
 import type { Transcript } from '#contract/speech/transcript.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -74,6 +74,8 @@ export interface Client extends Fleet, Deployments {
     list(tenant?: string): Promise<ScheduleSummary[]>;
     /** One schedule, with its steps and latest runs. @throws GridError NOT_FOUND */
     get(name: string, tenant?: string): Promise<ScheduleDetail>;
+    /** Changes its times or rules, and keeps its jobs, files and key. @throws GridError BAD_REQUEST with the option in `path` */
+    set(name: string, change: ScheduleChange, tenant?: string): Promise<ScheduleSummary>;
     /** Starts a run now, also while paused, and returns its jobs. @throws GridError CONFLICT if it is refused, or may not overlap the last */
     run(name: string, tenant?: string): Promise<Job[]>;
     /** Due times get no run until `resume`. A run that has started continues. */
@@ -197,6 +199,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
       },
       list: client.schedules,
       get: client.schedule,
+      set: client.changeSchedule,
       run: async (schedule, of) =>
         (await client.controlSchedule(schedule, 'run', of)).lastRun?.jobs.map((id) => jobHandle(client, gridKey, id)) ?? [],
       pause: (schedule, of) => client.controlSchedule(schedule, 'pause', of),

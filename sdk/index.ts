@@ -24,7 +24,7 @@ export type { ModelSettings } from '#contract/inference/model-settings.ts';
 export type { ConfigureModel, ModelReport } from '#contract/inference/models.ts';
 export type { Receipt } from '#contract/receipts/receipt.ts';
 export type { ReceiptVerdict } from '#contract/receipts/verify-receipt.ts';
-export type { ScheduleDetail, ScheduleOptions, ScheduleRun, ScheduleSummary } from '#contract/schedules/schedules.ts';
+export type { ScheduleChange, ScheduleDetail, ScheduleOptions, ScheduleRun, ScheduleSummary } from '#contract/schedules/schedules.ts';
 export {
   formatTranscript,
   type Transcript,

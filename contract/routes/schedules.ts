@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import { DeploymentName } from '../api/deployments.ts';
-import { NewSchedule, type ScheduleDetail, type ScheduleSummary } from '../schedules/schedules.ts';
+import { NewSchedule, ScheduleChange, type ScheduleDetail, type ScheduleSummary } from '../schedules/schedules.ts';
 import { OfTenant } from './parameters.ts';
 import { json, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
 
@@ -12,6 +12,8 @@ export const SCHEDULE_ROUTES = {
   'GET /api/schedules': { id: 'listSchedules', summary: 'List schedules, each with its last run', roles: VIEWERS, query: OfTenant, response: json<ScheduleSummary[]>() },
   'PUT /api/schedules/:name': { id: 'saveSchedule', summary: 'Create or replace a schedule, which acts for the caller’s key', roles: SUBMITTERS, params: ByName, query: OfTenant, body: NewSchedule, response: json<ScheduleSummary>(),
     audit: ['jobs', 'set/set the schedule {target}'] },
+  'PUT /api/schedules/:name/settings': { id: 'changeSchedule', summary: 'Change the times or rules of a schedule; its jobs and key stay', roles: SUBMITTERS, params: ByName, query: OfTenant, body: ScheduleChange, response: json<ScheduleSummary>(),
+    audit: ['jobs', 'change/changed the schedule {target}'] },
   'GET /api/schedules/:name': { id: 'getSchedule', summary: 'Show a schedule with its steps and latest runs', roles: VIEWERS, params: ByName, query: OfTenant, response: json<ScheduleDetail>() },
   'POST /api/schedules/:name/run': { id: 'runSchedule', summary: 'Start a run now; `lastRun` has its jobs', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<ScheduleSummary>(),
     audit: ['jobs', 'run/ran the schedule {target}'] },

@@ -27,6 +27,17 @@ export const NewSchedule = z.strictObject({
 export type NewSchedule = z.output<typeof NewSchedule>;
 export type ScheduleOptions = Omit<z.input<typeof NewSchedule>, 'jobs'> & { tenant?: string | undefined };
 
+/** Changes the settings that it names. The schedule keeps its jobs, its files and its key. */
+export const ScheduleChange = NewSchedule.pick({ cron: true })
+  .extend({
+    timeZone: NewSchedule.shape.timeZone.unwrap(),
+    missed: NewSchedule.shape.missed.unwrap(),
+    overlap: NewSchedule.shape.overlap.unwrap(),
+    keep: NewSchedule.shape.keep.nullable().describe('null keeps all runs'),
+  })
+  .partial();
+export type ScheduleChange = z.output<typeof ScheduleChange>;
+
 /** Times are milliseconds since 1970. */
 export interface ScheduleSummary
   extends Record<'name' | 'tenant' | 'cron' | 'timeZone', string>, Pick<NewSchedule, 'missed' | 'overlap' | 'keep'> {

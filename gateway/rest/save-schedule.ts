@@ -8,7 +8,7 @@ import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { needsOf } from '#contract/jobs/job-spec.ts';
 import { CRON_ZONE } from '#contract/schedules/cron-zone.ts';
-import { MAX_SCHEDULES, type NewSchedule } from '#contract/schedules/schedules.ts';
+import { MAX_SCHEDULES, type NewSchedule, type ScheduleChange } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ScheduleRow, ScheduleStep } from '#store/schedules/schedules.ts';
 
@@ -18,13 +18,7 @@ type Order = NewSchedule & Pick<ScheduleRow, 'id' | 'tenant' | 'name'>;
 export async function saveSchedule(services: Services, order: Order, by: Principal, at: number): Promise<ScheduleRow> {
   const [{ store }, { jobs: _jobs, replace, overlap = order.missed === 'all' ? 'wait' : 'skip', ...settings }] = [services, order];
   const { tenant, name } = order;
-  const [cron, zone] = [order.cron.replace(CRON_ZONE, ''), CRON_ZONE.exec(order.cron)?.[1]];
-  const timeZone = order.timeZone ?? zone ?? 'UTC';
-  if (timeZone !== (zone ?? timeZone))
-    throw new GridError('BAD_REQUEST', `the cron expression names another time zone, ${zone}`, { path: 'timeZone', fix: 'give only one' });
-  const first = firstDue({ cron, timeZone }, at);
-  if (order.missed === 'all' && overlap === 'skip')
-    throw new GridError('BAD_REQUEST', 'the runs for missed times would skip each other', { path: 'overlap', fix: 'choose wait or allow' });
+  const { cron, timeZone, first } = checkTimes({ ...order, overlap }, 'UTC', at);
   const steps = await checkSteps(services, order, by, at);
   let found = await store.findApiKey(by.keyId);
   // A session from a sign-in link stands for the key that asked for the link, so that the schedule outlasts the session.
@@ -48,7 +42,44 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const derived = { cron, timeZone, warnings, isPaused, isDated: true, needsTrim: order.keep !== undefined };
   const row = { ...settings, ...derived, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
   if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return row;
-  throw new GridError('CONFLICT', `the schedule ${name} is starting a run, or has just changed`, { fix: 'try again, or delete it first' });
+  throw busy(name);
+}
+
+/** @throws GridError BAD_REQUEST, CONFLICT */
+export async function changeSchedule({ store }: Services, old: ScheduleRow, change: ScheduleChange, at: number): Promise<ScheduleRow> {
+  const { missed = old.missed, overlap = old.overlap, keep = old.keep } = change;
+  const { cron, timeZone, first } = checkTimes({ ...change, cron: change.cron ?? old.cron, missed, overlap }, old.timeZone, at);
+  const steps = await store.scheduleSteps(old);
+  const row: ScheduleRow = {
+    ...old,
+    cron,
+    timeZone,
+    missed,
+    overlap,
+    keep: keep ?? undefined,
+    needsTrim: keep != null,
+    revision: old.revision + 1,
+    ...((cron !== old.cron || timeZone !== old.timeZone) && { nextAt: first, state: old.state === 'stopped' ? 'stopped' : 'active' }),
+    ...(old.isDated && steps && { warnings: steps.flatMap(({ spec }) => stepWarnings(spec, timeZone)) }),
+  };
+  if (old.state !== 'starting' && (await store.saveSchedule(row, {}))) return row;
+  throw busy(old.name);
+}
+
+function busy(name: string): GridError {
+  return new GridError('CONFLICT', `the schedule ${name} is starting a run, or has just changed`, { fix: 'try again, or delete it first' });
+}
+
+/** Separates the cron expression from its time zone, and finds the first due time after `at`. */
+function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap'>, defaultZone: string, at: number) {
+  const [cron, zone] = [order.cron.replace(CRON_ZONE, ''), CRON_ZONE.exec(order.cron)?.[1]];
+  const timeZone = order.timeZone ?? zone ?? defaultZone;
+  if (timeZone !== (zone ?? timeZone))
+    throw new GridError('BAD_REQUEST', `the cron expression names another time zone, ${zone}`, { path: 'timeZone', fix: 'give only one' });
+  const first = firstDue({ cron, timeZone }, at);
+  if (order.missed === 'all' && order.overlap === 'skip')
+    throw new GridError('BAD_REQUEST', 'the runs for missed times would skip each other', { path: 'overlap', fix: 'choose wait or allow' });
+  return { cron, timeZone, first };
 }
 
 async function checkSteps(services: Services, { jobs, tenant }: Order, by: Principal, at: number): Promise<ScheduleStep[]> {

@@ -13,7 +13,7 @@ import type { ScheduleRow } from '#store/schedules/schedules.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import type { Checked, Serve } from '../http/router.ts';
-import { saveSchedule } from './save-schedule.ts';
+import { changeSchedule, saveSchedule } from './save-schedule.ts';
 import { existingTenantOf, tenantOf } from './secret-routes.ts';
 
 const SHOWN_RUNS = 20;
@@ -38,7 +38,7 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
     return { ...shown, state, warnings, notify: shownTargets(targets), lastRun: lastRun && { ...lastRun, status: statusOfRun(last) } };
   }
 
-  async function rowOf({ by, params: { name }, query }: Checked<'GET /api/schedules/:name'>): Promise<ScheduleRow> {
+  async function rowOf({ by, params: { name }, query }: Omit<Checked<'GET /api/schedules/:name'>, 'body'>): Promise<ScheduleRow> {
     const tenant = tenantOf(by, query.tenant);
     const row = (await store.listSchedules({ tenant })).find((each) => each.name === name);
     if (row !== undefined) return row;
@@ -54,6 +54,10 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
     const order = { ...params, ...body, id: randomId(), tenant };
     return summaryOf(await saveSchedule(services, order, by, clock.wall()));
   });
+
+  serve('PUT /api/schedules/:name/settings', async (checked) =>
+    summaryOf(await changeSchedule(services, await rowOf(checked), checked.body, clock.wall())),
+  );
 
   serve('GET /api/schedules/:name', async (checked) => {
     let row = await rowOf(checked);

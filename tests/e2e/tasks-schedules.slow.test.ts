@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -65,6 +66,10 @@ describeRealGridUi('unattended work', (ui) => {
     await page.getByRole('button', { name: 'Resume' }).click();
     await page.getByText('Next run:').waitFor();
     await checkView(page, 'schedule');
+
+    await page.goto(`${ui.grid.url}/overview`);
+    await page.getByRole('link', { name: 'Job totals of the schedule nightly failed' }).first().waitFor();
+    expect(alerts[0]).toMatch(/of the schedule .nightly/);
     await page.close();
 
     await ui.grid.client.post(`/api/keys/${id}/revoke`);
@@ -76,5 +81,27 @@ describeRealGridUi('unattended work', (ui) => {
     await admin.getByRole('button', { name: 'Delete nightly' }).click();
     await admin.getByRole('button', { name: 'Delete the schedule' }).click();
     await admin.getByText('No schedules yet').waitFor();
+  });
+
+  it('the palette finds a schedule, which the web UI and the CLI edit', async () => {
+    const jobs = [{ id: randomUUID(), spec: { version: 1, name: 'totals', run: 'sh totals.sh', shards: { count: 1 } } }];
+    await ui.grid.client.put('/api/schedules/leap', { cron: '0 2 29 2 *', timeZone: 'Europe/Berlin', keep: 7, jobs });
+    const page = await ui.open('/jobs');
+    await page.getByRole('heading', { name: 'Jobs', exact: true }).waitFor();
+    await page.keyboard.press('Control+k');
+    await page.getByRole('dialog').getByRole('combobox').fill('leap');
+    await page.getByRole('option', { name: /^leap/ }).click();
+    await page.getByRole('button', { name: 'Edit' }).click();
+    await page.getByLabel('Cron expression').fill('at night');
+    await page.getByRole('button', { name: 'Save the schedule' }).click();
+    await page.getByRole('dialog').getByRole('alert').waitFor();
+    await page.getByLabel('Cron expression').fill('30 4 29 2 *');
+    await page.getByLabel('Runs to keep').fill('');
+    await checkView(page, 'schedule-edit');
+    await page.getByRole('button', { name: 'Save the schedule' }).click();
+    await page.getByText(/-02-29 04:30.*Runs kept: all/).waitFor();
+    await page.getByRole('cell', { name: /sh totals.sh/ }).waitFor();
+    const changed = await ui.grid.corpgrid('schedules', 'set', 'leap', '--keep', '3', '--json');
+    expect(JSON.parse(changed.stdout)).toMatchObject({ cron: '30 4 29 2 *', timeZone: 'Europe/Berlin', keep: 3 });
   });
 });

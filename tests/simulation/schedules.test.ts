@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { saveSchedule } from '#gateway/rest/save-schedule.ts';
+import { changeSchedule, saveSchedule } from '#gateway/rest/save-schedule.ts';
 import { controlSchedule } from '#actors/schedule/advance-schedule.ts';
 import { schedulesActor } from '#actors/schedule/schedules.actor.ts';
-import { NewSchedule, type ScheduleOptions } from '#contract/schedules/schedules.ts';
+import { NewSchedule, ScheduleChange, type ScheduleOptions } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
 import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
@@ -42,6 +42,8 @@ async function sceneOf(stage: Stage) {
     shown,
     control: async (action: 'run' | 'pause' | 'resume') =>
       controlSchedule({ store, jobs, now: host.clock.wall() }, (await shown()) ?? expect.fail(), action),
+    change: async (settings: ScheduleChange) =>
+      changeSchedule(services, (await shown()) ?? expect.fail(), ScheduleChange.parse(settings), host.clock.wall()),
     create: (settings: Partial<ScheduleOptions> = {}, steps: object[] = [{ deadlineSeconds: 1 }], keyId = 'ann') => {
       const specs = steps.map((step) => ({ version: 1, name: 'work', run: 'true', shards: { count: 1 }, ...step }));
       const given = specs.map((spec, n) => ({ id: jobId(n), spec, notify: [{ to: HOOK, on: 'when' in spec ? 'failure' : 'end' }] }));
@@ -101,6 +103,20 @@ describe('a schedule', () => {
       await control('run');
       await until(3.5);
       expect([await runs(), await notices()]).toEqual([['1.5 failed', '2.25 failed', '3 failed'], []]);
+    }));
+
+  it('changes only the named settings, and runs its jobs at the new times', () =>
+    play(async ({ create, change, until, runs }) => {
+      await create({ missed: 'all', keep: 5, timeZone: 'Europe/Berlin' });
+      await expect(change({ overlap: 'skip' })).rejects.toMatchObject({ path: 'overlap' });
+      await expect(change({ cron: 'at night' })).rejects.toMatchObject({ path: 'cron' });
+      expect(await change({ cron: '* * * * *' })).toMatchObject({ missed: 'all', keep: 5, timeZone: 'Europe/Berlin', key: { id: 'ann' } });
+      await until(2.5);
+      expect(await runs()).toEqual(['1 failed', '2 failed']);
+      await change({ keep: 1 });
+      await until(2.9);
+      expect(await runs()).toEqual(['2 failed']);
+      expect((await change({ keep: null })).keep).toBeUndefined();
     }));
 
   it('deletes whole runs beyond `keep`, but not those of an earlier schedule of its name', () =>

@@ -11,6 +11,8 @@ import type { SubmitOptions } from './submit-file.ts';
 
 type Options = SubmitOptions & Omit<ScheduleOptions, 'keep'> & { readonly tz?: string; readonly keep?: string };
 
+const keepOf = ({ keep }: Options): number | undefined => (keep === undefined ? undefined : parseWhole(keep, '--keep', 1, MAX_KEPT_RUNS));
+
 export function scheduleCommands(program: Command): void {
   const schedules = program.command('schedules').description('run job files at the times of a cron expression');
   const command = (usage: string, description: string): Command =>
@@ -31,13 +33,27 @@ export function scheduleCommands(program: Command): void {
     .option('--replace', 'replace the schedule of this name')
     .action(async (name: string, file: string, options: Options) => {
       const [{ cron, tz: timeZone, missed, overlap, replace, tenant }, client] = [options, clientOf(options)];
-      const keep = options.keep === undefined ? undefined : parseWhole(options.keep, '--keep', 1, MAX_KEPT_RUNS);
+      const keep = keepOf(options);
       const jobs = await (await import('./submit-file.ts')).packFile(file, options);
       await (await import('./submit-packed.ts')).showUpload(client, jobs);
       const saved = await client.saveSchedule(name, jobs, { cron, timeZone, missed, overlap, keep, replace, tenant });
       if (jobs.some(({ parts }) => parts.length > 0)) note('note: every run uses these uploaded files; --replace updates them');
       for (const text of saved.warnings) note(`warning: ${onOneLine(text)}`);
       if (saved.key.expiresAt !== null) note(`warning: it stops when your key expires, at ${dueText(saved.key.expiresAt, saved.timeZone)}`);
+      return options.json ? printJson(saved) : printSchedules([saved]);
+    });
+
+  command('set <name>', 'change the times or rules of a schedule; its jobs, files and key stay')
+    .option('--cron <expression>', 'minute, hour, day, month and weekday')
+    .option('--tz <zone>', 'time zone, such as Europe/Berlin')
+    .addOption(new Option('--missed <runs>', 'what runs after missed times').choices(['once', 'skip', 'all']))
+    .addOption(new Option('--overlap <rule>', 'while the last run is going').choices(['skip', 'wait', 'allow']))
+    .option('--keep <runs>', 'how many finished runs to keep, or all')
+    .action(async (name: string, options: Options) => {
+      const { cron, tz: timeZone, missed, overlap, tenant } = options;
+      const keep = options.keep === 'all' ? null : keepOf(options);
+      const saved = await clientOf(options).changeSchedule(name, { cron, timeZone, missed, overlap, keep }, tenant);
+      for (const text of saved.warnings) note(`warning: ${onOneLine(text)}`);
       return options.json ? printJson(saved) : printSchedules([saved]);
     });
 

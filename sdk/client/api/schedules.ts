@@ -1,7 +1,7 @@
 import { specToSend } from '#contract/agent/auto-memory.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { CRON_ZONE } from '#contract/schedules/cron-zone.ts';
-import type { ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
+import type { ScheduleChange, ScheduleOptions, ScheduleSummary } from '#contract/schedules/schedules.ts';
 
 import type { RouteCalls } from './transport.ts';
 
@@ -22,6 +22,8 @@ export function scheduleRoutes({ call }: RouteCalls) {
       );
     },
     schedule: (name: string, tenant?: string) => call('GET /api/schedules/:name', { params: { name }, query: { tenant } }),
+    changeSchedule: (name: string, body: ScheduleChange, tenant?: string) =>
+      call('PUT /api/schedules/:name/settings', { params: { name }, query: { tenant }, body }),
     controlSchedule: (name: string, action: 'run' | 'pause' | 'resume', tenant?: string) =>
       call(`POST /api/schedules/:name/${action}`, { params: { name }, query: { tenant } }),
     deleteSchedule: (name: string, tenant?: string) => call('DELETE /api/schedules/:name', { params: { name }, query: { tenant } }),

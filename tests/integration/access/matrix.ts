@@ -226,6 +226,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'PUT /api/tenants/:name': { access: 'admin', of: () => 'spare', body: { weight: 2, maxRunning: 1, maxGpus: 1, storageBytes: 1, cacheSeconds: 60, eraseAfterJob: true, allowHosts: ['api.test'], pools: [] } },
   'GET /api/schedules': { access: 'namedTenant', query: { tenant: TENANT } },
   'PUT /api/schedules/:name': { ...scheduled, body: the.scheduleRequest },
+  'PUT /api/schedules/:name/settings': { ...scheduled, body: { cron: '@yearly', timeZone: 'UTC', missed: 'once', overlap: 'allow', keep: 5 } },
   'GET /api/schedules/:name': scheduled,
   'POST /api/schedules/:name/run': scheduled,
   'POST /api/schedules/:name/pause': scheduled,

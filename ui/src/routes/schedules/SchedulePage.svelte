@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { dueText } from '#contract/schedules/schedules.ts';
+  import { dueText, type ScheduleSummary } from '#contract/schedules/schedules.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
   import { runHref } from '../../app/links.ts';
@@ -8,17 +8,28 @@
   import { useQuery } from '../../app/query.svelte.ts';
   import { createAction } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import Confirm from '../../parts/Confirm.svelte';
   import { DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Sentence from '../../parts/Sentence.svelte';
+  import type { ScheduleRequest } from '../../worker/submit.worker.ts';
+  import ScheduleFields from './ScheduleFields.svelte';
 
   const { schedule: name }: { schedule: string } = $props();
   const [{ http }, may, action, query] = [useSession(), useMay(), createAction(), useQuery({ tenant: param.text() })];
   const tenant = $derived(query.current.tenant || undefined);
   const polled = usePolled(http.schedule, () => [name, tenant], 5_000);
   const control = (verb: 'run' | 'pause' | 'resume'): Promise<boolean> => action.run(() => http.controlSchedule(name, verb, tenant).finally(() => polled.refresh()));
+
+  let editor: Confirm;
+  let form = $state<ScheduleRequest>();
+  function edit({ cron, timeZone, missed, overlap, keep }: ScheduleSummary): void {
+    form = { name, replace: false, cron, timeZone, missed, overlap, keep };
+    editor.open();
+  }
+  const save = ({ cron, timeZone, missed, overlap, keep }: ScheduleRequest) => http.changeSchedule(name, { cron, timeZone, missed, overlap, keep: keep ?? null }, tenant).then(() => polled.refresh());
 </script>
 
 <div class="page">
@@ -27,6 +38,7 @@
     {#if polled.value && polled.value.state !== 'stopped' && may('POST /api/schedules/:name/run')}
       {@const isPaused = polled.value.state === 'paused'}
       <div class="end">
+        <Button onclick={() => polled.value && edit(polled.value)}>Edit</Button>
         <Button busy={action.busy} onclick={() => control(isPaused ? 'resume' : 'pause')}>{isPaused ? 'Resume' : 'Pause'}</Button>
         <Button look="solid" busy={action.busy} onclick={() => control('run')}>Run now</Button>
       </div>
@@ -71,3 +83,8 @@
     </Section>
   {/if}
 </div>
+
+<Confirm bind:this={editor} title="Edit {name}" confirm="Save the schedule" look="solid" onconfirm={() => form && save(form)}>
+  {#if form}<ScheduleFields bind:form isEdit />{/if}
+  <p class="quiet">To change its command or files, <a href="/jobs/new?schedule">replace the schedule</a>.</p>
+</Confirm>
