@@ -68,11 +68,14 @@ async function deviceMetrics({ services: { store }, deviceService }: MetricsSour
 }
 
 async function demandMetrics({ pools, demand }: MetricsSource, tenant: string | null): Promise<Metric[]> {
-  const values = (await demand.annotate(await pools.list(tenant), tenant)).map((one) => ({
-    labels: { pool: one.name },
-    value: one.demand ?? 0,
-  }));
-  return [gauge('pool_demand', 'Waiting shards and model requests that another machine in the pool could serve.', values)];
+  const list = await demand.annotate(await pools.list(tenant), tenant);
+  return [
+    gauge(
+      'pool_demand',
+      'Waiting shards and model requests that another machine in the pool could serve.',
+      list.map((one) => ({ labels: { pool: one.name }, value: one.demand ?? 0 })),
+    ),
+  ];
 }
 
 async function modelMetrics({ models }: MetricsSource): Promise<Metric[]> {

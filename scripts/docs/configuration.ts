@@ -140,6 +140,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       default: '/etc/ssl/certs',
     },
     CUDA_VISIBLE_DEVICES: { meaning: 'The GPUs that CUDA may use' },
+    SLURM_JOB_ID: { meaning: 'Set by Slurm. The agent offers only the cores, memory and GPUs that Slurm’s other variables name' },
     GGML_VK_VISIBLE_DEVICES: { meaning: 'The GPUs that Vulkan may use for models' },
     VK_DRIVER_FILES: { meaning: 'The Vulkan drivers, passed on to engines and kernels' },
     LD_LIBRARY_PATH: {
