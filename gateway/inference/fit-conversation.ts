@@ -9,6 +9,7 @@ import { promptTask, startTask } from './task.ts';
 const REPLY_SHARE = 0.25;
 /** The first estimate usually fits. */
 const MAX_COUNTS = 4;
+const USUAL_TOKEN_BYTES = 4;
 
 /**
  * Drops the oldest turns of a conversation until it leaves room for a reply. System messages and the last turn of the user always stay. A
@@ -23,7 +24,10 @@ export async function fitConversation(
   request: GenerationRequest,
 ): Promise<GenerationRequest> {
   const limit = model.contextSize - Math.min(request.sampling.maxTokens, Math.floor(model.contextSize * REPLY_SHARE));
+  const all = request.messages ?? [];
   let fitted = request;
+  let start = 0;
+  let stable: number[] | undefined;
   for (let counts = 0; counts < MAX_COUNTS; counts++) {
     const { messages = [], toolUse } = fitted;
     const bytes = messages.reduce((sum, message) => sum + bytesOf(message), Buffer.byteLength(JSON.stringify(toolUse ?? null)));
@@ -34,7 +38,12 @@ export async function fitConversation(
     if (tokens === undefined || tokens + imageTokens <= limit) break;
     const tokensOf = (message: ChatMessage): number =>
       (bytesOf(message) * tokens) / bytes + (message.images?.length ?? 0) * USUAL_IMAGE_TOKENS;
-    fitted = { ...fitted, messages: withoutOldest(messages, tokens + imageTokens - limit, tokensOf) };
+    const excess = tokens + imageTokens - limit;
+    const turnTokens = messages.reduce((sum, message) => sum + (message.role === 'system' ? 0 : tokensOf(message)), 0);
+    stable ??= stableStarts(all, 1 - excess / turnTokens);
+    const first = firstFitting(all, start, excess, tokensOf);
+    start = stable.find((at) => at >= first) ?? first;
+    fitted = { ...request, messages: all.filter(({ role }, at) => role === 'system' || at >= start) };
   }
   return fitted;
 }
@@ -49,14 +58,33 @@ function turnStarts(messages: readonly ChatMessage[]): number[] {
   return messages.flatMap(({ role }, at) => (role === 'user' && at > first ? [at] : []));
 }
 
-function withoutOldest(messages: readonly ChatMessage[], excess: number, tokensOf: (message: ChatMessage) => number): ChatMessage[] {
-  let [start, dropped] = [0, 0];
-  for (const next of turnStarts(messages)) {
+/**
+ * The starts that a growing conversation uses for many turns each, since every new start makes the model read it again. They are the turns
+ * that contain a multiple of a step, counted in bytes from the first message. The step is a quarter to a half of what fits. It is a power
+ * of two, so that it rarely changes with the estimate.
+ *
+ * @param share the part of the turns that fits into the context
+ */
+function stableStarts(messages: readonly ChatMessage[], share: number): number[] {
+  let total = 0;
+  const ends = messages.map((message) => {
+    if (message.role !== 'system') total += bytesOf(message) + (message.images?.length ?? 0) * USUAL_IMAGE_TOKENS * USUAL_TOKEN_BYTES;
+    return total;
+  });
+  const step = 2 ** Math.floor(Math.log2(Math.max(1, (total * share) / 2)));
+  const stepsBefore = (at: number): number => Math.floor((ends[at - 1] ?? 0) / step);
+  return turnStarts(messages).filter((at, n, starts) => stepsBefore(starts[n + 1] ?? at) > stepsBefore(at));
+}
+
+/** The first start that drops `excess` more tokens than `from` does, or else the last. */
+function firstFitting(messages: readonly ChatMessage[], from: number, excess: number, tokensOf: (message: ChatMessage) => number): number {
+  let [start, dropped] = [from, 0];
+  for (const next of turnStarts(messages).filter((at) => at > from)) {
     if (dropped >= excess) break;
     for (const message of messages.slice(start, next)) if (message.role !== 'system') dropped += tokensOf(message);
     start = next;
   }
-  return messages.filter(({ role }, at) => role === 'system' || at >= start);
+  return start;
 }
 
 async function countTokens(context: InferenceContext, call: Call, model: string, request: GenerationRequest): Promise<number | undefined> {

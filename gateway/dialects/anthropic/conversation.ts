@@ -10,6 +10,8 @@ import type { AssistantBlock, ContentBlock, PromptBody, TextBlock, UserBlock } f
 
 /** Claude Code begins its system prompt with this line, which changes with every request and would defeat the prompt cache. */
 const BILLING_LINE = /^x-anthropic-billing-header:(?: *\w+=[^;\n]*;)*\s*/;
+/** It also adds such a line for every request, to the system prompt or as a system message. */
+const BUDGET_LINE = /\n{0,2}^<total_tokens>\w+ tokens left<\/total_tokens>$/gm;
 
 const BLOCK = 'messages[].content[]';
 const CALL_FIELDS: CallFields = { name: `${BLOCK}.name`, callId: `${BLOCK}.id`, resultId: `${BLOCK}.tool_use_id` };
@@ -37,7 +39,7 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
       turn.parts = turn.parts.map((part) => (typeof part === 'string' ? part : { ...part, isEarlier: true }));
     // The schema has matched the blocks to the role.
     for (const [at, block] of blocksOf<UserBlock | AssistantBlock>(content).entries()) {
-      if (turn.role === 'system') turn.texts.push((block as TextBlock).text);
+      if (turn.role === 'system') turn.texts.push(withoutBudget((block as TextBlock).text, ignored));
       else if (turn.role === 'user') addUserBlock(turn, block as UserBlock, `${path}[${at}]`);
       else addAssistantBlock(turn, block as AssistantBlock, ignored);
     }
@@ -55,11 +57,19 @@ function blocksOf<Block>(content: string | readonly Block[]): readonly (Block | 
 }
 
 function systemTexts(blocks: readonly TextBlock[], ignored: string[]): string[] {
-  return blocks.map(({ text }) => {
+  return blocks.map((block) => {
+    const text = withoutBudget(block.text, ignored);
     if (!BILLING_LINE.test(text)) return text;
     ignored.push('system[].x-anthropic-billing-header');
     return text.replace(BILLING_LINE, '');
   });
+}
+
+function withoutBudget(text: string, ignored: string[]): string {
+  const rest = text.replace(BUDGET_LINE, '');
+  const field = 'system[].total_tokens';
+  if (rest !== text && !ignored.includes(field)) ignored.push(field);
+  return rest;
 }
 
 function emptyTurn(role: Turn['role']): Turn {

@@ -133,6 +133,19 @@ describe('Ollama’s API', () => {
     expect(lastAsked().messages).toEqual(long);
   });
 
+  it('keeps the beginning of a full conversation for several turns', async () => {
+    const turns = Array.from({ length: 240 }, (_, at) => ({ role: at % 2 === 0 ? 'user' : 'assistant', content: String(1_000 + at) }));
+    const kept: string[][] = [];
+    say('a');
+    for (let length = 201; length < turns.length; length += 2) {
+      await lines('/api/chat', { messages: turns.slice(0, length) });
+      kept.push(lastAsked().messages.map(({ content }) => content));
+    }
+    const lengths = kept.map(({ length }) => length);
+    expect(Math.max(...lengths)).toBeLessThan(Math.min(200, 2 * Math.min(...lengths)));
+    expect(new Set(kept.map(([first]) => first)).size).toBeLessThanOrEqual(kept.length / 3);
+  });
+
   it('holds a conversation through the context of a stream or a whole reply', async () => {
     say('<think>Hm</think>Grüß dich');
     const first = (await lines('/api/generate', { prompt: 'A' })).at(-1);

@@ -56,6 +56,16 @@ describe('a request of the Messages API', () => {
     expect(parse({ system }).request.messages?.[0]).toEqual({ role: 'system', content: 'You are brief; very.' });
   });
 
+  it('removes the token countdown of Claude Code from system texts only', () => {
+    const left = (tokens: number): string => `<total_tokens>${tokens} tokens left</total_tokens>`;
+    const { request, ignored } = parse({
+      system: [text(`Be brief.\n\n${left(9)}\n${left(8)}`), text(left(7))],
+      messages: [user(left(6)), { role: 'system', content: left(5) }],
+    });
+    expect(request.messages?.map(({ content }) => content)).toEqual(['Be brief.', left(6)]);
+    expect(ignored).toEqual(['system[].total_tokens']);
+  });
+
   it('joins the messages of one role, and puts tool results first', () => {
     const result = { type: 'tool_result', tool_use_id: 't1', is_error: true, content: [text('no'), IMAGE] };
     expect(messagesOf(user('a'), user([text('b')]), assistant('c'), assistant([USE]), user([text('d'), result]))).toEqual([
