@@ -1,6 +1,6 @@
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
-import { estimateModelMemory, type KvCacheType } from '#contract/gguf/memory-estimate.ts';
+import { checkpointLimitsOf, estimateModelMemory, type KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -14,6 +14,8 @@ export interface ModelSizing extends Pick<ModelSettings, 'sequences' | 'kvCache'
   /** The cache of one sequence, with the model's cache type and with `f16`. */
   readonly sequenceBytes: number;
   readonly f16SequenceBytes: number;
+  /** The part of `sequenceBytes` that stays in main memory when the model is on GPUs. */
+  readonly checkpointBytes?: number;
 }
 
 /** The estimated memory of a loaded model. */
@@ -49,7 +51,15 @@ export function needOf(
   const perSequence = (type: KvCacheType): number => bytesOf(2, type) - bytesOf(1, type);
   const count = sequences ?? DEFAULT_SEQUENCES;
   const sequenceBytes = perSequence(kvCache);
-  const sizing = { sequences, kvCache, cacheBytes: count * sequenceBytes, sequenceBytes, f16SequenceBytes: perSequence('f16') };
+  const checkpointBytes = checkpointLimitsOf(header, { contextSize, sequences: count, kvCache }).bytes;
+  const sizing = {
+    sequences,
+    kvCache,
+    cacheBytes: count * sequenceBytes,
+    sequenceBytes,
+    f16SequenceBytes: perSequence('f16'),
+    checkpointBytes,
+  };
   const needsBytes = bytesOf(count, kvCache) + (adapter?.size ?? 0) + projectorMemory(stored.projector);
   return { needsBytes, layers: header.layout?.layers.length ?? header.attention?.layers, sizing };
 }

@@ -1,5 +1,5 @@
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
-import { ENGINE_BYTES, layerCacheBytes, memoryPartsOf, type ModelUse } from '#contract/gguf/memory-estimate.ts';
+import { checkpointLimitsOf, ENGINE_BYTES, layerCacheBytes, memoryPartsOf, type ModelUse } from '#contract/gguf/memory-estimate.ts';
 
 /** How a model that is too large for its GPUs is divided between them and main memory. */
 export interface Offload {
@@ -52,6 +52,6 @@ export function planOffload(header: GgufHeader, use: ModelUse, limits: OffloadLi
     gpuLayers,
     cpuExpertLayers,
     gpuBytes: onGpus + limits.gpus * compute,
-    cpuBytes: total - onGpus + inputBytes + compute + ENGINE_BYTES,
+    cpuBytes: total - onGpus + inputBytes + compute + use.sequences * checkpointLimitsOf(header, use).bytes + ENGINE_BYTES,
   };
 }

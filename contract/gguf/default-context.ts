@@ -1,5 +1,5 @@
 import type { GgufHeader } from './gguf-header.ts';
-import { estimateModelMemory, type ModelUse } from './memory-estimate.ts';
+import { checkpointLimitsOf, estimateModelMemory, type ModelUse } from './memory-estimate.ts';
 
 /** The memory of a machine that serves models. */
 export interface MachineMemory {
@@ -56,7 +56,9 @@ export function defaultUseOf(
   for (const { context, bytes } of budgets) {
     const contextSize = Math.min(context, trained);
     const allowed = context === LARGE_CONTEXT ? counts.slice(0, 1) : counts;
-    const fitting = allowed.find((count) => estimateModelMemory(header, { contextSize, sequences: count, kvCache }) <= bytes);
+    const use = { contextSize, sequences: 1, kvCache };
+    const offGpu = bytes === gpuBytes ? checkpointLimitsOf(header, use).bytes : 0;
+    const fitting = allowed.find((count) => estimateModelMemory(header, { ...use, sequences: count }) - count * offGpu <= bytes);
     if (fitting !== undefined) return { contextSize, sequences: fitting };
   }
   return { contextSize: smallest, sequences: sequences ?? 1 };

@@ -15,6 +15,10 @@ const CACHE_PADDING = 256;
 const BATCH_SIZE = 512;
 /** The engine's process without a model: measured at 60 to 90 MB. */
 export const ENGINE_BYTES = 96 * 1024 * 1024;
+/** A sequence keeps as many checkpoints as fit into these bytes, within these numbers. A chat with tool calls needs two. */
+export const CHECKPOINTS = { bytes: 512 * 1024 * 1024, min: 2, max: 4 };
+/** A checkpoint also has headers, and the position of each token of a window. */
+const CHECKPOINT_HEADER_BYTES = 256 * 1024;
 
 export interface ModelUse {
   /** Tokens per sequence. */
@@ -41,6 +45,23 @@ export function layerCacheBytes({ cachedValues, window, stateValues }: LayerLayo
   return Math.ceil(use.sequences * (tokens * cachedValues * CACHE_VALUE_BYTES[use.kvCache ?? 'f16'] + stateValues * FLOAT_BYTES));
 }
 
+/** The most checkpoints that one sequence keeps, and their total size. They are in main memory, also for a model on a GPU. */
+export interface CheckpointLimits {
+  readonly count: number;
+  readonly bytes: number;
+}
+
+/** A checkpoint copies the caches that cannot be truncated: recurrent states, and windows that the context outgrows. */
+export function checkpointLimitsOf({ layout, purpose = 'text' }: Pick<GgufHeader, 'layout' | 'purpose'>, use: ModelUse): CheckpointLimits {
+  const layers = purpose === 'text' ? (layout?.layers ?? []) : [];
+  if (!layers.some(({ window, stateValues }) => stateValues > 0 || (window > 0 && window < use.contextSize))) return { count: 0, bytes: 0 };
+  const bytesOf = ({ window, cachedValues, stateValues }: LayerLayout): number =>
+    Math.min(window, use.contextSize) * cachedValues * CACHE_VALUE_BYTES[use.kvCache ?? 'f16'] + stateValues * FLOAT_BYTES;
+  const size = Math.ceil(layers.reduce((sum, layer) => sum + bytesOf(layer), CHECKPOINT_HEADER_BYTES));
+  const count = Math.max(CHECKPOINTS.min, Math.min(CHECKPOINTS.max, Math.floor(CHECKPOINTS.bytes / size)));
+  return { count, bytes: count * size };
+}
+
 type SizeFacts = Pick<GgufHeader, 'weightBytes' | 'vocabularySize' | 'purpose' | 'layout' | 'attention'>;
 
 export function memoryPartsOf(header: SizeFacts, given: ModelUse): MemoryParts {
@@ -61,7 +82,7 @@ export function memoryPartsOf(header: SizeFacts, given: ModelUse): MemoryParts {
 export function estimateModelMemory(header: GgufHeader, use: ModelUse): number {
   if (header.purpose === 'speech') return estimateSpeechMemory(header.weightBytes);
   const { weights, cache, compute } = memoryPartsOf(header, use);
-  return weights + cache + compute + ENGINE_BYTES;
+  return weights + cache + compute + use.sequences * checkpointLimitsOf(header, use).bytes + ENGINE_BYTES;
 }
 
 /** The memory of one worker of transcriptions: the weights, the caches and buffers of five beams, and Node and ffmpeg. */

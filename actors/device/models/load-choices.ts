@@ -12,6 +12,8 @@ export interface LoadNeed extends ModelNeed {
   readonly fewer?: readonly { readonly sequences: number; readonly bytes: number }[];
   /** Whether the agent can keep a part of the model in main memory. */
   readonly mayOffload?: boolean;
+  /** The part of the bytes that is never on a GPU, with the requested sequences or with fewer. */
+  readonly mainBytesWith?: (sequences?: number) => number;
 }
 
 /** The memory that a load gets. */
@@ -41,18 +43,28 @@ export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayH
   const gpuGroups = groupsOf(pools).filter((group) => !group.includes(main));
   const granted = ({ bytes: _bytes, ...sequences }: typeof least, debit: Debit | null): Grant | null => debit && { debit, ...sequences };
 
+  /** Charges main memory with the part that stays there, and lets `place` choose for the rest. */
+  function besideMain(variant: (typeof variants)[number], place: (rest: ModelNeed, free: readonly number[]) => Grant | null): LoadChoice {
+    const mainBytes = need.mainBytesWith?.(variant.sequences) ?? 0;
+    return (free) => {
+      const grant = place({ bytes: variant.bytes - mainBytes, layers }, free);
+      const total = (grant?.debit[main] ?? 0) + mainBytes;
+      return grant && total <= (free[main] ?? 0)
+        ? { ...grant, debit: grant.debit.map((bytes, at) => (at === main ? total : bytes)) }
+        : null;
+    };
+  }
+
   const onGpus = gpuGroups.flatMap((group) =>
-    variants.map(
-      (variant): LoadChoice =>
-        (free) =>
-          granted(variant, placeModel({ bytes: variant.bytes, layers }, free, group, mayHaveMore)),
-    ),
+    variants.map((variant) => besideMain(variant, (rest, free) => granted(variant, placeModel(rest, free, group, mayHaveMore)))),
   );
   const offloaded = (mayOffload ? GPU_SHARES : []).flatMap((share) =>
-    gpuGroups.map((group): LoadChoice => (free) => {
-      const part = offload({ bytes: least.bytes, layers }, free, { group, main, share });
-      return part && { ...granted(least, part.debit), ...part };
-    }),
+    gpuGroups.map((group) =>
+      besideMain(least, (rest, free) => {
+        const part = offload(rest, free, { group, main, share });
+        return part && { ...granted(least, part.debit), ...part };
+      }),
+    ),
   );
   const inMainMemory = variants.map((variant): LoadChoice => (free) => {
     // Sequences beyond the first take at most half of what is left for the machine's other programs.

@@ -20,7 +20,7 @@ export function planLoad(
     const bytes = sizing === undefined ? needsBytes : needsBytes - sizing.cacheBytes + own * sizing.f16SequenceBytes;
     return { need: { bytes, layers }, planFor: () => undefined };
   }
-  const { kvCache = 'f16', sequences: fixed = null, cacheBytes = 0, sequenceBytes = 0 } = sizing ?? {};
+  const { kvCache = 'f16', sequences: fixed = null, cacheBytes = 0, sequenceBytes = 0, checkpointBytes = 0 } = sizing ?? {};
   const bytesWith = (sequences: number): number => needsBytes - cacheBytes + sequences * sequenceBytes;
   const wanted = fixed ?? own;
   const fewer = fixed === null && sequenceBytes > 0 ? sequenceCounts(own).slice(1) : [];
@@ -30,6 +30,7 @@ export function planLoad(
       layers,
       fewer: fewer.map((sequences) => ({ sequences, bytes: bytesWith(sequences) })),
       mayOffload: true,
+      mainBytesWith: (sequences = wanted) => sequences * checkpointBytes,
     },
     planFor: ({ sequences = wanted, gpuBytes }) => ({
       kvCache,

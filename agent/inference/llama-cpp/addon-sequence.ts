@@ -14,7 +14,7 @@ import {
   type Sequence,
 } from './sequence.ts';
 
-export interface AddonSequenceOptions extends Omit<SequenceCacheOptions, 'llama' | 'isRecurrent'> {
+export interface AddonSequenceOptions extends Omit<SequenceCacheOptions, 'llama'> {
   readonly model: LlamaModel;
 }
 
@@ -26,7 +26,7 @@ export function addonSequences({ model, ...shared }: AddonSequenceOptions): () =
   let opened = 0;
   return () => {
     const id = freed.shift() ?? opened++;
-    const cache = new SequenceCache(id, { ...shared, llama: model.llama, isRecurrent });
+    const cache = new SequenceCache(id, { ...shared, llama: model.llama });
     return {
       get tokens() {
         return cache.tokens;
@@ -35,8 +35,10 @@ export function addonSequences({ model, ...shared }: AddonSequenceOptions): () =
         return cache.tokens.length;
       },
       isRecurrent,
-      truncate: (length) => cache.truncate(length),
-      truncateTo: (length) => cache.truncate(length),
+      hasCheckpoints: shared.checkpoints.count > 0,
+      checkpoint: (isUserTurn) => cache.checkpoint(isUserTurn),
+      truncate: (length, cancelled) => cache.truncate(length, cancelled),
+      truncateTo: (length) => cache.truncateTo(length),
       append: (tokens) => cache.append(tokens),
       predict(rows) {
         const outputs = rows.flatMap(({ read }, index) => (read === undefined ? [] : [index]));

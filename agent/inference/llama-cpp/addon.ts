@@ -37,6 +37,8 @@ export interface AddonSampler {
 export interface AddonCheckpoint {
   /** The position of its last token. */
   readonly maxPos: number;
+  /** In bytes. */
+  readonly size: number;
   init(context: AddonContext, sequence: number): Promise<void>;
   dispose(): void;
 }

@@ -10,12 +10,13 @@ import {
 } from 'node-llama-cpp';
 
 import { encoderSettingsOf } from '#contract/gguf/gguf-encoder.ts';
+import { architectureOf, type GgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { purposeOf } from '#contract/gguf/gguf-purpose.ts';
-import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
+import { type CheckpointLimits, checkpointLimitsOf, CHECKPOINTS, type KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { layoutOf } from '#contract/gguf/model-layout.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-import { readModelFrame, readModelPurpose } from '../gguf-header.ts';
+import { readModelFrame } from '../gguf-header.ts';
 import type { LoadOptions } from '../host-protocol.ts';
 import { addonSequences } from './addon-sequence.ts';
 import { addonContextOf } from './addon.ts';
@@ -60,10 +61,19 @@ export interface Engine {
   dispose(): Promise<void>;
 }
 
-/** Sums the memory of a model and its adapter. On discrete GPUs, its main memory is negligible and is not counted. */
+/** Sums the memory of a model and its adapter. On discrete GPUs, its main memory is not counted. */
 function bytesOf(parts: readonly Taken[], { gpu, adapter }: LoadOptions): number {
   const onCards = gpu === 'cuda' || gpu === 'vulkan';
   return Math.ceil(parts.reduce((sum, { ram, vram }) => sum + vram + (onCards ? 0 : ram), adapter?.size ?? 0));
+}
+
+/** The header does not give the size of every architecture's state. Such a model gets the general limit. */
+function checkpointsOf(frame: GgufFrame, { isRecurrent, isHybrid }: GgufInsights, options: LoadOptions): CheckpointLimits & Taken {
+  const purpose = purposeOf(frame);
+  const known = checkpointLimitsOf({ layout: layoutOf(frame), purpose }, options);
+  const isUnknown = known.count === 0 && purpose === 'text' && (isRecurrent || isHybrid || architectureOf(frame) === 'deepseek4');
+  const limits = isUnknown ? { count: CHECKPOINTS.min, bytes: CHECKPOINTS.bytes } : known;
+  return { ...limits, ram: options.sequences * limits.bytes, vram: 0 };
 }
 
 async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
@@ -72,14 +82,15 @@ async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
   const weights = await insights.estimateModelResourceRequirementsV2({ gpuLayers });
   const { sequences } = options;
   const own = { ram: weights.cpuRam, vram: weights.gpuVram };
-  if (readModelPurpose(options.modelPath) !== 'text') {
+  const frame = readModelFrame(options.modelPath);
+  if (purposeOf(frame) !== 'text') {
     const contextSize = Math.min(options.contextSize, insights.trainContextSize ?? options.contextSize);
     return bytesOf([own, takenBy({ fileInsights: insights }, { contextSize, gpuLayers })], options);
   }
   const shape = { contextSize: options.contextSize, sequences, batchSize: BATCH_SIZE, modelGpuLayers: gpuLayers };
   const type = CACHE_TYPES[options.kvCache ?? 'f16'];
   const cache = await insights.estimateContextResourceRequirementsV2({ ...shape, kvCacheKeyType: type, kvCacheValueType: type });
-  return bytesOf([own, { ram: cache.cpuRam, vram: cache.gpuVram }], options);
+  return bytesOf([own, { ram: cache.cpuRam, vram: cache.gpuVram }, checkpointsOf(frame, insights, options)], options);
 }
 
 async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown, onLoadProgress }: EngineOptions): Promise<WholeModel> {
@@ -107,7 +118,8 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       failedCreationRemedy: false,
       ...(adapter && { lora: { adapters: [{ filePath: adapter.path, scale: adapter.scale }] } }),
     });
-    const memoryBytes = (): number => bytesOf([model.memoryUsage, context.memoryUsage, ...numbers.taken], options);
+    const checkpoints = checkpointsOf(frame, model.fileInsights, options);
+    const memoryBytes = (): number => bytesOf([model.memoryUsage, context.memoryUsage, checkpoints, ...numbers.taken], options);
     const threads = (): number => Math.min(options.threads, llama.maxThreads || Infinity);
     const numbers = createNumberContexts(model, options, encoderSettingsOf(frame), {
       onMade: () => grown(memoryBytes()),
@@ -138,7 +150,7 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       ...text,
       purpose,
       options,
-      openSequence: addonSequences({ model, context: addon, batches, window, piecesOf: (tokens) => rounds.piecesOf(tokens) }),
+      openSequence: addonSequences({ model, context: addon, batches, window, checkpoints, piecesOf: (tokens) => rounds.piecesOf(tokens) }),
       turnsOf: ({ canWait }) => (canWait ? rounds.later : rounds),
       embedder: () => numbers.embedder().then(inTurn),
       ranker: () => numbers.ranker().then(inTurn),

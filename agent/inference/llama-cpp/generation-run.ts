@@ -10,9 +10,10 @@ import type { Place } from '../reasoning.ts';
 import type { TokenBatcher } from '../token-batcher.ts';
 import { Drafter } from './drafts/drafter.ts';
 import { type AnswerText, createAnswerText } from './text/answer-text.ts';
+import type { MarkedPrompt } from './text/prompt-marks.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import type { LoadedModel } from './loaded-model.ts';
-import { prefill } from './prefill.ts';
+import { prefill, prefillCheckpoints } from './prefill.ts';
 import type { Turns } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';
 import type { GrammarState, Sequence } from './sequence.ts';
@@ -23,6 +24,7 @@ export interface RunOptions {
   readonly pool: SequencePool;
   readonly tenant: string | undefined;
   readonly prompt: readonly Token[];
+  readonly marked: MarkedPrompt;
   /** Whether the prompt ends inside the reasoning. */
   readonly place: Place;
   readonly grammar: GrammarState | undefined;
@@ -61,17 +63,24 @@ interface RunOutput extends Pick<RunResult, 'outcome' | 'completionTokens' | 'dr
  * deterministic generation therefore has no drafts and gets its own batches, which alternate with those of the others.
  */
 export async function runGeneration(options: RunOptions): Promise<RunResult> {
-  const { pool, request, cancelled } = options;
+  const { pool, request, marked, cancelled } = options;
   const before = (request.resume?.tokens ?? []).map((token) => token as Token);
   const tokens = [...options.prompt, ...before];
-  const { sequence, cached } = await pool.acquire(tokens, options.tenant, request.deterministic === true);
+  const acquired = await pool.acquire(
+    tokens,
+    options.tenant,
+    request.deterministic === true,
+    marked.isUserTurn ? marked.replyAt : undefined,
+  );
+  const { sequence, cached } = acquired;
   try {
     const { rounds } = options;
+    if (request.deterministic !== true) await prefillCheckpoints(acquired, marked, options);
     // A deterministic generation rereads its earlier tokens one by one, as they were first computed. A batch would round differently.
     const pieces =
       request.deterministic === true
         ? [...rounds.piecesOf(options.prompt), ...before.map((token) => [token])]
-        : rounds.piecesBeforeAnswer(tokens.slice(cached));
+        : rounds.piecesBeforeAnswer(tokens.slice(sequence.length));
     const last = pieces.pop() ?? [];
     await prefill(sequence, pieces, options, request.deterministic === true);
     const result: RunOutput = cancelled.aborted

@@ -18,6 +18,7 @@ import { runGeneration } from './generation-run.ts';
 import type { GrammarState } from './sequence.ts';
 import { checkTokens, plainPrompt } from './text/plain-prompt.ts';
 import { chatPrompt, type PromptRequest, type PromptTokens } from './text/prompt.ts';
+import { withMarks } from './text/prompt-marks.ts';
 import type { WrittenPrompt } from './text/written-prompt.ts';
 import { SequencePool } from './sequence-pool.ts';
 import { runTask } from './task-run.ts';
@@ -55,6 +56,7 @@ export class Generations {
   readonly #all = new Map<string, Generation>();
   readonly #waiting: Generation[] = [];
   readonly #pool: SequencePool;
+  readonly #markedPrompt = withMarks((request, room) => this.#prompt(request, room));
   #running = 0;
   #onIdle: (() => void) | undefined;
 
@@ -177,7 +179,7 @@ export class Generations {
         loaded,
         pool: this.#pool,
         tenant,
-        promptOf: (asked, room) => this.#prompt(asked, room),
+        promptOf: this.#markedPrompt,
         grammarOf: (request, place) => this.#grammar(request, place),
         cancelled,
         rounds: loaded.turnsOf({ canWait: false, cancelled }),
@@ -211,13 +213,14 @@ export class Generations {
     );
     try {
       checkBias(loaded.model, request.sampling);
-      const { tokens: prompt, place } = await this.#prompt(request);
+      const marked = await this.#markedPrompt(request);
+      const { tokens: prompt, place } = marked;
       promptTokens = prompt.length;
       const grammar = this.#grammar(request, place);
       const pool = this.#pool;
       const rounds = loaded.turnsOf({ canWait: (request.priority ?? 0) < 0, cancelled: cancel.signal });
       const { likelihoods, ...result } = await runGeneration({
-        loaded, pool, tenant, prompt, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
+        loaded, pool, tenant, prompt, marked, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
         drafts: command.drafts === true, onEnding: (ending) => send({ type: 'ending', id: command.id, ending }),
       }); // prettier-ignore
       const proof = { prompt: tokensDigestOf(prompt, sha256), ...loaded.origin, ...(likelihoods && { likelihoods: [...likelihoods] }) };

@@ -1,7 +1,19 @@
 import type { Token } from 'node-llama-cpp';
 
 import type { Turns } from './rounds.ts';
+import type { Acquired } from './sequence-pool.ts';
 import type { Sequence } from './sequence.ts';
+import type { MarkedPrompt } from './text/prompt-marks.ts';
+
+/** Reading fewer tokens again costs about as much as a checkpoint's copy and its additional batch. */
+const WORTH_A_CHECKPOINT = 64;
+/** A long text is often sent again with another question of at most this length at its end. */
+const QUESTION_TOKENS = 256;
+
+interface PrefillOptions {
+  readonly rounds: Turns;
+  readonly cancelled: AbortSignal;
+}
 
 /**
  * Appends tokens to the sequence piece by piece, and stops early on a cancellation.
@@ -11,11 +23,32 @@ import type { Sequence } from './sequence.ts';
 export async function prefill(
   sequence: Sequence,
   pieces: readonly (readonly Token[])[],
-  { rounds, cancelled }: { readonly rounds: Turns; readonly cancelled: AbortSignal },
+  { rounds, cancelled }: PrefillOptions,
   alone = false,
 ): Promise<void> {
   for (const piece of pieces) {
     if (cancelled.aborted) return;
     await rounds.take(piece.length, () => sequence.append(piece), alone);
   }
+}
+
+/**
+ * If the sequence needs checkpoints, reads the prompt up to its reply, and saves one wherever a later prompt is likely to differ: after the
+ * system message, where this prompt differed from the last, before the end of a long text, and before the reply.
+ */
+export async function prefillCheckpoints(
+  { sequence, cached, shared }: Acquired,
+  prompt: MarkedPrompt,
+  options: PrefillOptions,
+): Promise<void> {
+  const { tokens, replyAt, isUserTurn } = prompt;
+  if (!sequence.hasCheckpoints || replyAt < Math.max(cached, WORTH_A_CHECKPOINT)) return;
+  async function saveAt(length: number, isOfUser: boolean): Promise<void> {
+    await prefill(sequence, options.rounds.piecesOf(tokens.slice(sequence.length, length)), options);
+    if (sequence.length === length) await sequence.checkpoint(isOfUser);
+  }
+  const earlier = [shared, ...(cached === 0 ? [await prompt.systemLength()] : []), replyAt - QUESTION_TOKENS];
+  for (const length of earlier.sort((a, b) => a - b))
+    if (length >= sequence.length + WORTH_A_CHECKPOINT && length < replyAt) await saveAt(length, false);
+  await saveAt(replyAt, isUserTurn);
 }

@@ -1,11 +1,9 @@
 import type { Llama, Token } from 'node-llama-cpp';
 
+import type { CheckpointLimits } from '#contract/gguf/memory-estimate.ts';
+
 import { type AddonCheckpoint, type AddonContext, bindingsOf } from './addon.ts';
 import type { Batches, BatchPart } from './batches.ts';
-
-/** A sequence that needs checkpoints gets one after this many tokens, and keeps the newest few. Both are the library's defaults. */
-const CHECKPOINT_TOKENS = 8_192;
-const MAX_CHECKPOINTS = 32;
 
 export interface SequenceCacheOptions {
   readonly llama: Llama;
@@ -13,8 +11,7 @@ export interface SequenceCacheOptions {
   readonly batches: Batches;
   /** The model's sliding window in tokens, or 0. */
   readonly window: number;
-  /** Whether the model has recurrent layers. */
-  readonly isRecurrent: boolean;
+  readonly checkpoints: CheckpointLimits;
   /** Splits tokens that must be read again into batches. */
   readonly piecesOf: (tokens: readonly Token[]) => (readonly Token[])[];
 }
@@ -29,6 +26,9 @@ export class SequenceCache {
   readonly #tokens: Token[] = [];
   /** Oldest first. */
   readonly #checkpoints: AddonCheckpoint[] = [];
+  readonly #ofUserTurns = new WeakSet<AddonCheckpoint>();
+  /** The length and the first cached position after the last return to a checkpoint. */
+  #restored: { readonly length: number; readonly first: number } | undefined;
 
   constructor(id: number, options: SequenceCacheOptions) {
     this.#id = id;
@@ -45,7 +45,6 @@ export class SequenceCache {
     const position = this.#tokens.length;
     const result = await this.#options.batches.submit({ sequence: this.#id, position, tokens, outputs, read });
     for (const token of tokens) this.#tokens.push(token);
-    if (this.#needsCheckpoints && this.#tokens.length - this.#savedLength >= CHECKPOINT_TOKENS) await this.#save();
     return result;
   }
 
@@ -54,25 +53,40 @@ export class SequenceCache {
     return this.compute(tokens, { outputs: [], read: async () => {} });
   }
 
-  /** Keeps exactly the first `length` tokens. */
-  async truncate(length: number): Promise<void> {
+  /** Keeps at most the first `length` tokens, and computes nothing. */
+  async truncateTo(length: number): Promise<void> {
+    if (length < this.#tokens.length) this.#tokens.length = await this.#options.batches.between(() => this.#rewind(length));
+  }
+
+  /** Keeps exactly the first `length` tokens. @throws the reason of `cancelled` */
+  async truncate(length: number, cancelled?: AbortSignal): Promise<void> {
     if (length >= this.#tokens.length) return;
     const { batches, piecesOf } = this.#options;
     const kept = await batches.between(() => this.#rewind(length));
-    const lost = this.#tokens.splice(kept).slice(0, length - kept);
-    for (const piece of piecesOf(lost)) await this.append(piece);
-    // The next turn of a chat is likely to return to here.
-    if (lost.length > 0 && this.#needsCheckpoints && this.#savedLength < length) await this.#save();
+    for (const piece of piecesOf(this.#tokens.splice(kept).slice(0, length - kept))) {
+      cancelled?.throwIfAborted();
+      await this.append(piece);
+    }
+    if (kept < length) await this.checkpoint(false);
+  }
+
+  /** Saves the state after the present tokens. Room is made first, so that the limits also hold meanwhile. */
+  async checkpoint(isUserTurn: boolean): Promise<void> {
+    const { llama, context, batches, checkpoints: limits } = this.#options;
+    if (limits.count === 0 || this.#savedLength === this.#tokens.length) return;
+    if (this.#checkpoints.length >= limits.count) this.#evict();
+    const checkpoint = new (bindingsOf(llama).AddonContextSequenceCheckpoint)();
+    await batches.between(() => checkpoint.init(context, this.#id));
+    this.#checkpoints.push(checkpoint);
+    if (isUserTurn) this.#ofUserTurns.add(checkpoint);
+    // The count follows from an estimated size.
+    while (this.#checkpoints.reduce((sum, { size }) => sum + size, 0) > limits.bytes) this.#evict();
   }
 
   /** Empties the cache, also of the tokens of a failed batch. */
   async clear(): Promise<void> {
     await this.#options.batches.between(() => this.#rewind(0));
     this.#tokens.length = 0;
-  }
-
-  get #needsCheckpoints(): boolean {
-    return this.#options.isRecurrent || this.#options.window > 0;
   }
 
   /** The number of tokens in the newest checkpoint. */
@@ -86,20 +100,26 @@ export class SequenceCache {
     while (this.#savedLength > length) this.#checkpoints.pop()?.dispose();
     // The engine would also cut a window that lacks positions which the next token attends to.
     const firstNeeded = Math.max(0, length - Math.max(1, window - 1));
-    const isCached = length > 0 && context.getSequenceKvCacheMinPosition(this.#id) <= firstNeeded;
+    const first = context.getSequenceKvCacheMinPosition(this.#id);
+    // With attention in chunks, as in Llama 4, a checkpoint is complete with less than a window.
+    const isCached = length > 0 && (first <= firstNeeded || (first === this.#restored?.first && length >= this.#restored.length));
     if (isCached && context.removeTokenCellsFromSequence(this.#id, length, -1)) return length;
     const checkpoint = this.#checkpoints.at(-1);
-    if (checkpoint !== undefined && (await context.restoreCheckpoint(checkpoint, checkpoint.maxPos))) return this.#savedLength;
+    if (checkpoint !== undefined && (await context.restoreCheckpoint(checkpoint, checkpoint.maxPos))) {
+      this.#restored = { length: this.#savedLength, first: context.getSequenceKvCacheMinPosition(this.#id) };
+      return this.#savedLength;
+    }
     for (const useless of this.#checkpoints.splice(0)) useless.dispose();
+    this.#restored = undefined;
     context.disposeSequence(this.#id);
     return 0;
   }
 
-  async #save(): Promise<void> {
-    const { llama, context, batches } = this.#options;
-    if (this.#checkpoints.length >= MAX_CHECKPOINTS) this.#checkpoints.shift()?.dispose();
-    const checkpoint = new (bindingsOf(llama).AddonContextSequenceCheckpoint)();
-    await batches.between(() => checkpoint.init(context, this.#id));
-    this.#checkpoints.push(checkpoint);
+  /** Removes the checkpoint that saves the fewest tokens over the one before it. That of the user's latest turn goes last. */
+  #evict(): void {
+    const all = this.#checkpoints;
+    const latest = all.findLast((checkpoint) => this.#ofUserTurns.has(checkpoint));
+    const savings = all.map((checkpoint, at) => (checkpoint === latest ? Infinity : checkpoint.maxPos - (all[at - 1]?.maxPos ?? -1)));
+    all.splice(savings.indexOf(Math.min(...savings)), 1)[0]?.dispose();
   }
 }

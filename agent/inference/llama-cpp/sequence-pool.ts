@@ -16,7 +16,6 @@ interface Slot {
 /** An idle sequence that shares a prefix with a prompt. */
 interface Match {
   readonly index: number;
-  /** The prompt contains nearly all of the sequence's cached tokens. */
   readonly continues: boolean;
 }
 
@@ -25,6 +24,16 @@ export interface Acquired {
   readonly sequence: Sequence;
   /** The number of cached prompt tokens. The last token is never among them, because its logits are needed. */
   readonly cached: number;
+  /** The length of the common prefix. It exceeds `cached` if the sequence had to return to a checkpoint. */
+  readonly shared: number;
+}
+
+/** The prompt that a sequence was last acquired for. */
+interface Held {
+  readonly tenant: string | undefined;
+  readonly length: number;
+  /** Where the reply to the user's latest message begins; Infinity if that is unknown. */
+  readonly turnAt: number;
 }
 
 /**
@@ -38,8 +47,7 @@ export interface Acquired {
 export class SequencePool {
   readonly #open: () => Sequence;
   readonly #idle: Slot[] = [];
-  /** The tenant whose prompt each sequence holds. */
-  readonly #tenants = new WeakMap<Sequence, string | undefined>();
+  readonly #held = new WeakMap<Sequence, Held>();
   /** The sequence ids, which the engine does not expose. It reuses freed ids in order, and otherwise counts up from 0. */
   readonly #ids = new Map<Sequence, number>();
   readonly #freedIds: number[] = [];
@@ -53,22 +61,26 @@ export class SequencePool {
     this.#sequences = sequences;
   }
 
-  /** @param fresh reuses no cached tokens, because their rounding depends on how they were batched */
-  async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean): Promise<Acquired> {
+  /**
+   * @param fresh reuses no cached tokens, because their rounding depends on how they were batched
+   * @param turnAt where the reply begins, if the prompt ends with a message of the user
+   */
+  async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean, turnAt?: number): Promise<Acquired> {
     // The next turn of a chat may arrive before the sequence that it continues is released.
     for (const [sequence, released] of fresh ? [] : this.#finishing)
-      if (this.#tenants.get(sequence) === tenant && continues(sequence.tokens, commonLength(sequence.tokens, prompt))) await released;
+      if (this.#held.get(sequence)?.tenant === tenant && this.#continues(sequence, commonLength(sequence.tokens, prompt))) await released;
     const { sequence } = this.#choose(fresh ? undefined : this.#bestMatch(prompt, tenant));
-    const isForeign = sequence.length > 0 && this.#tenants.get(sequence) !== tenant;
-    this.#tenants.set(sequence, tenant);
+    const held = this.#held.get(sequence);
+    const shared = fresh || held?.tenant !== tenant ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1);
+    const earlierTurnAt = held !== undefined && held.turnAt <= shared ? held.turnAt : Infinity;
+    this.#held.set(sequence, { tenant, length: prompt.length, turnAt: turnAt ?? earlierTurnAt });
     try {
-      await sequence.truncateTo(fresh || isForeign ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1));
+      await sequence.truncateTo(shared);
     } catch (error) {
       await this.discard(sequence);
       throw error;
     }
-    // A model with a sliding window or recurrent layers may have kept fewer tokens.
-    return { sequence, cached: Math.min(sequence.length, prompt.length - 1) };
+    return { sequence, cached: sequence.length, shared };
   }
 
   /** Returns a sequence to the pool with its cached tokens. */
@@ -107,15 +119,23 @@ export class SequencePool {
   #bestMatch(prompt: readonly Token[], tenant: string | undefined): Match | undefined {
     let best: { index: number; steps: number; used: number; continues: boolean } | undefined;
     for (const [index, { sequence, used }] of this.#idle.entries()) {
-      if (this.#tenants.get(sequence) !== tenant) continue;
-      const held = sequence.tokens;
-      const common = commonLength(held, prompt);
+      if (this.#held.get(sequence)?.tenant !== tenant) continue;
+      const common = commonLength(sequence.tokens, prompt);
       const steps = Math.floor(common / WORTH_TOKENS);
       if (steps === 0) continue;
       const better = best === undefined || steps > best.steps || (steps === best.steps && used < best.used);
-      if (better) best = { index, steps, used, continues: continues(held, common) };
+      if (better) best = { index, steps, used, continues: this.#continues(sequence, common) };
     }
     return best;
+  }
+
+  /**
+   * Whether a prompt with this many tokens in common belongs to the sequence's chat: it contains nearly all of the last prompt, or the
+   * user's latest message. Replies do not count, because clients regenerate them and templates drop their reasoning.
+   */
+  #continues(sequence: Sequence, common: number): boolean {
+    const { length = 0, turnAt = Infinity } = this.#held.get(sequence) ?? {};
+    return common * 8 >= Math.min(length, sequence.length) * 7 || common >= Math.max(turnAt, WORTH_TOKENS);
   }
 
   /** The index of the idle sequence to evict. `#idle` is ordered from least to most recently used. */
@@ -128,11 +148,6 @@ export class SequencePool {
     });
     return Math.max(0, neighbour);
   }
-}
-
-/** Whether a prompt with this many tokens in common contains nearly all cached tokens. */
-function continues(held: readonly Token[], common: number): boolean {
-  return common * 8 >= held.length * 7;
 }
 
 export function commonLength(a: readonly number[], b: readonly number[]): number {

@@ -90,9 +90,13 @@ export interface Sequence {
   readonly length: number;
   /** Whether removing one token may cost reading many again, because the model has recurrent layers. */
   readonly isRecurrent: boolean;
-  /** Keeps exactly the first `length` tokens, and reads them again if the cache cannot return to there. */
-  truncate(length: number): Promise<void>;
-  /** Keeps at most the first `length` tokens. */
+  /** Whether the cache needs a checkpoint to return to an earlier token. */
+  readonly hasCheckpoints: boolean;
+  /** Lets the sequence return to its present length, until newer checkpoints replace this one. That of a user's turn is kept longer. */
+  checkpoint(isUserTurn: boolean): Promise<void>;
+  /** Keeps exactly the first `length` tokens, and reads them again if the cache cannot return to there. @throws the reason of `cancelled` */
+  truncate(length: number, cancelled?: AbortSignal): Promise<void>;
+  /** Keeps at most the first `length` tokens, and computes nothing. */
   truncateTo(length: number): Promise<void>;
   /** Appends tokens whose logits are not needed. It may resolve before they are computed. */
   append(tokens: readonly Token[]): Promise<void>;

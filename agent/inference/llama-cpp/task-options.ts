@@ -1,11 +1,12 @@
 import type { AuditOptions } from './audit/audit-run.ts';
-import type { PromptRequest, PromptTokens } from './text/prompt.ts';
+import type { MarkedPrompt } from './text/prompt-marks.ts';
+import type { PromptRequest } from './text/prompt.ts';
 
 export interface TaskOptions extends AuditOptions {
   /**
    * Tokenizes a task's prompt, and checks that it fits the context (or `room` tokens) together with the tokens to score. @throws Failure
    */
-  readonly promptOf: (task: PromptRequest, room?: number) => Promise<PromptTokens>;
+  readonly promptOf: (task: PromptRequest, room?: number) => Promise<MarkedPrompt>;
   /** Wraps each engine call outside of `rounds`, so that the watchdog knows that the engine is busy. */
   readonly evaluating: <T>(work: Promise<T>) => Promise<T>;
   /** Yields to the event loop. */

@@ -86,6 +86,8 @@ async function teacherForce(
   try {
     const last = prompt.length - 1;
     await prefill(sequence, rounds.piecesOf(prompt.slice(cached, last)), options);
+    // The same prompt is often scored with several continuations.
+    await sequence.checkpoint(false);
     const before = [...prompt.slice(last), ...tokens.slice(0, -1)];
     for (let from = 0; from < tokens.length && !cancelled.aborted; from += atOnce) {
       const rows = before.slice(from, from + atOnce);

@@ -17,7 +17,7 @@ import { biasProblem } from '#agent/inference/token-sampler.ts';
 import { threadShare } from '#agent/models/thread-share.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
-import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
+import { checkpointLimitsOf, CHECKPOINTS, estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
 import { relevanceOf } from '#contract/inference/relevance.ts';
 import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
@@ -111,8 +111,8 @@ function createBackend(
       // By default the server caches up to 8 GiB of all tenants' prompts, outside the memory estimate. Releases without this cache would
       // reject the flag, but ignore the variable.
       LLAMA_ARG_CACHE_RAM: '0',
-      // For sliding-window and recurrent models, the default is 32 checkpoints per generation, often 100 MB each and outside the estimate.
-      LLAMA_ARG_CTX_CHECKPOINTS: '2',
+      // For sliding-window and recurrent models, the default is 32 checkpoints per generation, often 100 MB each.
+      LLAMA_ARG_CTX_CHECKPOINTS: String(checkpointLimitsOf(file.header, load).count || CHECKPOINTS.min),
       // Each running or waiting completion takes an HTTP thread, and one must stay free for health checks.
       LLAMA_ARG_THREADS_HTTP: String(2 * sequences + SPARE_THREADS),
     };
@@ -138,12 +138,10 @@ function createBackend(
     }
   }
 
-  function memoryOf({ contextSize, sequences, kvCache, adapter, projector, offload }: LoadOptions): number {
-    return (
-      (offload?.gpuBytes ?? estimateModelMemory(file.header, { contextSize, sequences, kvCache })) +
-      (adapter?.size ?? 0) +
-      projectorMemory(projector)
-    );
+  function memoryOf({ contextSize, sequences, kvCache, adapter, projector, offload, gpu }: LoadOptions): number {
+    const use = { contextSize, sequences, kvCache };
+    const offGpu = gpu === 'cuda' || gpu === 'vulkan' ? sequences * checkpointLimitsOf(file.header, use).bytes : 0;
+    return (offload?.gpuBytes ?? estimateModelMemory(file.header, use) - offGpu) + (adapter?.size ?? 0) + projectorMemory(projector);
   }
 
   const living = async (signal: AbortSignal): Promise<unknown> => http?.get('/health', Healthy, signal);

@@ -31,7 +31,7 @@ beforeAll(async () => {
 });
 afterAll(() => llama.dispose());
 
-async function setUp(write: (file: string) => void = writeTinyLlama, window = 0) {
+async function setUp(write: (file: string) => void = writeTinyLlama, window = 0, checkpoints = { count: 4, bytes: Infinity }) {
   const modelPath = path.join(await temporaryFolder('addon-sequence'), 'tiny.gguf');
   write(modelPath);
   const model = await llama.loadModel({ modelPath });
@@ -55,7 +55,7 @@ async function setUp(write: (file: string) => void = writeTinyLlama, window = 0)
   const read = async (sequence: Sequence, tokens: readonly Token[]): Promise<void> => {
     for (const piece of piecesOf(tokens)) await sequence.append(piece);
   };
-  return { model, newContext, seen, read, open: addonSequences({ model, context, batches, window, piecesOf }) };
+  return { model, newContext, seen, read, open: addonSequences({ model, context, batches, window, checkpoints, piecesOf }) };
 }
 
 const FREE = { temperature: 1.5, topK: null, topP: 1, minP: 0 };
@@ -144,6 +144,33 @@ it.each([
     expect(await likeliestAfter(cut, next)).toEqual(await likeliestAfter(fresh, next));
   }
   expect(batchesOfCuts).toEqual(rereads);
+});
+
+const writeHybrid = (file: string): void => writeSplitModel(file, 'qwen35');
+
+// A checkpoint of this model has 88 kB.
+it.each([
+  { limits: { count: 3, bytes: Infinity }, kept: [60, 42, 40] },
+  { limits: { count: 4, bytes: 200_000 }, kept: [42, 40] },
+  { limits: { count: 4, bytes: 1_000 }, kept: [] },
+])('keeps the most useful checkpoints within $limits', async ({ limits, kept }) => {
+  const sequence = (await setUp(writeHybrid, 0, limits)).open();
+  for (const length of [40, 42, 50, 55, 60, 61]) {
+    await sequence.append(tokensOf(length - sequence.length));
+    if (length <= 60) await sequence.checkpoint(length === 42);
+  }
+  for (const length of [...kept, 0]) {
+    await sequence.truncateTo(sequence.length - 1);
+    expect(sequence.length).toBe(length);
+  }
+});
+
+it('stops reading tokens again when it is cancelled', async () => {
+  const { open, read, seen } = await setUp(writeHybrid);
+  const sequence = open();
+  await read(sequence, tokensOf(2 * SIZE));
+  await expect(sequence.truncate(100, AbortSignal.abort(new Error('cancelled')))).rejects.toThrow('cancelled');
+  expect(seen.batches).toBe(2);
 });
 
 it('a sequence whose batch failed is empty when it is opened again', async () => {

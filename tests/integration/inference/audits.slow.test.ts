@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
@@ -7,7 +8,9 @@ import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import { FAR } from '#agent/inference/llama-cpp/audit/token-deviation.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { writeChatModel } from '#tests/support/gguf/chat-models.ts';
 import { END_TOKEN, FIRST_BYTE_TOKEN, spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';
 
@@ -307,3 +310,18 @@ describe.each(['q8_0', 'q4_0'] as const)('a quantized KV cache, %s', (kvCache) =
     expect(rest.tokens).toEqual(tokens.slice(15));
   });
 });
+
+it.each(['hybrid', 'window'] as const)(
+  'an audit with checkpoints accepts an honest reply, and finds a replaced token (%s)',
+  async (kind) => {
+    const file = path.join(await temporaryFolder('audit'), 'model.gguf');
+    writeChatModel(file, kind);
+    const { model } = await modelOnTrial(file, { contextSize: 512, sequences: 1, isDedicated: true });
+    await model.load();
+    for (const deterministic of [false, true]) {
+      const honest = await answer(model, { prompt: PROMPT.repeat(4), sampling: sampling({ maxTokens: 12 }), deterministic });
+      expect(worst(await gapsOf(model, { ...honest, likelihoods: undefined }))).toBeLessThan(NEAR);
+      expect((await gapsOf(model, { ...honest, tokens: honest.tokens.with(5, 300) }))[5]).toBeGreaterThan(NEAR);
+    }
+  },
+);

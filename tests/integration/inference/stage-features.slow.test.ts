@@ -104,3 +104,21 @@ it('a prompt that shares a prefix with a longer one gets its whole sliding windo
     }
   }
 });
+
+it('a split hybrid model reuses as much of a chat as the whole model, with the same replies', async () => {
+  const file = path.join(await temporaryFolder('stage-chat'), 'model.gguf');
+  writeSplitModel(file, 'qwen35');
+  const load = { contextSize: 512, sequences: 1, isDedicated: true };
+  const { model: whole } = await modelOnTrial(file, load);
+  const [{ head }] = await Promise.all([startRing(file, [4], load), whole.load()]);
+  const question = { role: 'user', content: 'word '.repeat(20) } as const;
+  const next = [question, { role: 'assistant', content: 'Yes.' } as const, question];
+  let cachedTokens = 0;
+  for (const messages of [[question], next, next]) {
+    const request = { messages, nativeTemplate: true, sampling: sampling({ maxTokens: 4 }) };
+    const [expected, split] = [await resultOf(whole, request), await resultOf(head.model, request)];
+    expect([expected.outcome, split.outcome]).toMatchObject([{ cachedTokens }, { cachedTokens }]);
+    expect(split.ids).toEqual(expected.ids);
+    cachedTokens = expected.outcome.promptTokens - 1;
+  }
+});

@@ -68,12 +68,12 @@ export async function unexplained(
   const { kvCache = 'f16', contextSize } = loaded.options;
   const ofWeights = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
   const gaps = deviations.map((deviation) => Math.max(0, deviation - ofWeights[kind] - CACHE_ROUNDING[kvCache][kind]));
-  if (sequence.isRecurrent || contextSize <= TILED) return gaps;
+  if (contextSize <= TILED) return gaps;
   // One unexplained deviation decides the audit. The last come first, because earlier ones may be those of a device that was lost.
   for (const [index, deviation] of [...deviations.entries()].reverse()) {
     if ((gaps[index] ?? 0) <= ACCEPTED) continue;
     if (deviation > MAX_EXPLAINED || cancelled.aborted) break;
-    const noise = await noiseAfter(sequence.length - deviations.length + index + 1, sequence, rounds);
+    const noise = await noiseAfter(sequence.length - deviations.length + index + 1, sequence, rounds, cancelled);
     if (deviation > PER_NOISE * noise) break;
     gaps[index] = 0;
   }
@@ -84,12 +84,12 @@ export async function unexplained(
  * The rounding noise of the logits after the sequence's first `length` tokens: they are computed with the last tokens in one large batch,
  * and again in small ones. It is 0 for an engine that computes both alike. The sequence keeps its tokens.
  */
-async function noiseAfter(length: number, sequence: Sequence, rounds: Turns): Promise<number> {
+async function noiseAfter(length: number, sequence: Sequence, rounds: Turns, cancelled: AbortSignal): Promise<number> {
   const from = Math.max(0, length - TILED);
   const at = length - 1 - from;
   const rows = sequence.tokens.slice(from).map((token, n): Row => (n === at ? { token, read: READ } : { token }));
   async function compute(all: readonly Row[], atOnce: number): Promise<Distribution> {
-    await sequence.truncate(from);
+    await sequence.truncate(from, cancelled);
     const results: (Prediction | undefined)[] = [];
     for (let n = 0; n < all.length; n += atOnce) {
       const batch = all.slice(n, n + atOnce);

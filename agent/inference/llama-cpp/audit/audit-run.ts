@@ -14,7 +14,8 @@ import { unexplained } from './audit-rounding.ts';
 import type { LoadedModel } from '../loaded-model.ts';
 import { Failure } from '../failure.ts';
 import { distanceBetween, type LastToken, lastLikelihoods } from '../last-likelihoods.ts';
-import { prefill } from '../prefill.ts';
+import { prefill, prefillCheckpoints } from '../prefill.ts';
+import type { MarkedPrompt } from '../text/prompt-marks.ts';
 import type { PromptTokens } from '../text/prompt.ts';
 import { ALIKE, type Turns } from '../rounds.ts';
 import type { Row, Sequence } from '../sequence.ts';
@@ -25,7 +26,7 @@ export interface AuditOptions extends ReplayOptions {
   readonly pool: SequencePool;
   readonly tenant: string | undefined;
   /** Tokenizes the prompt, and checks that it fits the context together with the completion. @throws Failure */
-  readonly promptOf: (request: GenerationRequest) => Promise<PromptTokens>;
+  readonly promptOf: (request: GenerationRequest) => Promise<MarkedPrompt>;
   readonly cancelled: AbortSignal;
   readonly rounds: Turns;
   /** Adds to the number of input tokens. */
@@ -61,14 +62,17 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
   const task = withKnownTokens(given, loaded);
   // A completion that reached the token limit makes no claim about what follows its last token.
   const read = task.outcome === 'length' ? task.tokens.slice(0, -1) : task.tokens;
-  const { tokens: prompt, place } = await options.promptOf({ ...task.request, resume: { tokens: read, textLength: 0 } });
+  const marked = await options.promptOf({ ...task.request, resume: { tokens: read, textLength: 0 } });
+  const { tokens: prompt, place } = marked;
   count(prompt.length + task.tokens.length);
   const replay = createReplay(task, options, { tokens: prompt, place });
   const sampler = samplerOf(task, prompt);
-  const { sequence, cached } = await pool.acquire(prompt, options.tenant, false);
+  const acquired = await pool.acquire(prompt, options.tenant, false);
+  const { sequence } = acquired;
   try {
     // Read the prompt in the same batches as a generation does, so that the rounding is the same.
-    const before = rounds.piecesOf(prompt.slice(cached));
+    await prefillCheckpoints(acquired, marked, options);
+    const before = rounds.piecesOf(prompt.slice(sequence.length));
     const beside = before.pop() ?? [];
     await prefill(sequence, before, options);
     for (const piece of piecesOf(beside, read, distributionsAtOnce(loaded))) {
@@ -76,7 +80,7 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
       const start = sequence.length;
       const drawn = await draws(sequence, piece, sampler, options);
       const doubtful = drawn.flatMap((token, n) => (token !== null && replay.expects(piece.from + n, token) ? [] : [n]));
-      if (doubtful.length > 0 && sequence.length > start) await sequence.truncate(start);
+      if (doubtful.length > 0 && sequence.length > start) await sequence.truncate(start, cancelled);
       const raw = await distributions(sequence, piece, { ...sampler, places: doubtful }, options);
       const deviations = drawn.map((token, n) => replay.gap(token, raw.get(n)));
       const gaps = await unexplained('place', deviations, sequence, options);

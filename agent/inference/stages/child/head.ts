@@ -117,7 +117,15 @@ function splitModel(head: HeadOptions, pipeline: Pipeline, evaluating: Evaluatin
     openSequence() {
       const lane = freeLanes.shift();
       if (lane === undefined) throw new Error('no sequence is free');
-      return stageSequence({ pipeline, lane, sampler, isRecurrent: slice.cache.isRecurrent, turn, onDispose: () => freeLanes.push(lane) });
+      return stageSequence({
+        pipeline,
+        lane,
+        sampler,
+        isRecurrent: slice.cache.isRecurrent,
+        hasCheckpoints: slice.cache.needsCheckpoints(contextSize),
+        turn,
+        onDispose: () => freeLanes.push(lane),
+      });
     },
     grammar: (source) => sampler.grammar(source),
     embedder: unsupported,

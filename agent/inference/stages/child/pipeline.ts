@@ -65,6 +65,8 @@ export class Lane {
   readonly history = new TokenHistory();
   /** The number of its tokens that the stages have, or will have after the batches in flight. */
   sent = 0;
+  /** The stages save a checkpoint before the next batch, if that begins here. */
+  checkpointAt: number | undefined;
 
   constructor(id: number) {
     this.id = id;
@@ -126,10 +128,12 @@ export class Pipeline {
     const start = lane.history.tokens.length;
     if (tokens.length === 0 || tokens.length > MAX_BATCH_ROWS || start + tokens.length > this.#options.slice.shape.contextSize)
       return Promise.reject(new RangeError(`${tokens.length} tokens cannot be computed at position ${start}`));
+    const isMarked = lane.checkpointAt === start;
+    lane.checkpointAt = undefined;
     // Of the work that reads several rows, only a draft is not `alone`.
-    const isMerged = !turn.alone && (tokens.length === 1 || outputs !== undefined);
+    const isMerged = !isMarked && !turn.alone && (tokens.length === 1 || outputs !== undefined);
     // A later prompt usually differs from this one in its last piece, and an audit may compute a piece twice.
-    lane.history.add(tokens, { checkpoint: outputs !== undefined && tokens.length > 1 && !isMerged, isMerged });
+    lane.history.add(tokens, { checkpoint: isMarked || (outputs !== undefined && tokens.length > 1 && !isMerged), isMerged });
     this.#lanes.add(lane);
     return new Promise((resolve, reject) => {
       this.#waiting.push({ ...turn, lane, start, outputs, resolve, reject });

@@ -33,6 +33,10 @@ export class SliceCache {
     this.#window = window;
   }
 
+  needsCheckpoints(contextSize: number): boolean {
+    return this.isRecurrent || (this.#window > 0 && this.#window < contextSize);
+  }
+
   /** The highest position up to `position` at which the sequence can be continued. */
   reachable(sequence: number, position: number): number {
     const wanted = Math.min(position, this.#lengths.get(sequence) ?? 0);

@@ -18,13 +18,14 @@ export interface StageSequenceOptions {
   readonly lane: Lane;
   readonly sampler: NativeSampler;
   readonly isRecurrent: boolean;
+  readonly hasCheckpoints: boolean;
   /** The turn in which the current call is made. */
   readonly turn: () => Turn;
   readonly onDispose: () => void;
 }
 
 /** A sequence whose cache is spread over the stages. The logits are sampled on the head, right after their batch. */
-export function stageSequence({ pipeline, lane, sampler, isRecurrent, turn, onDispose }: StageSequenceOptions): Sequence {
+export function stageSequence({ pipeline, lane, sampler, isRecurrent, hasCheckpoints, turn, onDispose }: StageSequenceOptions): Sequence {
   const { history } = lane;
   const submit = (tokens: readonly Token[], outputs?: Outputs): Promise<void> => pipeline.submit(lane, tokens, outputs, turn());
 
@@ -82,6 +83,8 @@ export function stageSequence({ pipeline, lane, sampler, isRecurrent, turn, onDi
       return history.tokens.length;
     },
     isRecurrent,
+    hasCheckpoints,
+    checkpoint: async () => void (lane.checkpointAt = hasCheckpoints ? history.tokens.length : undefined),
     truncate: async (length) => void (await pipeline.truncate(lane, length)),
     truncateTo: async (length) => history.truncate(await pipeline.truncate(lane, length)),
     append: (tokens) => submit(tokens),

@@ -33,6 +33,7 @@ export interface Completed {
 export interface DraftingOptions {
   readonly write?: (file: string) => void;
   readonly contextSize?: number;
+  readonly sequences?: number;
   /** Replaces parts of the loaded model. */
   readonly change?: (loaded: LoadedModel) => Partial<LoadedModel>;
 }
@@ -54,7 +55,7 @@ export function draftsOf(length: number, loaded: LoadedModel): Pick<LoadedModel,
 }
 
 /** The built-in engine in this process. Its clock stands still, so the lengths of drafts do not depend on the machine. */
-export async function draftingEngine({ write = writeTinyLlama, contextSize = 1_024, change }: DraftingOptions = {}) {
+export async function draftingEngine({ write = writeTinyLlama, contextSize = 1_024, sequences = 3, change }: DraftingOptions = {}) {
   const modelPath = path.join(await temporaryFolder('drafts'), 'tiny.gguf');
   write(modelPath);
   const real = realHost();
@@ -63,7 +64,7 @@ export async function draftingEngine({ write = writeTinyLlama, contextSize = 1_0
   const evaluating = new Evaluating(host, () => {});
   evaluating.batch = () => void (seen.batches += 1);
   const engine = await startEngine(false, { host, evaluating, log() {}, grown() {}, onLoadProgress() {} });
-  const whole = await engine.load({ modelPath, contextSize, sequences: 3, threads: 1, gpu: false, overheadBytes: 0 });
+  const whole = await engine.load({ modelPath, contextSize, sequences, threads: 1, gpu: false, overheadBytes: 0 });
   const loaded: LoadedModel = { ...whole, ...change?.(whole) };
   const running = new Map<string, { ids: number[]; logprobs: TokenLogprob[]; text: string; resolve(end: GenerationEnd): void }>();
   const generations = new Generations({
@@ -96,7 +97,8 @@ export async function draftingEngine({ write = writeTinyLlama, contextSize = 1_0
     if (end.outcome === 'failed') throw new Error(end.reason);
     return { ids: output.ids, logprobs: output.logprobs, text: output.text, end };
   }
-  return { complete, seen, loaded };
+  const cancelAll = (): void => running.forEach((_, id) => generations.cancel(id));
+  return { complete, cancelAll, seen, loaded };
 }
 
 export function countsOf({ end }: { readonly end: GenerationEnd | GenerationOutcome }): DraftCounts {

@@ -41,6 +41,14 @@ function ledger(...gpus: MemoryPool[]): {
 }
 
 describe('the memory ledger', () => {
+  it('charges the checkpoints of a model on a GPU to main memory, also after the load', () => {
+    const { memory, reported } = ledger(gpu(0, 50));
+    memory.want('a', { bytes: 70, mainBytesWith: () => 30 });
+    expect(reported()).toEqual([40, 30]);
+    memory.state('a', 'ready', 45, [0]);
+    expect(reported()).toEqual([45, 30]);
+  });
+
   it('debits an estimate, then the measured size once the model is loaded', () => {
     const { memory, want, taken, reported } = ledger();
     want('a', 60);

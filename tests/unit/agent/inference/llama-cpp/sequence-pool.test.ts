@@ -42,5 +42,15 @@ it('only the next turn of a chat waits for a sequence that computes its likeliho
   expect((await pool.acquire(chat.toReversed(), 'tenant', false)).cached).toBe(0);
   expect((await pool.acquire(chat, 'another tenant', false)).cached).toBe(0);
   likelihoods.resolve();
-  expect(await nextTurn).toEqual({ sequence, cached: chat.length });
+  expect(await nextTurn).toEqual({ sequence, cached: chat.length, shared: chat.length });
+});
+
+it('a chat keeps its sequence when a long reply is dropped, and a chat that shares half of its prompt takes another', async () => {
+  const held = Array.from({ length: 400 }, (_, token) => token as Token);
+  const opened = [held, [], []].map((tokens) => ({ tokens, length: tokens.length, truncateTo: async () => {} }));
+  const pool = new SequencePool(() => opened.shift() as unknown as Sequence, opened.length);
+  const { sequence } = await pool.acquire(held.slice(0, 100), 'tenant', false);
+  pool.release(sequence);
+  expect((await pool.acquire(held.with(50, 0 as Token), 'tenant', false)).sequence).not.toBe(sequence);
+  expect((await pool.acquire(held.with(96, 0 as Token), 'tenant', false)).sequence).toBe(sequence);
 });
