@@ -1,15 +1,16 @@
 import { startGrid } from '#tests/support/grid.ts';
 
 import type { Benchmark, Findings } from './benchmark.ts';
+import { measureChats } from './model-pool/chat.ts';
 import { speeds } from './model-pool/speeds.ts';
 import { turns } from './model-pool/turns.ts';
 
 export const modelPool: Benchmark = {
-  about: 'models that take turns on one machine, beside Ollama, and replicas of unequal speed',
+  about: 'models that take turns on one machine, beside Ollama, replicas of unequal speed, and the prompt cache of chats',
   inParts: true,
   async run(options) {
     const parts: Findings[] = [];
-    for (const measure of options.share([onGrid(turns), onGrid(speeds)])) parts.push(await measure(options));
+    for (const measure of options.share([onGrid(turns), onGrid(speeds), measureChats])) parts.push(await measure(options));
     const merged = <T>(of: (part: Findings) => Record<string, T>) => Object.fromEntries(parts.flatMap((part) => Object.entries(of(part))));
     return {
       figures: merged(({ figures }) => figures),
