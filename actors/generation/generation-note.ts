@@ -20,6 +20,7 @@ const Likelihood = {
 };
 
 const Names = z.array(z.string()).readonly().optional();
+const Limits = z.strictObject({ trustedOnly: z.literal(true).optional(), sites: Names, pools: Names });
 
 const NoteBody = z.strictObject({
   /** The id under which usage is recorded: that of the first attempt. */
@@ -32,7 +33,7 @@ const NoteBody = z.strictObject({
   coordinator: z.string().optional(),
   tenant: z.string(),
   pools: Names,
-  deviceLimits: z.strictObject({ trustedOnly: z.literal(true).optional(), sites: Names, pools: Names }).optional(),
+  deviceLimits: Limits.extend({ baseLimits: Limits.extend({ model: z.string() }).array().readonly().optional() }).optional(),
   apiKey: z.string(),
   moves: z.number().int().nonnegative(),
   /** The output of earlier attempts, in the pieces that the client received. */

@@ -60,6 +60,12 @@ export async function readHeader<T>(file: ByteFile, parse: (source: ByteSource) 
   throw new GridError('BAD_MODEL', 'the header of the model file is larger than 256 MiB');
 }
 
+/** Returns a BAD_MODEL error, and throws any other. A model whose projector is unsupported still serves text. */
+export function badModelOf(error: unknown): GridError {
+  if (error instanceof GridError && error.code === 'BAD_MODEL') return error;
+  throw error;
+}
+
 function readPart(source: ByteSource, index: number, count: number): GgufFrame {
   const frame = readGgufFrame(source);
   checkPartNumber(frame, index, count);

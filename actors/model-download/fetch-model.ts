@@ -4,10 +4,11 @@ import type { ObjectRef } from '#runtime/objects/objects.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
+import { badModelOf } from './check-model.ts';
 import { downloadModel, type ModelDownload, storeFile } from './download-model.ts';
 import type { HttpSession } from './http-session.ts';
 import { type RemoteFile, resolveSource } from './hub-repository.ts';
-import { checkContext, type ModelRegistry } from './model-registry.ts';
+import { checkContext, type ModelRegistry, type Recommended } from './model-registry.ts';
 import type { ModelSource } from './model-source.ts';
 import { deletePartialFiles } from './partial-files.ts';
 import { cancelled } from './pulls.ts';
@@ -25,6 +26,7 @@ export interface RunningPull {
 }
 
 type NamedPull = PullModel & { name: string };
+type StoredFiles = Recommended & { readonly file: ObjectRef; readonly projector?: ObjectRef | GridError };
 
 /** Downloads, converts if necessary, and registers a model and its projector. */
 export async function fetchModel(pull: RunningPull, wanted: NamedPull, source: ModelSource): Promise<StoredModelRow> {
@@ -61,24 +63,36 @@ async function fetchFile(pull: RunningPull, wanted: NamedPull, { url, file: chos
     onChecking: () => update({ state: 'checking' }),
     store: registry.storeObject,
   });
-  return register(pull, wanted, stored);
+  return register(
+    pull,
+    wanted,
+    stored.then((file) => ({ file })),
+  );
 }
 
 async function fetchConverted(
   pull: RunningPull,
-  { sha256, base, contextSize }: NamedPull,
+  { sha256, base, contextSize, asProjector = false, withProjector = true }: NamedPull,
   repository: SafetensorsRepository,
-): Promise<ObjectRef> {
+): Promise<StoredFiles> {
   const { session, progress, registry, update } = pull;
   if (base !== undefined) throw new GridError('BAD_REQUEST', `${repository.repository} holds a model, not an adapter`, { path: 'base' });
   const place = { ...pull.place, onStep: (step: string) => update({ state: 'checking', step }) };
   try {
     const model = await inspectSafetensors(session, repository, place);
     checkContext(model.header, contextSize ?? null);
+    if (asProjector && model.projector === undefined)
+      throw new GridError('BAD_MODEL', `${repository.repository} is not a vision model`, { fix: 'give the projector’s file' });
     update({ state: 'downloading', step: undefined, workBytes: model.workBytes });
-    const file = await model.convert(progress);
-    update({ step: undefined });
-    return await storeFile(session, { sha256, store: registry.storeObject }, file);
+    await model.downloadWeights(progress);
+    const store = async (isProjector: boolean, expected?: string): Promise<ObjectRef> => {
+      const file = await model.convert(isProjector);
+      update({ step: undefined });
+      return storeFile(session, { sha256: expected, store: registry.storeObject }, file);
+    };
+    const files = { file: await store(asProjector, sha256), sampling: model.header.sampling };
+    if (asProjector || !withProjector || model.projector === undefined) return files;
+    return { ...files, projector: await store(true).catch(badModelOf) };
   } finally {
     // A retry uses only the downloads.
     await removeTree(place.workFolder);
@@ -87,12 +101,16 @@ async function fetchConverted(
 
 /** Registers a file once it is stored. Partial files remain only if a retry could use them. */
 async function register(
-  { session, registry, folder }: RunningPull,
+  { session, registry, folder, update }: RunningPull,
   wanted: NamedPull,
-  stored: Promise<ObjectRef>,
+  stored: Promise<StoredFiles>,
 ): Promise<StoredModelRow> {
   try {
-    const row = await registry.add({ ...wanted, file: await stored }, wanted.source, session.signal);
+    const { projector, ...model } = await stored;
+    const row = await registry.add({ ...wanted, ...model }, wanted.source, session.signal);
+    const add = (file: ObjectRef): Promise<unknown> => registry.add({ name: row.name, file, asProjector: true }, wanted.source);
+    const added = projector instanceof GridError ? projector : projector && (await add(projector).catch(badModelOf));
+    if (added instanceof GridError) update({ reason: `${row.name} is stored without its projector: ${added.message}` });
     await deletePartialFiles(folder, wanted.name);
     return row;
   } catch (error) {

@@ -52,7 +52,7 @@ export async function resolveSource(
   const remote = (file: string): RemoteFile => ({ url: resolveUrl(hubUrl, repository, revision, file), file });
   const entries = await listFiles(session, source);
   const paths = entries.map(({ path }) => path);
-  if (!asProjector && !hasModelFile(paths, quantization) && paths.some(isWeightFile)) {
+  if (!hasModelFile(paths, quantization) && paths.some(isWeightFile)) {
     // The hashes of the listing also ensure that all weights belong to one commit.
     const remoteOf = ({ path, size, oid, lfs }: Entry): Remote => ({
       url: remote(path).url,

@@ -30,8 +30,9 @@ export async function inspectRemoteModel(
   try {
     const found = await resolveSource(timed, source);
     if ('files' in found) {
-      const { header, size, workBytes } = await inspectSafetensors(timed, found, { ...place, onStep: (next) => void (step = next) });
-      return { name: source.name, file: null, header, projector: undefined, size, workBytes };
+      const onStep = (next: string): void => void (step = next);
+      const { header, projector, size, workBytes } = await inspectSafetensors(timed, found, { ...place, onStep, isPreview: true });
+      return { name: source.name, file: null, header, projector: withProjector ? projector : undefined, size, workBytes };
     }
     const { url, file = null, projector: beside } = found;
     const parts = await probeParts(timed, url);
@@ -44,7 +45,7 @@ export async function inspectRemoteModel(
   }
 }
 
-/** @param step of the converter. The installation of its Python packages continues. */
+/** @param step of the converter */
 function timedOut(step: string | undefined): GridError {
   const what = `the header of the model could not be read within ${TIMEOUT_SECONDS} s`;
   if (step !== undefined)

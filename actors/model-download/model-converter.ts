@@ -8,6 +8,10 @@ export interface Conversion {
   readonly quantize: Quantization | undefined;
   /** An existing folder for intermediate files and the result. The caller removes it. */
   readonly workFolder: string;
+  /** `convert` makes the projector of a vision model instead of the model. */
+  readonly asProjector?: boolean;
+  /** `inspect` does not install llama.cpp's converter. */
+  readonly isPreview?: boolean | undefined;
 }
 
 export interface ConversionEvents {
@@ -21,6 +25,8 @@ export interface ConversionPlan {
   readonly header: GgufHeader;
   /** The most disk space that the intermediate files, the result and one copy of it take at once. */
   readonly workBytes: number;
+  /** For a vision model: the estimated size of its projector. */
+  readonly projector?: { readonly size: number } | undefined;
 }
 
 /**

@@ -1,17 +1,19 @@
 import { chooseContext } from '#actors/model-pool/choose-context.ts';
+import { contextOf } from '#actors/model-pool/model-need.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
 import type { Services } from '#actors/services.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
-import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
+import { DEFAULT_SETTINGS, type ModelSettings, type SamplingDefaults } from '#contract/inference/model-settings.ts';
 import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
-import type { StoredModelRow } from '#store/stored-models.ts';
+import { adaptersOf, withBaseLimits } from '#store/rules/base-limits.ts';
+import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import { chunkCount, HASH_BYTES } from './chunk-hashes.ts';
 import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from './inspect-object.ts';
@@ -20,6 +22,7 @@ import type { Uploader } from './model-download.protocol.ts';
 export type RegistryServices = Services<
   | 'listStoredModels'
   | 'storeModel'
+  | 'changeModelSettings'
   | 'updateStoredModel'
   | 'removeStoredModel'
   | 'recordObjects'
@@ -27,6 +30,9 @@ export type RegistryServices = Services<
   | 'grantObjects'
   | 'ownedObjects'
 >;
+
+/** The publisher's values, if they are not in the file. */
+export type Recommended = Pick<GgufHeader, 'sampling'>;
 
 type ModelParts = Omit<StoredModelRow, 'name' | 'contextSize' | 'source' | 'createdAt'>;
 
@@ -48,6 +54,10 @@ export class ModelRegistry {
 
   /** Removes a model, and the files that nothing else uses. Returns whether there was one. */
   async remove(name: string): Promise<boolean> {
+    const models = await refuseWhileUnavailable(() => this.#services.store.listStoredModels());
+    const base = models.find((model) => model.name === name);
+    // Its adapters keep its weights, and therefore its limits.
+    for (const adapted of adaptersOf(base, models)) await this.#configure(adapted.name, (all) => withBaseLimits(adapted.name, models, all));
     const row = await refuseWhileUnavailable(() => this.#services.store.removeStoredModel(name));
     if (row === null) return false;
     this.#models().removed(name);
@@ -58,7 +68,7 @@ export class ModelRegistry {
   }
 
   /** Checks a file in the object store, and registers it as a model, an adapter or a projector. */
-  async add(wanted: AddModel, source: string, signal?: AbortSignal): Promise<StoredModelRow> {
+  async add(wanted: AddModel & Recommended, source: string, signal?: AbortSignal): Promise<StoredModelRow> {
     if (wanted.asProjector === true) return this.#addProjector(wanted);
     const { name, file, base: of, scale, contextSize } = wanted;
     const base = await this.baseOf({ base: of, scale });
@@ -69,14 +79,29 @@ export class ModelRegistry {
       name,
       ...files,
       ...(projector && { projector }),
-      contextSize: contextSize ?? (known === undefined ? await this.#defaultContext(name, files) : known.contextSize),
+      contextSize: contextSize ?? (known === undefined ? await this.#defaultContext(name, files, base) : known.contextSize),
       source,
       createdAt: this.#clock.wall(),
     };
     signal?.throwIfAborted();
     await this.register(row);
+    if (known === undefined) await this.#firstSettings(name, of, wanted.sampling ?? files.header.sampling);
     this.#services.log.info({ model: name, bytes: file.size, source, base: of }, 'model stored');
     return row;
+  }
+
+  /** A model starts with its publisher's sampling values, and an adapter with its base's. Values that were set for the name stay. */
+  async #firstSettings(name: string, base: string | undefined, recommended: SamplingDefaults | undefined): Promise<void> {
+    if (base === undefined && recommended === undefined) return;
+    await this.#configure(name, (all) => {
+      const [own = DEFAULT_SETTINGS, ofBase] = [name, base].map((model) => all.find((row) => row.name === model)?.settings);
+      return { ...own, sampling: { ...(ofBase?.sampling ?? recommended), ...own.sampling }, ...(base !== undefined && { base }) };
+    });
+  }
+
+  async #configure(name: string, change: (all: readonly ModelSettingsRow[]) => ModelSettings): Promise<void> {
+    const settings = await refuseWhileUnavailable(() => this.#services.store.changeModelSettings(name, change));
+    this.#models().configured({ name, settings });
   }
 
   async #addProjector(wanted: AddModel): Promise<StoredModelRow> {
@@ -212,7 +237,8 @@ export class ModelRegistry {
   }
 
   /** The default context of a new model. It is no shorter than the one with which agents already serve the same file. */
-  async #defaultContext(name: string, files: ModelParts): Promise<number> {
+  async #defaultContext(name: string, files: ModelParts, base: StoredModelRow | null): Promise<number> {
+    if (base !== null) return contextOf(base);
     const { header, sha256 } = files;
     const [machines, served] = await Promise.all([this.#models().machines(undefined, ASK), this.#models().find(name, ASK)]);
     const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;

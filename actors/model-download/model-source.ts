@@ -1,9 +1,10 @@
 import { stemOf } from '#contract/gguf/gguf-split.ts';
+import { libraryNameFix, withHubScheme } from '#contract/inference/hub-names.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /** One file, or the first part of a multi-part model. */
 interface FileSource {
-  /** As the user gave it. */
+  /** As the user gave it, with a scheme. */
   readonly text: string;
   readonly url: string;
   /** The default name of the model. */
@@ -49,9 +50,10 @@ export function hubOf(endpoint = '', token = ''): Hub {
  *
  * @throws GridError BAD_REQUEST with the known forms; BAD_CONFIGURATION when the source needs the hub and its URL is invalid
  */
-export function parseModelSource(text: string, hubUrl: string = DEFAULT_HUB): ModelSource {
+export function parseModelSource(source: string, hubUrl: string = DEFAULT_HUB): ModelSource {
+  const text = withHubScheme(source);
   if (text.startsWith('hf:')) return fromShortForm(text, checkedHubUrl(hubUrl));
-  const given = URL.parse(text) ?? refuse(text, 'it has none of the known forms');
+  const given = (libraryNameFix(text) === undefined ? URL.parse(text) : null) ?? refuse(text, 'it has none of the known forms');
   if (given.protocol !== 'https:' && given.protocol !== 'http:') refuse(text, `the protocol ${given.protocol} is not supported`);
   // A password would end up in the log and in the list of models.
   if (given.username !== '' || given.password !== '') refuse('', 'a URL must not contain a password');
@@ -143,5 +145,8 @@ function checkedName(text: string, name: string): string {
 }
 
 function refuse(text: string, why: string): never {
-  throw new GridError('BAD_REQUEST', `${JSON.stringify(text.slice(0, 200))} is not a model to pull: ${why}`, { path: 'source', fix: FIX });
+  throw new GridError('BAD_REQUEST', `${JSON.stringify(text.slice(0, 200))} is not a model to pull: ${why}`, {
+    path: 'source',
+    fix: libraryNameFix(text) ?? FIX,
+  });
 }

@@ -35,13 +35,16 @@ export interface ConversionPlace {
   /** On the same file system. It is emptied first, and the caller removes it. */
   readonly workFolder: string;
   readonly onStep: (step: string) => void;
+  readonly isPreview?: boolean;
 }
 
 export interface Inspected extends ConversionPlan {
   /** The bytes of the weights in the repository. */
   readonly size: number;
-  /** Downloads the weights and converts them. @throws GridError as `download` and `ModelConverter` */
-  convert(progress: WeightProgress): Promise<ByteFile>;
+  /** @throws GridError as `download` */
+  downloadWeights(progress: WeightProgress): Promise<void>;
+  /** Converts the downloaded weights to the model or to its projector. @throws GridError as `ModelConverter` */
+  convert(asProjector: boolean): Promise<ByteFile>;
 }
 
 /** Both count the bytes of all weight files. */
@@ -91,14 +94,14 @@ export async function inspectSafetensors(session: HttpSession, wanted: Safetenso
     const start = await headerOf(remoteFile(session, remote));
     await replaceFile(path.join(folder, name), (file) => writeFile(file, start).then(() => truncate(file, remote.size)));
   });
-  const conversion: Conversion = { source: folder, quantize: wanted.quantize, workFolder };
+  const conversion: Conversion = { source: folder, quantize: wanted.quantize, workFolder, isPreview: place.isPreview };
   const events = { signal: session.signal, onStep };
   return {
     ...(await converter.inspect(conversion, events)),
     size,
-    async convert(progress) {
-      await fetchAll(weights, descriptions.length, progress);
-      const result = await converter.convert(conversion, events);
+    downloadWeights: (progress) => fetchAll(weights, descriptions.length, progress),
+    async convert(asProjector) {
+      const result = await converter.convert({ ...conversion, asProjector }, events);
       return diskFile(result, (await stat(result)).size);
     },
   };

@@ -6,6 +6,7 @@ import type { ConfigureModel } from '#contract/inference/models.ts';
 import { sortedNames } from '#contract/pools/pool-rules.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
+import { withBaseLimits } from '#store/rules/base-limits.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 import { generatesText } from '#contract/inference/model-kind.ts';
 
@@ -49,8 +50,9 @@ export async function configureModel(
   );
   models.configured({ name, settings });
   if (stored === undefined || change.contextSize === undefined) return { name, settings };
+  const limited = withBaseLimits(name, storedModels, [{ name, settings }, ...rows]);
   const contextSize =
-    change.contextSize === 'auto' ? chooseContext(stored, settings, await models.machines(undefined, SLOW_ASK)) : change.contextSize;
+    change.contextSize === 'auto' ? chooseContext(stored, limited, await models.machines(undefined, SLOW_ASK)) : change.contextSize;
   const row = await refuseWhileUnavailable(() => store.updateStoredModel(stored, { contextSize }));
   if (row !== null) models.stored(row);
   return { name, settings };
@@ -76,6 +78,8 @@ function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
     ...(sites.length > 0 && { sites: [...new Set(sites)] }),
     ...(pools.length > 0 && { pools: sortedNames(pools) }),
     ...(split != null && { split }),
+    ...(before.base !== undefined && { base: before.base }),
+    ...(before.baseLimits && { baseLimits: before.baseLimits }),
   };
 }
 

@@ -6,6 +6,7 @@ import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-
 import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
+import { adaptersOf, withBaseLimits } from '#store/rules/base-limits.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import { childId } from './child-id.ts';
@@ -75,13 +76,15 @@ export class ModelCatalog {
   }
 
   settingsOf(name: string): ModelSettings {
-    return this.#settings.get(name) ?? DEFAULT_SETTINGS;
+    if (this.#pools.get(name)?.stored?.adapter == null) return this.#settings.get(name) ?? DEFAULT_SETTINGS;
+    const rows = Array.from(this.#settings, ([model, settings]) => ({ name: model, settings }));
+    return withBaseLimits(name, this.#storedRows(), rows);
   }
 
   find(name: string): FoundModel | null {
     // A model's own name takes precedence over another model's alias.
     const found =
-      this.#pools.get(name) ?? [...this.#pools.values()].find(({ model }) => this.settingsOf(model.name).aliases.includes(name));
+      this.#pools.get(name) ?? [...this.#pools.values()].find(({ model }) => this.#settings.get(model.name)?.aliases.includes(name));
     return found === undefined ? null : this.#foundOf(found);
   }
 
@@ -112,6 +115,7 @@ export class ModelCatalog {
     entry.stored = row;
     entry.createdAt = createdAt;
     entry.ref.stored(row);
+    this.#configureAdapters(row);
   }
 
   configured({ name, settings: next }: ModelSettingsRow): void {
@@ -123,7 +127,8 @@ export class ModelCatalog {
     const isSameLoad = before.sequences === next.sequences && before.kvCache === next.kvCache && before.split === next.split;
     if (entry.stored !== null && !isSameLoad) this.#entryOf(entry.model, entry.stored, true).createdAt = entry.createdAt;
     // New limits also apply to the completions that a replaced pool is finishing.
-    entry.ref.configured(next);
+    entry.ref.configured(this.settingsOf(name));
+    this.#configureAdapters(entry.stored);
   }
 
   removed(name: string): void {
@@ -149,6 +154,14 @@ export class ModelCatalog {
   /** Removes the models that no device has, if that was also the case at the previous check. */
   review(): void {
     for (const entry of this.#pools.values()) this.#review(entry);
+  }
+
+  #storedRows(): StoredModelRow[] {
+    return [...this.#pools.values()].flatMap(({ stored }) => stored ?? []);
+  }
+
+  #configureAdapters(base: StoredModelRow | null): void {
+    for (const { name } of adaptersOf(base, this.#storedRows())) this.#pools.get(name)?.ref.configured(this.settingsOf(name));
   }
 
   #review(entry: Entry): void {

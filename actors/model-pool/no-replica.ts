@@ -18,6 +18,8 @@ export interface PoolSituation {
   readonly permits: (device: string) => boolean;
   /** The device pools among those limits. */
   readonly pools: readonly string[] | undefined;
+  /** The base models whose limits apply to the model's adapter. */
+  readonly bases?: readonly string[] | undefined;
   /** Words for the devices that may have the request, if `replicas` and `serving` are reduced to those. */
   readonly inside?: string;
 }
@@ -86,6 +88,7 @@ function pausesOf({ serving, permits }: PoolSituation): string {
 function whyNone(situation: PoolSituation): string {
   const { serving, replicas, needsBytes, hasQuarantine, pools } = situation;
   if (isRuledOut(situation)) {
+    if (situation.bases) return `no connected device is within both its own limits and those of its base ${situation.bases.join(' and ')}`;
     return pools === undefined
       ? 'its settings limit it to trusted devices or to sites, and none of those is connected'
       : `its settings limit it to ${poolsText(pools)}, and no device that they permit is connected`;

@@ -390,6 +390,7 @@ export class Replicas {
       hasQuarantine: this.quarantined.length > 0,
       permits: (device) => this.#permits(device),
       pools: this.#hosts.settings.pools,
+      bases: this.#hosts.settings.baseLimits?.map(({ model }) => model),
     };
   }
 

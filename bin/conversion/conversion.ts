@@ -9,13 +9,17 @@ import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { layoutOf } from '#contract/gguf/model-layout.ts';
 import { QUANTIZATIONS } from '#contract/inference/quantization.ts';
+import { GridError } from '#runtime/errors.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
+import { findProgram } from '#runtime/programs/programs.js';
 import { convertKnownModel } from '#sdk/safetensors/convert.ts';
 import { checkEncoder, completeEncoder } from '#sdk/safetensors/encoder.ts';
+import { withSampling } from '#sdk/safetensors/generation-config.ts';
 import { unsupported } from '#sdk/safetensors/model-folder.ts';
+import { readTensors, VALUE_BYTES } from '#sdk/safetensors/weight-files.ts';
 
 import { openLocalGguf } from './local-gguf.ts';
-import { convertedHeader, runLlamaConverter } from './llama-converter.ts';
+import { convertedHeader, convertProjector, runLlamaConverter } from './llama-converter.ts';
 import { quantizeFile } from './quantize-file.ts';
 
 /** The steps of a conversion: our converter or else llama.cpp's, and then llama.cpp's quantizer. `ModelConverter` describes both functions. */
@@ -25,13 +29,32 @@ export type OnStep = (step: string) => void;
 /** The engine loads these, but they need a decoding loop that the model pool does not have: diffusion, speech and draft models. */
 const UNSERVED = /^(?:dream|llada|llada-moe|rnd1|wavtokenizer-dec|qwen3tts|pockettts|eagle3|dflash|gemma4-assistant)$/;
 
-export async function inspectModel({ source, quantize, workFolder }: Conversion, onStep: OnStep): Promise<ConversionPlan> {
+const VISION_TENSOR = /vision|visual|connector|projector/;
+
+export async function inspectModel(conversion: Conversion, onStep: OnStep): Promise<ConversionPlan> {
+  const plan = await inspectText(conversion, onStep);
+  const tensors = [...(await readTensors(conversion.source, (name, type) => type in VALUE_BYTES && VISION_TENSOR.test(name))).values()];
+  const size = tensors.reduce((sum, { shape }) => sum + shape.reduce((a, b) => a * b, VALUE_BYTES.F16), 0);
+  const hasEncoder = tensors.some(({ name }) => /vision|visual/.test(name));
+  return hasEncoder ? { ...plan, projector: { size }, workBytes: plan.workBytes + 2 * size } : plan;
+}
+
+async function inspectText({ source, quantize, workFolder, isPreview }: Conversion, onStep: OnStep): Promise<ConversionPlan> {
   let file = await convertKnownModel(source, quantize);
   if (file === null) {
     await checkEncoder(source);
+    if (isPreview === true && findProgram('converter') === undefined) {
+      throw new GridError(
+        'BAD_CONFIGURATION',
+        'only llama.cpp’s converter (1.5 GB) can read this model, and a preview does not install it',
+        {
+          fix: 'preview a GGUF version, or pull the model: a pull installs the converter, and checks the model before it downloads the weights',
+        },
+      );
+    }
     file = await completeEncoder(await convertedHeader(source, workFolder, onStep), source);
   }
-  const header = await checkModel(file);
+  const header = await withSampling(await checkModel(file), source);
   if (UNSERVED.test(header.architecture))
     throw unsupported('config.json', `the grid cannot serve the architecture ${header.architecture}`, 'choose another model');
   if (quantize === undefined || header.purpose === 'speech') return { header, workBytes: 2 * header.weightBytes };
@@ -46,6 +69,7 @@ export async function inspectModel({ source, quantize, workFolder }: Conversion,
 
 export async function convertModel(conversion: Conversion, onStep: OnStep): Promise<string> {
   const { source, quantize, workFolder } = conversion;
+  if (conversion.asProjector === true) return convertProjector(source, workFolder, onStep);
   const whole = (await stat(source)).isDirectory() ? await convertFolder(conversion, onStep) : await joinParts(conversion);
   if (quantize === undefined || (await isConvertedWhisper(whole, source))) return whole;
   const quantized = path.join(workFolder, 'quantized.gguf');

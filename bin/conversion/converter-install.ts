@@ -38,7 +38,6 @@ export async function installConverter(onStep: (step: string) => void): Promise<
   return { environment, source };
 }
 
-/** The installation has a process of its own, so that it outlives a preview that runs out of time. */
 async function installEnvironment(onStep: (step: string) => void): Promise<string> {
   onStep('installing llama.cpp’s converter from conda-forge (once)');
   return installInBackground('converter').catch(({ message, fix }: GridError) => {

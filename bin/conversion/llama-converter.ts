@@ -20,6 +20,7 @@ import { installConverter } from './converter-install.ts';
 /** Runs llama.cpp's convert_hf_to_gguf.py in the sandbox of commands: without a network, and with only the model's data files. */
 
 type OnStep = (step: string) => void;
+type Work = { readonly step: string; readonly maxBytes: number; readonly isProjector?: true };
 
 const AT = { environment: '/corpgrid/python', source: '/corpgrid/llama.cpp', model: '/corpgrid/model' };
 const OUTPUT = 'converted.gguf';
@@ -32,6 +33,11 @@ const USE_GGUF = 'pull a GGUF version of the model';
 /** Returns the path of the GGUF file. @throws GridError BAD_MODEL, BAD_CONFIGURATION or MODEL_FAILED */
 export function runLlamaConverter(folder: string, workFolder: string, onStep: OnStep): Promise<string> {
   return run(folder, workFolder, { step: 'converting the weights', maxBytes: OBJECT_LIMIT }, onStep);
+}
+
+/** Returns the path of a vision model's projector. @throws as `runLlamaConverter` */
+export function convertProjector(folder: string, workFolder: string, onStep: OnStep): Promise<string> {
+  return run(folder, workFolder, { step: 'converting the projector', maxBytes: OBJECT_LIMIT, isProjector: true }, onStep);
 }
 
 /** The start of the GGUF file, followed by zeros. A limit on the file's size stops the converter. @throws as `runLlamaConverter` */
@@ -47,10 +53,12 @@ export async function convertedHeader(folder: string, workFolder: string, onStep
   };
 }
 
-async function run(folder: string, workFolder: string, work: { step: string; maxBytes: number }, onStep: OnStep): Promise<string> {
+async function run(folder: string, workFolder: string, work: Work, onStep: OnStep): Promise<string> {
   // The converter's own choice would round F32 to F16. Embeddings are floats in quantized checkpoints too.
   const embeddings = await readTensors(folder, (name) => /(?:emb[^.]*|wte)\.weight$/.test(name));
   const type = [...embeddings.values()].some((tensor) => tensor.type === 'F32') ? 'f32' : 'auto';
+  const options = work.isProjector ? ['--mmproj', '--outtype', 'f16'] : ['--outtype', type];
+  const result = path.join(workFolder, work.isProjector ? 'projector.gguf' : OUTPUT);
   const sandbox = await findCommandSandbox();
   const { environment, source } = await installConverter(onStep);
   onStep(work.step);
@@ -66,7 +74,7 @@ async function run(folder: string, workFolder: string, work: { step: string; max
   try {
     let log = '';
     const end = await tree.run({
-      argv: [`${AT.environment}/bin/python`, `${AT.source}/convert_hf_to_gguf.py`, AT.model, '--outtype', type, '--outfile', OUTPUT],
+      argv: [`${AT.environment}/bin/python`, `${AT.source}/convert_hf_to_gguf.py`, AT.model, ...options, '--outfile', OUTPUT],
       env: { ...tree.environment, ...ENVIRONMENT },
       entries: [],
       stdinPath: devNull,
@@ -78,8 +86,8 @@ async function run(folder: string, workFolder: string, work: { step: string; max
     const stats = await lstat(written).catch(() => null);
     const isDone = (end.kind === 'exit' && end.code === 0) || stats?.size === HEADER_BYTES;
     if (!isDone || stats?.isFile() !== true) throw failure(end, log);
-    await rename(written, path.join(workFolder, OUTPUT));
-    return path.join(workFolder, OUTPUT);
+    await rename(written, result);
+    return result;
   } finally {
     await tree.close();
   }

@@ -1,3 +1,4 @@
+import type { SamplingDefaults } from '../inference/sampling-defaults.ts';
 import { BadGguf, type ByteSource } from './gguf-bytes.ts';
 import { hasEncoderSettings } from './gguf-encoder.ts';
 import { architectureOf, GGUF_TYPE, type GgufFrame, readGgufFrame, textOf } from './gguf-frame.ts';
@@ -5,6 +6,7 @@ import { type ModelPurpose, purposeOf } from './gguf-purpose.ts';
 import { type GgufSummary, summaryOf } from './gguf-summary.ts';
 import { WHISPER, whisperSizesOf } from './gguf-whisper.ts';
 import { layoutOf, type ModelLayout } from './model-layout.ts';
+import { recommendedSampling } from './recommended-sampling.ts';
 
 /** The facts in a model file's header. */
 export interface GgufHeader {
@@ -22,6 +24,8 @@ export interface GgufHeader {
   readonly hasEncoderSettings?: true;
   /** Missing in headers that an older version stored. */
   readonly summary?: GgufSummary;
+  /** What the publisher recommends. It becomes the settings of a new model. */
+  readonly sampling?: SamplingDefaults | undefined;
   readonly tensorCount: number;
   /** Bytes of all tensors. */
   readonly weightBytes: number;
@@ -99,6 +103,7 @@ export function parseGgufHeader(source: ByteSource): GgufHeader {
     purpose: purposeOf(frame),
     ...(hasEncoderSettings(frame) && { hasEncoderSettings: true }),
     summary: summaryOf(frame),
+    ...(purposeOf(frame) === 'text' && recommendedSampling(({ gguf }) => entries.get(`general.sampling.${gguf}`))),
     tensorCount: tensors.length,
     weightBytes,
     layout: layoutOf(frame),

@@ -1,6 +1,9 @@
 import { z } from 'zod';
 
 import { KV_CACHE_TYPES, type KvCacheType } from '../gguf/memory-estimate.ts';
+import { SamplingDefaults } from './sampling-defaults.ts';
+
+export { SamplingDefaults };
 
 /** The feature of agents that load a model by a `LoadPlan`, and audit only completions of their own KV cache type. */
 export const LOAD_PLANS = 'load-plans';
@@ -11,18 +14,6 @@ export const FALLBACK_HEADER = 'x-corpgrid-fallback';
 export const KvCache = z.enum(KV_CACHE_TYPES);
 export const Sequences = z.number().int().min(1).max(64);
 
-/** Values for the sampling fields that a request leaves out. */
-export const SamplingDefaults = z.strictObject({
-  temperature: z.number().min(0).max(2).optional(),
-  topP: z.number().gt(0).max(1).optional(),
-  topK: z.number().int().min(0).max(1_000_000).optional(),
-  minP: z.number().min(0).max(1).optional(),
-  frequencyPenalty: z.number().min(-2).max(2).optional(),
-  presencePenalty: z.number().min(-2).max(2).optional(),
-  repetitionPenalty: z.number().min(0.01).max(100).optional(),
-});
-export type SamplingDefaults = z.infer<typeof SamplingDefaults>;
-
 /** Which machines may run a model, whole or in stages. Absent fields set no limit. */
 export interface DeviceLimits {
   /** Only trusted devices. */
@@ -31,6 +22,8 @@ export interface DeviceLimits {
   readonly sites?: readonly string[] | undefined;
   /** Only devices in one of these device pools. */
   readonly pools?: readonly string[] | undefined;
+  /** For a model with an adapter: the limits of its base, which apply as well. */
+  readonly baseLimits?: readonly (DeviceLimits & { readonly model: string })[] | undefined;
 }
 
 interface LimitedDevice {
@@ -40,7 +33,8 @@ interface LimitedDevice {
 }
 
 /** Whether the model may be on the device. Whose prompts the device may have is decided by `mayHave`. */
-export function permits({ trustedOnly, sites, pools }: DeviceLimits, device: LimitedDevice): boolean {
+export function permits({ trustedOnly, sites, pools, baseLimits }: DeviceLimits, device: LimitedDevice): boolean {
+  if (baseLimits?.some((limits) => !permits(limits, device)) === true) return false;
   if (trustedOnly === true && device.trusted !== true) return false;
   if (sites !== undefined && (device.site == null || !sites.includes(device.site))) return false;
   return pools === undefined || device.pools?.some((pool) => pools.includes(pool)) === true;
@@ -66,6 +60,8 @@ export interface ModelSettings extends DeviceLimits {
   readonly drafts?: false | undefined;
   /** The number of machines over which a load has split the model. It holds until the model is unloaded. */
   readonly split?: number | undefined;
+  /** For a model with an adapter: the name of its base. Older versions did not store it. */
+  readonly base?: string | undefined;
 }
 
 export const DEFAULT_SETTINGS: ModelSettings = { sequences: null, kvCache: 'f16', sampling: {}, aliases: [], keepLoaded: false };

@@ -11,7 +11,7 @@ export const SINGLE_FILE = 'model.safetensors';
 const TOKENIZER =
   /^(?:tokenizer\.(?:json|jsonl|model|model\.v3)|vocab\.(?:json|txt)|(?:spiece|sentencepiece\.bpe)\.model|rwkv_vocab_\w+\.txt)$/;
 const SETTINGS = [
-  /^(?:|generation_|tokenizer_|hf_quant_|adapter_|sentence_\w+_)config\.json$/,
+  /^(?:|generation_|tokenizer_|hf_quant_|(?:pre)?processor_|adapter_|sentence_\w+_)config\.json$/,
   /^(?:special_tokens_map|added_tokens|modules|config_sentence_transformers|chat_template)\.json$/,
   /^(?:README\.md|merges\.txt|chat_template\.jinja|additional_chat_templates\/[\w-]+\.jinja)$/,
   // The modules of Sentence Transformers, such as 1_Pooling.

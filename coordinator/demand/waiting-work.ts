@@ -72,7 +72,8 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
 function waitingRequests({ unserved = [], settings, stored, minBytes, replicas }: PoolReport): Waiting[] {
   const isReady = replicas.some(({ state }) => state === 'ready');
   return unserved.flatMap(({ scope, waiting, refused }) => {
-    const [count, limits] = [waiting + (isReady ? 0 : refused), [settings ?? {}, scope.limits ?? {}]];
+    const count = waiting + (isReady ? 0 : refused);
+    const limits = [settings, scope.limits].flatMap((one) => (one ? [one, ...(one.baseLimits ?? [])] : []));
     if (count === 0 || stored === null) return [];
     return {
       tenant: scope.tenant,

@@ -39,8 +39,8 @@ function hasTokenIds({ prompt, sampling }: GenerationRequest): boolean {
 }
 
 function limitsOf({ settings }: FoundModel): DeviceLimits {
-  const { trustedOnly, sites, pools } = settings ?? {};
-  return { ...(trustedOnly && { trustedOnly }), ...(sites && { sites }), ...(pools && { pools }) };
+  const { trustedOnly, sites, pools, baseLimits } = settings ?? {};
+  return { ...(trustedOnly && { trustedOnly }), ...(sites && { sites }), ...(pools && { pools }), ...(baseLimits && { baseLimits }) };
 }
 
 async function isAvailable(

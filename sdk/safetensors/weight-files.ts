@@ -25,6 +25,8 @@ export interface StoredTensor {
   readonly data: ByteFile;
 }
 
+type TensorFilter = (name: string, type: string) => boolean;
+
 /** An entry takes about 130 bytes, and the largest supported model has 1,200 tensors. */
 const MAX_HEADER_BYTES = 8 * 1024 ** 2;
 
@@ -34,7 +36,7 @@ const Entry = z.object({ dtype: z.string(), shape: z.array(Count), data_offsets:
 const Header = z.object({ __metadata__: z.unknown().optional() }).catchall(Entry);
 
 /** The wanted tensors of a folder by name, from one file or from shards. Others may have any type. @throws GridError BAD_MODEL */
-export async function readTensors(folder: string, isWanted: (name: string) => boolean = () => true): Promise<Map<string, StoredTensor>> {
+export async function readTensors(folder: string, isWanted: TensorFilter = () => true): Promise<Map<string, StoredTensor>> {
   const tensors = new Map<string, StoredTensor>();
   for (const file of await weightFiles(folder)) {
     for (const tensor of await readWeightFile(folder, file, isWanted)) {
@@ -55,7 +57,7 @@ async function weightFiles(folder: string): Promise<string[]> {
   return files;
 }
 
-async function readWeightFile(folder: string, name: string, isWanted: (name: string) => boolean): Promise<StoredTensor[]> {
+async function readWeightFile(folder: string, name: string, isWanted: TensorFilter): Promise<StoredTensor[]> {
   const size = await sizeOf(folder, name);
   if (size === null) throw damaged(name, `the file is missing, although ${INDEX} lists it`);
   const file = diskFile(path.join(folder, name), size);
@@ -71,7 +73,7 @@ async function readWeightFile(folder: string, name: string, isWanted: (name: str
   const inOrder = Object.entries(entries).sort(([, a], [, b]) => a.data_offsets[0] - b.data_offsets[0]);
   let position = 0;
   const tensors = inOrder.flatMap(([tensor, { dtype, shape, data_offsets: offsets }]): StoredTensor | [] => {
-    if (!isWanted(tensor)) {
+    if (!isWanted(tensor, dtype)) {
       position = offsets[1];
       return [];
     }

@@ -9,6 +9,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { restrictTo } from '#runtime/objects/signed-url.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
+import { withBaseLimits } from '#store/rules/base-limits.ts';
 
 import type { DeviceGate } from '../device-gate.ts';
 
@@ -52,7 +53,7 @@ export function objectAccess(
     const row = rows.find(({ name }) => name === model);
     const file = [row, row?.adapter, row?.projector].find((one) => one?.sha256 === object);
     if (file == null) return null;
-    const limits = settings.find(({ name }) => name === model)?.settings ?? {};
+    const limits = withBaseLimits(model, rows, settings);
     return {
       key: JSON.stringify({ model }),
       allows: ({ trusted, membership }, site) => permits(limits, { trusted, site, pools: membership.pools }),

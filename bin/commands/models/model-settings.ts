@@ -98,6 +98,7 @@ export function settingsText({ settings = DEFAULT_SETTINGS }: Partial<Pick<Model
     ...(trustedOnly === true ? ['--trusted-only on'] : []),
     ...(sites === undefined ? [] : [`--sites ${sites.join(',')}`]),
     ...(pools === undefined ? [] : [`--pools ${pools.join(',')}`]),
+    ...(settings.baseLimits ?? []).map((base) => `(from ${base.model}: ${settingsText({ settings: { ...DEFAULT_SETTINGS, ...base } })})`),
   ].join(' ');
 }
 

@@ -96,6 +96,8 @@ export async function modelDescription(context: InferenceContext, by: Principal,
   return {
     parameters: [['num_ctx', contextSize], ...defaults].map((pair) => pair.join(' ')).join('\n'),
     system: found.settings?.system,
+    // Clients such as LiteLLM search Ollama's Go template for its variables. The model's Jinja template may lack tools that work here.
+    template: capabilitiesOf(found, header).includes('tools') ? '{{ .System }}{{ .Tools }}{{ .Messages }}' : '{{ .Prompt }}',
     details: detailsOf(header),
     model_info: {
       'general.architecture': architecture,

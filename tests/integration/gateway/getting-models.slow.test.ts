@@ -84,6 +84,21 @@ describe('getting models', () => {
     });
   });
 
+  it('takes the names of Hugging Face and Ollama, and the projector and sampling values of a folder', async () => {
+    const files = { 'm-Q8_0.gguf': readFileSync(whole), 'mmproj-F16.gguf': encodeGguf(tinyProjector()) };
+    hub.repositories.set('acme/named', { files });
+    expect(await pull('acme/named', '--dry-run')).toMatchObject({ name: 'named' });
+    expect(await pull('hf.co/acme/named:Q8_0')).toMatchObject({ name: 'named:Q8_0' });
+    expect(await grid.corpgrid('models', 'pull', 'qwen3:0.6b')).toMatchObject({ code: 2, stderr: expect.stringContaining('search=qwen3') });
+    const [gguf, tuned] = [path.join(grid.folder, 'gguf'), path.join(grid.folder, 'tuned')];
+    mkdirSync(gguf);
+    for (const [name, bytes] of Object.entries(files)) writeFileSync(path.join(gguf, name), bytes);
+    expect(await pull(gguf)).toMatchObject({ projector: { sha256: sha256Hex(files['mmproj-F16.gguf']) } });
+    writeModelFolder(tuned, {});
+    writeFileSync(path.join(tuned, 'generation_config.json'), '{"top_p": 0.8}');
+    expect((await pull(tuned)).settings.sampling).toEqual({ topP: 0.8 });
+  });
+
   it('joins local parts, given one of them or their folder', async () => {
     const [, second = ''] = split('local');
     const sha256 = sha256Hex(readFileSync(whole));

@@ -90,6 +90,10 @@ describe('Ollama’s API', () => {
     expect((await call(proxy.url, 'GET', '/api/ps')).body.models).toMatchObject([{ ...listed[0], context_length: CONTEXT, size_vram: 0 }]);
   });
 
+  it('shows a template in which clients find the tools', async () => {
+    expect((await post('/api/show', {})).body.template).toContain('.Tools');
+  });
+
   it('streams reasoning, text and whole tool calls, which add up to the response that is not streamed', async () => {
     const calls = ['Oslo', 'Köln'].map((city) => ({ name: 'weather', arguments: JSON.stringify({ city }) }));
     say(`<think>Two cities.</think>Wait.${callsAsText(calls)}`);

@@ -2,13 +2,15 @@ import { rmSync } from 'node:fs';
 import { mkdir, mkdtemp, readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
+import type { Conversion } from '#actors/model-download/model-converter.ts';
+import { chooseProjector } from '#actors/model-download/quantizations.ts';
 import { modelConverter } from '#bin/conversion/converter.ts';
 import { openLocalGguf } from '#bin/conversion/local-gguf.ts';
 import { EXIT } from '#bin/terminal/print.ts';
 import type { Progress } from '#bin/terminal/progress.ts';
 import { partPathsOf, stemOf } from '#contract/gguf/gguf-split.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
-import type { Quantization } from '#contract/inference/quantization.ts';
+import { libraryNameFix } from '#contract/inference/hub-names.ts';
 import { GridError } from '#runtime/errors.ts';
 import { CACHE_FOLDER } from '#runtime/programs/locations.js';
 import { convertKnownModel } from '#sdk/safetensors/convert.ts';
@@ -19,6 +21,8 @@ export interface LocalModel {
   readonly name: string;
   readonly path: string;
   readonly isSafetensors: boolean;
+  /** The projector's file in the folder of a GGUF model. */
+  readonly projector?: string | undefined;
 }
 
 const FIX = 'give hf:OWNER/REPOSITORY, an http(s) address, or a .gguf file or a safetensors folder on this machine';
@@ -27,7 +31,8 @@ const FIX = 'give hf:OWNER/REPOSITORY, an http(s) address, or a .gguf file or a 
 export async function findLocalModel(source: string): Promise<LocalModel> {
   const stats = await stat(source).catch(() => null);
   if (stats?.isDirectory() === true) return findInFolder(source);
-  if (stats?.isFile() !== true) throw new GridError('BAD_REQUEST', `there is no file ${source}`, { path: 'source', fix: FIX });
+  if (stats?.isFile() !== true)
+    throw new GridError('BAD_REQUEST', `there is no file ${source}`, { path: 'source', fix: libraryNameFix(source) ?? FIX });
   return source.endsWith('.safetensors') ? findInFolder(path.dirname(source)) : ggufModel(source);
 }
 
@@ -41,7 +46,11 @@ export function openLocalModel(model: LocalModel): Promise<ByteFile | null> {
 }
 
 /** Converts into the cache, because the system's temporary folder may be in memory. The result is deleted when the process exits. */
-export async function convertLocalModel(model: LocalModel, quantize: Quantization | undefined, progress: Progress): Promise<ByteFile> {
+export async function convertLocalModel(
+  model: LocalModel,
+  wanted: Pick<Conversion, 'quantize' | 'asProjector'>,
+  progress: Progress,
+): Promise<{ file: ByteFile; hasProjector: boolean }> {
   await mkdir(CACHE_FOLDER, { recursive: true });
   const workFolder = await mkdtemp(path.join(CACHE_FOLDER, 'conversion-'));
   const stopping = new AbortController();
@@ -50,14 +59,14 @@ export async function convertLocalModel(model: LocalModel, quantize: Quantizatio
     rmSync(workFolder, { recursive: true, force: true, maxRetries: 3 });
   });
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(EXIT.interrupted));
-  const conversion = { source: path.resolve(model.path), quantize, workFolder };
+  const conversion = { source: path.resolve(model.path), ...wanted, workFolder };
   function onStep(step: string): void {
     progress.update(step);
     progress.end();
   }
   const events = { signal: stopping.signal, onStep };
-  if (model.isSafetensors) await modelConverter.inspect(conversion, events);
-  return openLocalGguf(await modelConverter.convert(conversion, events));
+  const plan = model.isSafetensors && wanted.asProjector !== true ? await modelConverter.inspect(conversion, events) : undefined;
+  return { file: await openLocalGguf(await modelConverter.convert(conversion, events)), hasProjector: plan?.projector !== undefined };
 }
 
 async function findInFolder(folder: string): Promise<LocalModel> {
@@ -67,6 +76,9 @@ async function findInFolder(folder: string): Promise<LocalModel> {
     return { name: nameOfFolder(folder), path: folder, isSafetensors: true };
   if (first === undefined) throw new GridError('BAD_REQUEST', `${folder} has no .gguf or .safetensors file`, { path: 'source', fix: FIX });
   if (others.length === 0) return ggufModel(path.join(folder, first));
+  const [model, another] = [first, ...others].filter((name) => !/mmproj/i.test(name));
+  if (model !== undefined && another === undefined)
+    return { ...ggufModel(path.join(folder, model)), projector: path.join(folder, chooseProjector(entries, model) ?? '') };
   throw new GridError('BAD_REQUEST', `${folder} has several GGUF models: ${[first, ...others].slice(0, 20).join(', ')}`, {
     path: 'source',
     fix: 'give the path of one of them',

@@ -1,8 +1,11 @@
+import { existsSync } from 'node:fs';
+
 import type { Command } from 'commander';
 
 import { print, printJson } from '#bin/terminal/print.ts';
 import { type Progress, withHeartbeat } from '#bin/terminal/progress.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
+import { libraryNameFix, withHubScheme } from '#contract/inference/hub-names.ts';
 import type { ModelReport, PullModel } from '#contract/inference/models.ts';
 import { Quantization } from '#contract/inference/quantization.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -27,7 +30,7 @@ interface PullOptions extends GridOptions {
 
 const REMOTE = /^(hf|https?):/i;
 const SOURCES =
-  'hf:OWNER/REPOSITORY[:QUANT][@REVISION], hf:OWNER/REPOSITORY/FILE.gguf[@REVISION], an http(s) address, a GGUF file or a safetensors folder';
+  '[hf:]OWNER/REPOSITORY[:QUANT][@REVISION], hf:OWNER/REPOSITORY/FILE.gguf[@REVISION], an http(s) address, a GGUF file or a safetensors folder';
 
 export function pullCommand(models: Command, printModels: (models: readonly ModelReport[]) => void): void {
   withGrid(models.command('pull').argument('<source>', SOURCES))
@@ -38,10 +41,14 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
     .option('--context <tokens>', 'context size for prompt and completion together (default: up to 65536, as fits the connected devices)')
     .option('--base <model>', 'add the file as a LoRA adapter for this base model')
     .option('--scale <number>', 'scale of the adapter (default: 1)', parseScale)
-    .option('--projector <source>', 'the projector (mmproj) file with which the model reads images: a file, an address or an hf: path')
-    .option('--no-projector', 'do not download the projector that an hf:OWNER/REPOSITORY has for the model')
+    .option(
+      '--projector <source>',
+      'the projector (mmproj) file with which the model reads images: a file, a folder, an address or an hf: path',
+    )
+    .option('--no-projector', 'do not add the projector that a repository or a folder has for the model')
     .option('--dry-run', 'read only the header of a remote model, and show its size and the devices that it would fit')
-    .action(async (source: string, options: PullOptions) => {
+    .action(async (given: string, options: PullOptions) => {
+      const source = sourceOf(given);
       if (!REMOTE.test(source)) refuseUrl(source, 'source');
       if (!REMOTE.test(String(options.projector))) refuseUrl(options.projector, '--projector');
       if (options.dryRun) return preview(source, options);
@@ -55,11 +62,18 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
     .action(cancel);
 }
 
+/** A path below an existing folder is local, so that a mistyped one does not pull a stranger's repository. */
+function sourceOf(given: string): string {
+  return existsSync(given.split('/', 1).join()) ? given : withHubScheme(given);
+}
+
 async function preview(source: string, options: PullOptions): Promise<void> {
   if (!REMOTE.test(source) || options.base !== undefined || typeof options.projector === 'string') {
     throw new GridError('BAD_CONFIGURATION', 'a dry run reads one remote model: no local file, adapter or separate projector', {
       path: '--dry-run',
-      fix: 'give an hf: source or an http(s) address, without --base and --projector',
+      fix:
+        (existsSync(source) ? undefined : libraryNameFix(source)) ??
+        'give an hf: source or an http(s) address, without --base and --projector',
     });
   }
   const wanted = { source, contextSize: contextOf(options), withProjector: options.projector !== false, quantize: options.quantize };
@@ -93,7 +107,8 @@ async function pull(source: string, options: PullOptions, progress: Progress): P
   const { sha256, base, scale, quantize } = options;
   const wanted = { source, name: options.name, sha256, contextSize, base, scale, quantize };
   const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false }, progress);
-  if (typeof options.projector === 'string') await addFile(client, { source: options.projector, name, asProjector: true }, progress);
+  if (typeof options.projector === 'string')
+    await addFile(client, { source: sourceOf(options.projector), name, asProjector: true }, progress);
   const model = (await client.models()).find((m) => m.name === name);
   if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
   return model;

@@ -1,19 +1,22 @@
-import { checkModel } from '#actors/model-download/check-model.ts';
+import { badModelOf, checkModel } from '#actors/model-download/check-model.ts';
 import { modelSize } from '#bin/terminal/model-size.ts';
+import { note } from '#bin/terminal/print.ts';
 import type { Progress } from '#bin/terminal/progress.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
-import { ModelName, type PullModel } from '#contract/inference/models.ts';
+import { type AddModel, ModelName, type PullModel } from '#contract/inference/models.ts';
 import { OBJECT_LIMIT, type ObjectRef, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { hashedObject } from '#sdk/client/pack/packed-object.ts';
+import { withSampling } from '#sdk/safetensors/generation-config.ts';
 
 import { followPull, storedLine, STORING, transferLine } from './follow-pull.ts';
 import { convertLocalModel, findLocalModel, openLocalModel } from './local-model.ts';
 
 /** Uploads a model from this machine and returns its name. Everything that is quick to check is checked before the weights are read. */
 export async function uploadModel(client: GridClient, given: PullModel, progress: Progress): Promise<string> {
-  const { source, sha256, quantize, withProjector: _withProjector, ...wanted } = given;
+  const { source, sha256, quantize, withProjector = true, ...wanted } = given;
+  const asProjector = wanted.asProjector === true;
   if (wanted.scale !== undefined && wanted.base === undefined) {
     throw new GridError('BAD_REQUEST', 'a scale applies only to an adapter', {
       path: '--scale',
@@ -21,27 +24,41 @@ export async function uploadModel(client: GridClient, given: PullModel, progress
     });
   }
   const local = await findLocalModel(source);
+  if (asProjector && local.projector !== undefined) return uploadModel(client, { ...given, source: local.projector }, progress);
   const opened = await openLocalModel(local);
   if (opened !== null && opened.size > OBJECT_LIMIT)
     throw new GridError('TOO_LARGE', `a model file can be at most ${modelSize(OBJECT_LIMIT)}`, { path: 'source' });
   const name = checkedName(wanted.name ?? (quantize === undefined ? local.name : `${local.name}:${quantize}`));
   // Only the grid knows whether an adapter or a projector fits its model.
-  if (opened !== null && wanted.base === undefined && wanted.asProjector !== true) await checkModel(opened);
+  const header = opened !== null && wanted.base === undefined && !asProjector ? await checkModel(opened) : null;
+  const sampling = header !== null && local.isSafetensors ? (await withSampling(header, local.path)).sampling : undefined;
   if ((await client.whoami()).role !== 'admin') {
     throw new GridError('FORBIDDEN', 'adding a model requires an admin key', { fix: 'ask an administrator of the grid' });
   }
-  const whole = opened === null || quantize !== undefined ? await convertLocalModel(local, quantize, progress) : opened;
+  const { file: whole, hasProjector } =
+    opened === null || quantize !== undefined ? await convertLocalModel(local, { quantize, asProjector }, progress) : { file: opened };
   const file = await sendFile(client, whole, sha256, whole === opened && local.isSafetensors, progress);
-  const model = { ...wanted, name, file };
+  const before = sampling && (await client.models()).find((model) => model.name === name);
+  await register(client, { ...wanted, name, file }, progress);
+  if (sampling && before?.stored !== true) await client.configureModel(name, { sampling: { ...sampling, ...before?.settings.sampling } });
+  if (withProjector && (hasProjector === true || local.projector !== undefined)) {
+    await uploadModel(client, { source, name, asProjector: true }, progress).catch((error: unknown) =>
+      note(`corpgrid: ${name} is stored without its projector: ${badModelOf(error).message}`),
+    );
+  }
+  return name;
+}
+
+async function register(client: GridClient, model: AddModel, progress: Progress): Promise<void> {
+  const { name, file } = model;
   if (file.size > SINGLE_UPLOAD_LIMIT) {
     const checking = await client.joinModel({ ...model, parts: [file] });
-    return followPull(client, { ...checking, size: file.size }, 'uploading to the grid', progress);
+    return void (await followPull(client, { ...checking, size: file.size }, 'uploading to the grid', progress));
   }
   progress.update(STORING);
   await client.addModel(model);
-  progress.update(storedLine(name));
+  progress.update(storedLine(model.asProjector === true ? `the projector of ${name}` : name));
   progress.end();
-  return name;
 }
 
 function checkedName(given: string): string {

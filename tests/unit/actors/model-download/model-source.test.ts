@@ -15,6 +15,9 @@ describe('the source of a model', () => {
   it.each([
     ['hf:Qwen/Qwen3-8B-GGUF', { repository: 'Qwen/Qwen3-8B-GGUF', revision: 'main', quantization: undefined, name: 'Qwen3-8B' }],
     ['hf:a/b:Q8_0@refs/pr/1', { repository: 'a/b', revision: 'refs/pr/1', quantization: 'Q8_0', name: 'b:Q8_0' }],
+    ['a/b', { text: 'hf:a/b', repository: 'a/b', name: 'b' }],
+    ['hf.co/a/b-GGUF:Q8_0', { text: 'hf:a/b-GGUF:Q8_0', quantization: 'Q8_0', name: 'b:Q8_0' }],
+    ['huggingface.co/a/b/blob/main/x.gguf', { url: 'https://huggingface.co/a/b/resolve/main/x.gguf' }],
     ['https://hf.co/a/b/tree/v1', { hubUrl: 'https://huggingface.co', repository: 'a/b', revision: 'v1' }],
     ['hf:a/b/x-00001-of-00003.gguf@refs/pr/1', { url: expect.stringContaining('/a/b/resolve/refs%2Fpr%2F1/x-00001'), name: 'x' }],
     ['https://huggingface.co/a/b/blob/main/blob/x.gguf', { url: 'https://huggingface.co/a/b/resolve/main/blob/x.gguf' }],
@@ -38,6 +41,8 @@ describe('the source of a model', () => {
   it.each([
     'tiny',
     'hf:a',
+    './b',
+    'models/b.gguf',
     'hf:a/b/c.safetensors',
     'hf:a/../c.gguf',
     'hf:a/b/../../../etc/x.gguf',
@@ -53,6 +58,10 @@ describe('the source of a model', () => {
     'https://me:secret@a/b.gguf',
   ])('refuses %s and lists the supported forms', (text) => {
     expect(() => parseModelSource(text)).toThrow(expect.objectContaining({ code: 'BAD_REQUEST', path: 'source' }));
+  });
+
+  it('says where to find a model of Ollama’s library', () => {
+    expect(() => parseModelSource('qwen3:0.6b')).toThrow(expect.objectContaining({ fix: expect.stringContaining('search=qwen3 ') }));
   });
 
   it('does not echo a password', () => {

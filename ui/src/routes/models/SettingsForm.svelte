@@ -65,6 +65,7 @@
   <TextField label="Sites" name="sites" hint="Only devices of these sites run the model. Separated by commas; empty for any." bind:value={values.sites} />
   <TextField label="Pools" name="pools" hint="Only devices of these pools run the model. Separated by commas; empty for any." bind:value={values.pools} />
   <CheckField label="Run only on trusted devices" bind:checked={values.trustedOnly} />
+  {#each model.settings.baseLimits ?? [] as base (base.model)}<p class="quiet">The device limits of the base model {base.model} apply as well.</p>{/each}
 {/snippet}
 
 {#if may('PUT /api/models/:name/settings')}
