@@ -10,14 +10,14 @@ import {
 import { MACHINE_LIMITS } from '#contract/agent/machine-limits.ts';
 import { ERASURE } from '#contract/agent/erasure-link.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
-import { hasImages, IMAGES } from '#contract/inference/chat-image.ts';
+import { hasConvertedImages, hasImages, IMAGES } from '#contract/inference/chat-image.ts';
 import { CONTINUED_PROMPTS, FREE_ARGUMENTS, type GenerationRequest, MANY_TOOLS, NATIVE_TEMPLATES } from '#contract/inference/generation.ts';
 import { type ModelTask, SEARCH_TASKS } from '#contract/inference/model-task.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
-import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
+import { CONVERTED_IMAGES, LONG_SUSPENSIONS, PLAIN_RESULTS } from '#contract/agent/protocol-level.ts';
 
 import { isTooLarge } from './split-by-size.ts';
 
@@ -111,6 +111,8 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
   if (request.toolUse?.freeArguments === true && !features.has(FREE_ARGUMENTS)) return null;
   if (request.thinking !== undefined && !features.has(REASONING)) return null;
   if (!features.has(IMAGES) && hasImages(request)) return null;
+  if (!features.has(CONVERTED_IMAGES) && hasConvertedImages(request)) return null;
+  if (request.plainResults === true && !features.has(PLAIN_RESULTS)) return null;
   if (request.nativeTemplate === true && !features.has(NATIVE_TEMPLATES)) return null;
   if (request.continuesPrompt === true && !features.has(CONTINUED_PROMPTS)) return null;
   if (features.has(GENERATION_2)) return request;

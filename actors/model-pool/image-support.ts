@@ -17,7 +17,7 @@ export function imageInputOf(support: ImageSupport): ImageInput {
   const { stored, serving, offering } = support;
   if (stored === null ? offering.size === 0 : stored.projector === undefined) return 'text only';
   if (![...serving.keys()].some((device) => acceptsImages(support, device))) return 'no device';
-  return stored === null ? 'accepted' : 'no WebP';
+  return 'accepted';
 }
 
 export function acceptsImages({ stored, serving, offering }: ImageSupport, device: string): boolean {

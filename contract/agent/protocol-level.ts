@@ -13,6 +13,12 @@ export const LONG_SUSPENSIONS = 'long-suspensions';
 /** The agent takes a reservation below an attempt's memory limit, and releases attempts that together use too much. */
 export const SHARED_MEMORY_LIMIT = 'shared-memory-limit';
 
+/** The agent understands `ChatImage.original`. */
+export const CONVERTED_IMAGES = 'converted-images';
+
+/** The agent understands `GenerationRequest.plainResults`. */
+export const PLAIN_RESULTS = 'plain-results';
+
 /** The agent knows the limit `stayAwake`. */
 export const STAY_AWAKE = 'stay-awake';
 
@@ -20,7 +26,9 @@ export const STAY_AWAKE = 'stay-awake';
 export const BULK_LIMITS = 'bulk-limits';
 
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
-const LEVELS: readonly (readonly string[])[] = [[REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT, STAY_AWAKE, BULK_LIMITS]];
+const LEVELS: readonly (readonly string[])[] = [
+  [REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT, STAY_AWAKE, BULK_LIMITS, CONVERTED_IMAGES, PLAIN_RESULTS],
+];
 
 export const PROTOCOL_LEVEL = LEVELS.length;
 

@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { Sha256 } from '../primitives.ts';
+
 /** Images in chat messages. They travel inside the request, so their size is bounded by the link's message limit. */
 
 /** The feature of agents that understand `ChatMessage.images`. */
@@ -17,11 +19,8 @@ export const MAX_IMAGE_PIXELS = 64_000_000;
 export const USUAL_IMAGE_TOKENS = 1_024;
 export const MAX_IMAGE_TOKENS = 16_384;
 
-/**
- * Whether a model can read images now, from best to worst. `no WebP`: it is a stored model, whose images go to llama-server. `no device`: it
- * has a projector, and no connected device can use that.
- */
-export const IMAGE_INPUTS = ['accepted', 'no WebP', 'no device', 'text only'] as const;
+/** Whether a model can read images now, from best to worst. `no device`: it has a projector, and no connected device can use that. */
+export const IMAGE_INPUTS = ['accepted', 'no device', 'text only'] as const;
 export type ImageInput = (typeof IMAGE_INPUTS)[number];
 
 export const ImageType = z.enum(['image/png', 'image/jpeg', 'image/gif', 'image/webp']);
@@ -34,6 +33,8 @@ export const ChatImage = z.strictObject({
   data: z.base64().max(4 * Math.ceil(MAX_IMAGE_BYTES / 3)),
   /** The image's position in the message: the number of UTF-16 units of `content` before it. */
   at: z.number().int().nonnegative(),
+  /** For a converted image: the hash of the client's file, which the receipt names. Only for agents with the feature `converted-images`. */
+  original: Sha256.optional(),
 });
 export type ChatImage = z.infer<typeof ChatImage>;
 
@@ -48,4 +49,8 @@ export function imagesOf({ messages = [] }: WithMessages): ChatImage[] {
 
 export function hasImages({ messages = [] }: WithMessages): boolean {
   return messages.some(({ images }) => images !== undefined);
+}
+
+export function hasConvertedImages(request: WithMessages): boolean {
+  return imagesOf(request).some(({ original }) => original !== undefined);
 }

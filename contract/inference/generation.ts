@@ -139,6 +139,8 @@ const requestFields = {
    * tool-text.ts and reasoning-text.ts. Only for agents with the feature `native-templates`.
    */
   nativeTemplate: z.literal(true).optional(),
+  /** A model without a call format of its own gets tool results in words, without tags. Only for agents with the feature `plain-results`. */
+  plainResults: z.literal(true).optional(),
   /** More variables for the chat template, as a JSON object. Only with `nativeTemplate`. */
   templateArguments: z.string().max(MAX_TEMPLATE_ARGUMENTS).optional(),
   /** Runs alone in its batch: the same request gives the same bytes on the same build. */
@@ -221,3 +223,8 @@ export const TokensMessage = z.strictObject({
   /** The length of the prompt, in a keep-alive before the first tokens. Not every engine knows it by then. */
   promptTokens: Count.optional(),
 });
+
+/** The fields that select the current form of a conversation's prompt. */
+export function promptForm(messages: readonly ChatMessage[]): Pick<GenerationRequest, 'nativeTemplate' | 'plainResults'> {
+  return { nativeTemplate: true, ...(messages.some(({ role }) => role === 'tool') && { plainResults: true }) };
+}

@@ -7,7 +7,8 @@ import type { Sha256Function } from './merkle.ts';
 
 const encoder = new TextEncoder();
 
-function imageDigestOf({ data }: ChatImage, sha256: Sha256Function): string {
+function imageDigestOf({ data, original }: ChatImage, sha256: Sha256Function): string {
+  if (original !== undefined) return original;
   const binary = atob(data);
   const bytes = new Uint8Array(binary.length);
   for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i);

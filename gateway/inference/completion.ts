@@ -1,7 +1,7 @@
 import type { FastifyReply } from 'fastify';
 
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import { imagesOf } from '#contract/inference/chat-image.ts';
+import { hasImages, imagesOf } from '#contract/inference/chat-image.ts';
 import { GridError } from '#runtime/errors.ts';
 import { FALLBACK_HEADER } from '#contract/inference/model-settings.ts';
 
@@ -11,6 +11,7 @@ import { fallbackFor } from './fallback.ts';
 import { fitConversation } from './fit-conversation.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
+import { withPlainImages } from './image-conversion/plain-images.ts';
 import { admitAndParse, admitToModel, type Call, findModel, type InferenceContext, NamedBody, nowInSeconds, receiptIds } from './intake.ts';
 import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
@@ -98,14 +99,19 @@ async function accept<Parsed extends WholeCompletion>(
     completion.dropsOldTurns === true && known !== null
       ? await Promise.all(instructed.map((request) => fitConversation(context, call, known, request)))
       : instructed;
-  const requests = fitting.map((request) => ({
+  const ignored = [...(completion.ignored ?? [])];
+  const plain =
+    known !== null && fitting.some(hasImages)
+      ? await Promise.all(fitting.map((request) => withPlainImages(request, call.by.tenant, ignored)))
+      : fitting;
+  const requests = plain.map((request) => ({
     ...request,
     sampling: withDefaults(request.sampling, defaults),
     ...(request.toolUse && mayCallTools(request) && { toolUse: { ...request.toolUse, freeArguments: true as const } }),
   }));
   const { model, n, quorum, tier, scoring, prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
-  const images = requests.flatMap(imagesOf);
+  const images = fitting.flatMap(imagesOf);
   if (images.length > 0 && quorum > 1)
     throw new GridError('BAD_REQUEST', 'no engine can recompute a completion with images', { path: 'quorum', fix: 'leave out the quorum' });
   const { found, admitted } = await admitToModel(context, { ...call, body: prompt, images }, known ?? model, outputTokens);
@@ -117,7 +123,7 @@ async function accept<Parsed extends WholeCompletion>(
     headers: {
       ...admitted.headers,
       ...(scoring?.generates !== false && receipts.headers),
-      ...ignoredHeader(completion.ignored),
+      ...ignoredHeader(ignored),
       ...(isFallback && { [FALLBACK_HEADER]: model }),
     },
     formatError: (error) => dialect.formatError(error, call.requestId),

@@ -4,7 +4,7 @@ import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
-import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
+import { type GenerationRequest, type TokenLogprob, promptForm } from '#contract/inference/generation.ts';
 import { positionSeed } from '#contract/inference/sampling.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -165,7 +165,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
     const request: GenerationRequest = {
       ...asked,
       ...computedAs(options.tier),
-      ...(asked.messages && { nativeTemplate: true }),
+      ...(asked.messages && promptForm(asked.messages)),
       ...(asked.prompt !== undefined && asked.prompt.length > 0 && { continuesPrompt: true }),
     };
     for (let choice = 0; choice < n; choice++) {

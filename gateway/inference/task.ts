@@ -1,5 +1,5 @@
 import type { TaskValues } from '#actors/generation/generation-sink.ts';
-import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { type GenerationRequest, promptForm } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 
 import type { HttpReply } from './dialect.ts';
@@ -28,7 +28,7 @@ export interface Task {
 /** The task that returns the tokens of a request's prompt. Images have no token ids, and are left out. */
 export function promptTask(request: GenerationRequest): ModelTask {
   const messages = request.messages?.map(({ images: _images, ...message }) => message);
-  return { kind: 'tokenize-prompt', request: { ...request, ...(messages && { messages, nativeTemplate: true }) } };
+  return { kind: 'tokenize-prompt', request: { ...request, ...(messages && { messages, ...promptForm(messages) }) } };
 }
 
 /** @throws as `admitToModel` */

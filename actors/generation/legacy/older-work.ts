@@ -1,3 +1,4 @@
+import { hasConvertedImages } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 
@@ -8,7 +9,9 @@ import type { Work } from '../generation-work.ts';
  * audit repeats all of its sampling, and a continuation counts the characters of its text. Null if it needs nothing that older agents lack.
  */
 export function asOlderAgentsDo(work: Work): Work | null {
-  if (!('request' in work)) return withoutTruncation(work.task);
+  if (!('request' in work)) return olderTask(work.task);
+  const released = atLevelZero(work.request);
+  if (released !== null) return { request: released };
   if (work.request.toolUse?.freeArguments === true) {
     const { freeArguments: _freeArguments, ...toolUse } = work.request.toolUse;
     return { request: { ...work.request, toolUse } };
@@ -23,6 +26,22 @@ export function asOlderAgentsDo(work: Work): Work | null {
   if (thinking !== 'auto') return { request: { ...work.request, sampling } };
   const plain = messages?.map(({ thoughts: _thoughts, ...message }) => message);
   return { request: { ...request, ...(plain && { messages: plain }), sampling } };
+}
+
+/** Such an agent signs the hashes of converted images, and puts tool results in tags. Null if neither concerns the request. */
+function atLevelZero({ plainResults, ...request }: GenerationRequest): GenerationRequest | null {
+  if (!hasConvertedImages(request)) return plainResults === true ? request : null;
+  const messages = request.messages?.map(({ images, ...message }) => ({
+    ...message,
+    ...(images && { images: images.map(({ original: _original, ...image }) => image) }),
+  }));
+  return { ...request, messages };
+}
+
+function olderTask(task: ModelTask): Work | null {
+  if (task.kind !== 'tokenize-prompt') return withoutTruncation(task);
+  const request = atLevelZero(task.request);
+  return request && { task: { ...task, request } };
 }
 
 /** An older agent reads each input in full, and refuses one that exceeds the context. */

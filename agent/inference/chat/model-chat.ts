@@ -11,7 +11,10 @@ import { withFlatSchema } from './template-fallbacks.ts';
 import { templateVariables } from './template-messages.ts';
 import { type TemplateTraits, traitsOf } from './template-traits.ts';
 
-export type ChatRequest = Pick<GenerationRequest, 'messages' | 'toolUse' | 'thinking' | 'templateArguments' | 'grammar' | 'jsonSchema'>;
+export type ChatRequest = Pick<
+  GenerationRequest,
+  'messages' | 'toolUse' | 'plainResults' | 'thinking' | 'templateArguments' | 'grammar' | 'jsonSchema'
+>;
 
 export interface ChatPrompt {
   readonly texts: readonly PromptText[];
@@ -81,7 +84,7 @@ export class ModelChat {
    * @throws whatever the template raises about the messages
    */
   prompt(request: ChatRequest): ChatPrompt {
-    const { messages = [], toolUse, thinking = 'auto' } = request;
+    const { messages = [], toolUse, plainResults, thinking = 'auto' } = request;
     const last = messages.at(-1);
     const prefill = prefillOf(messages);
     const continues = prefill !== undefined;
@@ -92,7 +95,7 @@ export class ModelChat {
     const write = (conversation: readonly ChatMessage[], listed: readonly ToolSpec[], alternates = false): string =>
       this.#render({
         ...options,
-        ...templateVariables({ messages: conversation, tools: listed }, this.traits, shield, alternates),
+        ...templateVariables({ messages: conversation, tools: listed, plainResults }, this.traits, shield, alternates),
         add_generation_prompt: !continues,
       });
     let text = tryRender(() => write(turns, tools)) ?? tryRender(() => write(turns, tools, true));

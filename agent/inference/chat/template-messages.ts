@@ -13,10 +13,13 @@ import { assistantMessage, contentOf, type TemplateTraits } from './template-tra
 export interface Conversation {
   readonly messages: readonly ChatMessage[];
   readonly tools: readonly ToolSpec[];
+  readonly plainResults?: true | undefined;
 }
 
 /** @param alternates make the roles alternate, for a template that raises an error otherwise */
-export function templateVariables({ messages, tools }: Conversation, traits: TemplateTraits, shield: Shield, alternates: boolean): object {
+export function templateVariables(conversation: Conversation, traits: TemplateTraits, shield: Shield, alternates: boolean): object {
+  const { tools, plainResults = false } = conversation;
+  const messages = plainResults && traits.calls === undefined ? withPlainResults(conversation.messages) : conversation.messages;
   const isListed = traits.calls !== undefined && traits.showsTools;
   const instructed = tools.length === 0 || isListed ? messages : withInstructions(messages, tools, traits);
   const given = withSystemRole(withOneCallPerTurn(instructed, traits), traits);
@@ -65,6 +68,16 @@ function templateMessage(
     arguments: shield.protect(shape.textArguments ? json : argumentsOf(json)),
   }));
   return { ...assistantMessage({ content, reasoning, calls }, shape) };
+}
+
+/** A model that was not trained on tool results repeats their tags or its call, unless the turn asks it for an answer. */
+function withPlainResults(messages: readonly ChatMessage[]): ChatMessage[] {
+  return messages.map((message, index) => {
+    if (message.role !== 'tool') return message;
+    const endsTurn = (messages[index + 1]?.role ?? 'assistant') === 'assistant';
+    const request = endsTurn ? '\n\nIf this is enough, tell me the answer in your own words.' : '';
+    return { role: 'user', content: `The result is:\n${message.content}${request}` };
+  });
 }
 
 function withInstructions(messages: readonly ChatMessage[], tools: readonly ToolSpec[], { calls }: TemplateTraits): ChatMessage[] {

@@ -38,22 +38,19 @@ export interface Reading {
  * @throws BadImage only for an image in a last message of the user, who can still correct it
  */
 export function withAttachments(drafts: readonly DraftMessage[], { images, ignored }: Reading): ChatMessage[] {
-  const reader = new ImageReader();
+  const reader = new ImageReader(images);
   const leftOut = new Set<string>();
 
   function read(part: Part, isInLast: boolean): string | Image {
     if (typeof part === 'string') return part;
     const isNew = isInLast && part.isEarlier !== true;
-    // A new image that only another device could read gets the error of the pool or the engine, which names the fix.
-    const isRead = images !== 'text only' && (images !== 'no device' || isNew);
     try {
-      const image = isRead ? part.read?.(reader) : undefined;
-      if (image !== undefined && (isNew || images !== 'no WebP' || image.mediaType !== 'image/webp')) return image;
+      if (part.read !== undefined) return part.read(reader);
     } catch (error) {
       if (isNew || !(error instanceof BadImage)) throw error;
     }
     leftOut.add(part.field);
-    return `[${part.what} is left out here, because you cannot read it.]`;
+    return noteFor(part.what);
   }
 
   const messages = drafts.toReversed().map(({ role, parts, ...rest }, age): ChatMessage => {
@@ -62,4 +59,8 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
   });
   for (const field of leftOut) ignored.push(field);
   return messages.reverse();
+}
+
+export function noteFor(what: string): string {
+  return `[${what} is left out here, because you cannot read it.]`;
 }

@@ -31,6 +31,7 @@ export interface PromptTokens {
 export type PromptRequest = Pick<
   GenerationRequest,
   | 'nativeTemplate'
+  | 'plainResults'
   | 'templateArguments'
   | 'messages'
   | 'prompt'

@@ -97,10 +97,11 @@ const messagesOf = ({ request }: Parsed): readonly ChatMessage[] => request.mess
 describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (api) => {
   const { fields } = api;
 
-  it('has notes in place of images for a text model', () => {
+  it('is refused for a new image to a text model, and has notes in place of other images', () => {
     const image = [api.image(PICTURE)];
-    const { request, ignored } = api.parse([user(image), api.call('c'), api.result('c', image), REPLY, user(image)], 'text only');
-    expect(request.messages).toEqual([note('user'), expect.anything(), { ...note('tool'), toolCallId: 'c' }, REPLY, note('user')]);
+    expect(() => api.parse([user(image)], 'text only')).toThrow('does not accept images');
+    const { request, ignored } = api.parse([user(image), api.call('c'), api.result('c', image)], 'text only');
+    expect(request.messages).toEqual([note('user'), expect.anything(), { ...note('tool'), toolCallId: 'c' }]);
     expect(ignored).toEqual([fields.image]);
   });
 
@@ -118,12 +119,12 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
     });
   });
 
-  it('loses its oldest images beyond the limit, and all earlier ones while no device can read them', () => {
+  it('loses its oldest images beyond the limit, and no others while no device can read them', () => {
     const turns = Array.from({ length: MAX_IMAGES + 2 }, () => [REPLY, user([api.image(PICTURE)])]).flat();
     const kept = (input: ImageInput): boolean[] =>
       messagesOf(api.parse(turns, input)).flatMap(({ role, images }) => (role === 'user' ? [images !== undefined] : []));
     expect([kept('accepted').indexOf(true), kept('accepted').lastIndexOf(false)]).toEqual([2, 1]);
-    expect(kept('no device').indexOf(true)).toBe(MAX_IMAGES + 1);
+    expect(kept('no device')).toEqual(kept('accepted'));
   });
 
   it.each([
@@ -198,14 +199,6 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
     const tool = api.tool('odd', '', { type: 'object', properties: { a: { $ref: '#/$defs/missing' } } });
     expect(api.parse([user('Go.')], undefined, [tool]).ignored).toEqual([fields.schema]);
   });
-});
-
-it('an earlier WebP image becomes a note for a model that llama-server runs', () => {
-  // The header of a lossless image of one pixel.
-  const webp = Buffer.concat([Buffer.from('RIFF....WEBPVP8L..../'), Buffer.alloc(20)]).toString('base64');
-  const turns = [user([CHAT.image(`data:image/webp;base64,${webp}`), CHAT.image(PICTURE)]), REPLY, user('Go on.')];
-  const typesFor = (input: ImageInput): unknown => messagesOf(CHAT.parse(turns, input))[0]?.images?.map(({ mediaType }) => mediaType);
-  expect([typesFor('accepted'), typesFor('no WebP')]).toEqual([['image/webp', 'image/png'], ['image/png']]);
 });
 
 it("a Responses conversation may have another provider's items", () => {
