@@ -30,7 +30,7 @@ import { link } from './link.ts';
 import { longChat } from './long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
-import { modelPool } from './model-pool.ts';
+import { modelPool } from './model-pool/model-pool.ts';
 import { office } from './office.ts';
 import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';

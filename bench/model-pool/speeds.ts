@@ -23,7 +23,7 @@ async function times(server: Server, requests: number): Promise<number[]> {
   return all;
 }
 
-/** With two clients per slot. It counts up to the last reply within `ms`, because slots fall idle afterwards. */
+/** With two clients per slot. Several replicas are measured only while all are busy, and after a third of `ms`, because slow replies come late. */
 async function tokensPerSecond(server: Server, replicas: number, ms: number): Promise<number> {
   const startedAt = performance.now();
   const ends: number[] = [];
@@ -35,8 +35,8 @@ async function tokensPerSecond(server: Server, replicas: number, ms: number): Pr
   }
   await Promise.all(Array.from({ length: 2 * SEQUENCES * replicas }, client));
   // One replica is busy until its last reply.
-  const counted = replicas === 1 ? ends : ends.filter((end) => end < ms);
-  return (1_000 * TOKENS * counted.length) / (counted.at(-1) ?? ms);
+  if (replicas === 1) return (1_000 * TOKENS * ends.length) / Math.max(...ends);
+  return (1_000 * TOKENS * ends.filter((end) => end >= ms / 3 && end < ms).length) / (ms - ms / 3);
 }
 
 /** Three replicas with the speeds 1/10, 1/3 and 1. For the baselines, each is the only one that some tenant may use. */
@@ -83,7 +83,7 @@ export async function speeds(grid: Grid, { quick, note }: BenchmarkOptions): Pro
       note(`at 1/${slowdown} of the speed: ${rounded(own)} tokens/s`);
       sum += own;
     }
-    const together = await tokensPerSecond(all, replicas.length, quick ? 5_000 : 30_000);
+    const together = await tokensPerSecond(all, replicas.length, quick ? 9_000 : 45_000);
     return {
       figures: {
         oneClientMs: rounded(median(pooled)),

@@ -209,6 +209,8 @@ describe('replicas of unequal speed', () => {
       ] as const) {
         const streams: Stream[] = [];
         for (let n = 0; n < requests; n++) streams.push(await world.stream(10, { model: 'a' }));
+        const { replicas } = await reportOf(world, 'a');
+        expect(replicas.every(({ active }) => active === 4)).toBe(usesSlow);
         for (const stream of streams) await world.expectComplete(stream, 10);
         expect(streams.some(({ device }) => device === slow.id)).toBe(usesSlow);
       }

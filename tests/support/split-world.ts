@@ -131,7 +131,7 @@ export class Machine {
     const file = { sha256: 'c'.repeat(64), size: 1 };
     const whole = [
       ...(offersWhole ? [{ name: WHOLE_MODEL, contextSize: 512, file }] : []),
-      ...offers.map((name, n) => ({ name, contextSize: 512, file: { sha256: String(n).repeat(64), size: 1.5 * 1024 ** 3 } })),
+      ...offers.map((name, n) => ({ name, contextSize: 512, sequences: 4, file: { sha256: String(n).repeat(64), size: 1.5 * 1024 ** 3 } })),
     ];
     const capabilities: Capabilities = {
       agentVersion: 'simulated', hostname: this.name, os: 'linux', arch: 'x64', cores: 2, memoryBytes: Math.round(gib * 1024 ** 3), slots: 0,

@@ -128,3 +128,11 @@ describe('the completion core', () => {
     expect((await remaining()) - (await remaining())).toBe(USED.promptTokens + USED.completionTokens);
   });
 });
+
+it.each([false, true])('does not name a device that the completion left before its first token (stream: %s)', async (stream) => {
+  const { ask } = endpointWith((sink) => {
+    sink.started('lost');
+    answer(sink);
+  });
+  expect((await ask({ stream })).headers['x-corpgrid-device']).toBe('device');
+});

@@ -1,9 +1,9 @@
 import { startGrid } from '#tests/support/grid.ts';
 
-import type { Benchmark, Findings } from './benchmark.ts';
-import { measureChats } from './model-pool/chat.ts';
-import { speeds } from './model-pool/speeds.ts';
-import { turns } from './model-pool/turns.ts';
+import type { Benchmark, Findings } from '../benchmark.ts';
+import { measureChats } from './chat.ts';
+import { speeds } from './speeds.ts';
+import { turns } from './turns.ts';
 
 export const modelPool: Benchmark = {
   about: 'models that take turns on one machine, beside Ollama, replicas of unequal speed, and the prompt cache of chats',
