@@ -2,6 +2,9 @@ import { availableParallelism } from 'node:os';
 import path from 'node:path';
 
 import { defineConfig } from 'vitest/config';
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
+
+import { secondsOf } from './scripts/testing/durations.ts';
 
 // docs/internals/testing.md describes the suites; scripts/test.ts selects the tier. Timeouts only tell a hang from work, also on a much
 // slower machine.
@@ -18,32 +21,43 @@ const common = {
     CORPGRID_SYSTEM_ROOT: path.join(import.meta.dirname, 'tests/support/system-root'),
   },
 };
-// Vitest's default leaves one core unused, which is half of a two-core machine.
-const parallel = { ...common, maxWorkers: availableParallelism() };
+// Files share their workers, which then import each module only once. A test must restore the globals that it changes.
+const shared = { ...common, isolate: false };
+// Tests of servers and grids often wait, so one more worker keeps the cores busy.
+const waiting = { ...shared, maxWorkers: availableParallelism() + 1, sequence: { groupOrder: 1 } };
+const computing = { ...shared, maxWorkers: availableParallelism(), sequence: { groupOrder: 2 } };
 const setUp = { setupFiles: ['tests/support/property-seed.ts', 'tests/support/signal-guard.ts'] };
 const withGrids = { ...setUp, testTimeout: 600_000, hookTimeout: 600_000 };
 const GRID_SUITES = 'tests/{integration,conformance,faults,e2e,architecture}';
 
+/** Starts the longest files of each project first, so that no core idles at the end. Vitest knows no durations in a fresh clone. */
+class LongestFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const seconds = ({ moduleId }: TestSpecification): number => secondsOf(path.relative(import.meta.dirname, moduleId));
+    return (await super.sort(files)).sort((a, b) => a.project.name.localeCompare(b.project.name) || seconds(b) - seconds(a));
+  }
+}
+
 export default defineConfig({
   test: {
     reporters: ['default'],
+    sequence: { sequencer: LongestFirst },
     projects: [
       {
         test: {
-          ...parallel,
+          ...computing,
           ...setUp,
           name: 'unit',
           // A project with its own `exclude` would ignore the --exclude flags of scripts/test.ts.
           include: ['tests/unit/**/*.test.ts', 'tests/simulation/**/*.test.ts', '!tests/unit/ui/**'],
-          isolate: false,
           testTimeout: 60_000,
           hookTimeout: 60_000,
         },
       },
-      { test: { ...parallel, ...setUp, name: 'ui', include: ['tests/unit/ui/**/*.test.ts'], testTimeout: 60_000 } },
+      { test: { ...computing, ...setUp, name: 'ui', include: ['tests/unit/ui/**/*.test.ts'], testTimeout: 60_000 } },
       {
         test: {
-          ...parallel,
+          ...waiting,
           ...setUp,
           name: 'contract',
           include: ['tests/contract/**/*.test.ts'],
@@ -51,7 +65,7 @@ export default defineConfig({
           hookTimeout: 180_000,
         },
       },
-      { test: { ...parallel, ...withGrids, name: 'integration', include: [`${GRID_SUITES}/**/*.test.ts`, '!**/*.slow.test.ts'] } },
+      { test: { ...waiting, ...withGrids, name: 'integration', include: [`${GRID_SUITES}/**/*.test.ts`, '!**/*.slow.test.ts'] } },
       // These measure or inject faults under load, and their links and leases time out when another grid takes the cores.
       { test: { ...common, ...withGrids, name: 'serial', include: [`${GRID_SUITES}/**/*.slow.test.ts`], fileParallelism: false } },
     ],

@@ -72,7 +72,8 @@ export async function runPytest(
 ): Promise<PytestResult> {
   const child = spawn(pythonWith(group), ['-m', 'pytest', '-q', '--color=no', ...args], {
     cwd: PYTHON_CLIENT,
-    env: { ...process.env, CORPGRID_CREDENTIALS: 'none', ...env },
+    // Without stored bytecode, each worker that a test starts would compile the client, NumPy and pandas again.
+    env: { ...process.env, PYTHONDONTWRITEBYTECODE: undefined, CORPGRID_CREDENTIALS: 'none', ...env },
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);

@@ -7,6 +7,7 @@ import { type PytestResult, runPytest } from './python.ts';
 import { recordDurations } from './testing/durations.ts';
 import { filesMatching, requiredTools, setVariable, toolsFor, toolsNamed, works } from './testing/find-tools.ts';
 import { prepareCommands } from './testing/prepare-commands.ts';
+import { createScratch } from './testing/scratch.ts';
 import { orExit, select } from './testing/selection.ts';
 import type { Tool } from './testing/tool.ts';
 import { BUBBLEWRAP, USER_NAMESPACES } from './tools.ts';
@@ -91,7 +92,7 @@ const args = [
   ...excluded.map((pattern) => `--exclude=${pattern}`),
   ...(vitestArgs ?? []),
 ];
-const env = { CORPGRID_FRESH_SEEDS: isFull ? '1' : '0', ...process.env };
+const env = { CORPGRID_FRESH_SEEDS: isFull ? '1' : '0', TEST_SCRATCH: isFull ? undefined : createScratch(), ...process.env };
 const exited = new Promise<number>((resolve) => {
   if (vitestArgs === null) resolve(0);
   else spawn(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' }).once('exit', (exit) => resolve(exit ?? 1));

@@ -9,32 +9,46 @@ import type { FilePattern, Tool } from './tool.ts';
 
 /** Which tools a test file needs, and whether they work on this machine. */
 
-const sources = new Map<string, { readonly text: string; readonly imports: readonly string[] }>();
+interface Source {
+  readonly text: string;
+  /** The files in `tests/` that it imports. */
+  readonly imports: Source[];
+}
 
-/** Whether the expression matches the file, or a file in `tests/` that it imports directly or indirectly. */
-function mentions(file: string, expression: RegExp): boolean {
-  const reached = new Set([path.join(ROOT, file)]);
-  for (const each of reached) {
-    let source = sources.get(each);
-    if (source === undefined) {
-      const text = readFileSync(each, 'utf8');
-      const imports = [...text.matchAll(/^import (?!type )[^;]*?'(#tests\/.+|\..+)';$/gm)]
-        .map(([, name = '']) => (name.startsWith('#') ? path.join(ROOT, name.slice(1)) : path.join(each, '..', name)))
-        .filter((name) => name.startsWith(path.join(ROOT, 'tests')) && existsSync(name));
-      sources.set(each, (source = { text, imports }));
-    }
-    if (expression.test(source.text)) return true;
-    for (const name of source.imports) reached.add(name);
+const sources = new Map<string, Source>();
+
+function sourceOf(file: string): Source {
+  const known = sources.get(file);
+  if (known !== undefined) return known;
+  const source: Source = { text: readFileSync(path.join(ROOT, file), 'utf8'), imports: [] };
+  sources.set(file, source);
+  for (const [, name = ''] of source.text.matchAll(/^import (?!type )[^;']*'(#tests\/.+|\..+)';$/gm)) {
+    const imported = name.startsWith('#') ? name.slice(1) : path.posix.join(file, '..', name);
+    if (imported.startsWith('tests/') && existsSync(path.join(ROOT, imported))) source.imports.push(sourceOf(imported));
   }
-  return false;
+  return source;
+}
+
+/** The files in which the expression matches, or in something that they import directly or indirectly. */
+function mentioning(expression: RegExp, files: readonly string[]): string[] {
+  for (const file of files) sourceOf(file);
+  const all = [...sources.values()];
+  const found = new Set(all.filter(({ text }) => expression.test(text)));
+  for (const imported of found) for (const source of all) if (source.imports.includes(imported)) found.add(source);
+  return files.filter((file) => found.has(sourceOf(file)));
+}
+
+const globbed = new Map<string, readonly string[]>();
+
+function named(glob: string): readonly string[] {
+  const files = globbed.get(glob) ?? globSync(`tests/${glob}.test.ts`, { cwd: ROOT }).map((file) => file.replaceAll(path.sep, '/'));
+  globbed.set(glob, files);
+  return files;
 }
 
 export function filesMatching(patterns: readonly FilePattern[] | undefined, files: readonly string[]): string[] {
-  const globs = (patterns ?? []).flatMap((pattern) => (typeof pattern === 'string' ? `tests/${pattern}.test.ts` : []));
-  const named = new Set(globSync(globs, { cwd: ROOT }));
-  return files.filter(
-    (file) => named.has(path.normalize(file)) || patterns?.some((pattern) => pattern instanceof RegExp && mentions(file, pattern)),
-  );
+  const found = new Set(patterns?.flatMap((pattern) => (typeof pattern === 'string' ? named(pattern) : mentioning(pattern, files))));
+  return files.filter((file) => found.has(file));
 }
 
 /** The named tools and those that they need, in the order of the table. @throws for an unknown name */

@@ -1,8 +1,7 @@
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { textOf } from '#runtime/programs/install-lock.js';
 import { ROOT } from '#runtime/programs/locations.js';
 
 import { folderOf, setVariable, works } from './find-tools.ts';
@@ -50,7 +49,7 @@ export function installTool(tool: Tool): void {
   const [folder, script] = [folderOf(tool), isGiven ? '' : scriptOf(tool.recipe ?? {})];
   const stamp = path.join(folder, '.recipe');
   setVariable(tool);
-  if (script !== '' && !(textOf(stamp) === script && works(tool))) {
+  if (script !== '' && !(existsSync(stamp) && readFileSync(stamp, 'utf8') === script && works(tool))) {
     rmSync(folder, { recursive: true, force: true });
     mkdirSync(path.dirname(folder), { recursive: true });
     run(script, folder);

@@ -32,7 +32,7 @@ async function connectAs(node: string, db: Kysely<unknown>): Promise<SqlClient> 
 }
 
 async function open(): Promise<OpenedCluster & { db: Kysely<unknown> }> {
-  const { orm, close } = await databases.fresh();
+  const { orm, close } = await databases.reused();
   const db = orm.em.fork().getKysely<unknown>();
   return {
     db,

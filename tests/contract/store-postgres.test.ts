@@ -23,7 +23,7 @@ afterAll(() => databases.close());
 
 describe('the PostgreSQL store', () => {
   storeContract(async () => {
-    const { orm, close } = await databases.fresh();
+    const { orm, close } = await databases.reused();
     return { ...storesOf(orm), close };
   });
 });

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { readdir, readFile, readlink } from 'node:fs/promises';
+import path from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 
 import { startGrid, type AgentProcess, type Grid, type GridOptions } from '#tests/support/grid.ts';
@@ -33,7 +34,8 @@ async function processesOf(folder: string): Promise<string[]> {
         readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => ''),
         readlink(`/proc/${pid}/cwd`).catch(() => ''),
       ]);
-      return command.includes(folder) || cwd.startsWith(folder) ? `${pid} ${command.replaceAll('\0', ' ')}` : '';
+      // The grid's scratch folder has the same name.
+      return `${command} ${cwd}`.includes(path.basename(folder)) ? `${pid} ${command.replaceAll('\0', ' ')}` : '';
     }),
   );
   return found.filter((line) => line !== '');

@@ -1,28 +1,29 @@
 import { describe, expect, it } from 'vitest';
 
-import { runSeeds } from './run-seeds.ts';
+import { runSeeds, type Tally } from './run-seeds.ts';
 import { playAll, SLICE } from './seed-slice.ts';
 import { WORLDS } from './worlds/worlds.ts';
 
+/** One thread runs all scenarios, because its start takes longer than they do. */
+let inThread: Promise<Tally> | undefined;
+
 describe.each(Object.entries(WORLDS))('the scenario %s', (name, world) => {
   const count = SLICE[name] ?? 50;
+  let played: Promise<string[]> | undefined;
+  const play = (): Promise<string[]> => (played ??= playAll(name, world, 1, count));
 
-  it(`keeps its invariants with the seeds 1..${count}`, { timeout: 120_000 }, () => playAll(name, world, 1, count));
+  it(`keeps its invariants with the seeds 1..${count}`, { timeout: 120_000 }, async () => void (await play()));
 
   it('gives the same run for the same seed, whatever ran before', async () => {
-    const hashes = new Set<string>();
-    for (const seed of [7, 8, 7]) {
-      const { hash, steps } = await world(seed);
-      expect(steps).toBeGreaterThan(10);
-      hashes.add(hash);
-    }
-    expect(hashes.size).toBe(2);
+    const [seventh, eighth] = (await play()).slice(6);
+    const { hash, steps } = await world(7);
+    expect(steps).toBeGreaterThan(10);
+    expect(hash).toBe(seventh);
+    expect(hash).not.toBe(eighth);
   });
 
   it('gives the same run in the simulator’s threads, with their fast signatures', async () => {
-    const { told } = await runSeeds({ worlds: [name], from: 7, to: 9, threads: 1, keep: 1 });
-    const hashes: string[] = [];
-    for (const seed of [7, 8, 9]) hashes.push((await world(seed)).hash);
-    expect(told.map(({ hash }) => hash)).toEqual(hashes);
+    const { told } = await (inThread ??= runSeeds({ worlds: Object.keys(WORLDS), from: 7, to: 9, threads: 1, keep: 1 }));
+    expect(told.filter((run) => run.world === name).map(({ hash }) => hash)).toEqual((await play()).slice(6, 9));
   });
 });

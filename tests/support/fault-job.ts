@@ -128,6 +128,8 @@ export async function untilOver(client: GridClient, id: string): Promise<JobSumm
         }
       },
       OVER_WITHIN_MS,
+      // More frequent requests would take the cores from the job, which has a lower priority.
+      200,
     );
   } catch (error) {
     throw new Error(`the job did not end: ${JSON.stringify(last)} ${trouble}`, { cause: error });

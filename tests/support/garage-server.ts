@@ -1,7 +1,6 @@
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
@@ -9,6 +8,7 @@ import { choosePort } from '#runtime/database/embedded/free-port.ts';
 import { realHost } from '#runtime/host.ts';
 
 import { startDaemon } from './daemon.ts';
+import { SCRATCH } from './scratch.ts';
 
 const PROGRAM = process.env['CORPGRID_GARAGE'] ?? 'garage';
 
@@ -20,7 +20,7 @@ export interface GarageServer {
 
 /** @param address the loopback address on which it serves S3 */
 export async function startGarage(address = '127.0.0.1'): Promise<GarageServer> {
-  const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-garage-'));
+  const folder = await mkdtemp(path.join(SCRATCH, 'corpgrid-garage-'));
   const [rpcPort, port] = [await choosePort(realHost(), null), await choosePort(realHost(), null)];
   const hex = (bytes: number): string => randomBytes(bytes).toString('hex');
   const settings = {

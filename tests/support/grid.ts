@@ -1,5 +1,5 @@
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
@@ -8,6 +8,7 @@ import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 
 import { pidOf } from './process-list.ts';
 import { CORPGRID, type Ended, runCorpgrid } from './run-corpgrid.ts';
+import { SCRATCH } from './scratch.ts';
 
 /** The timeout for a process to report that it is ready. It is generous, because CI machines are slow and busy. */
 const READY_MS = 60_000;
@@ -183,6 +184,14 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-'));
   // Unlike Node's copy, this one keeps the owner of the database's files.
   if (options.copyOf !== undefined) execFileSync('cp', ['-a', options.copyOf.data, path.join(folder, 'data')]);
+  const scratch = path.join(SCRATCH, path.basename(folder));
+  if (options.copyOf === undefined && process.env['TEST_SCRATCH'] !== undefined) {
+    await mkdir(scratch, { mode: 0o700 });
+    await symlink(scratch, path.join(folder, 'data'));
+  }
+  async function removeFiles(): Promise<void> {
+    for (const each of [folder, scratch]) await rm(each, { recursive: true, force: true });
+  }
   const logLevel = options.logLevel ?? 'warn';
   const processes = new Set<GridProcess>();
   const agents: AgentProcess[] = [];
@@ -221,12 +230,12 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
     // Agents stop first, so that they can disconnect cleanly from a running coordinator.
     const hung: unknown[] = [];
     for (const process of [...processes].toReversed()) await process.stop().catch((error: unknown) => hung.push(error));
-    await rm(folder, { recursive: true, force: true });
+    await removeFiles();
     if (hung.length > 0) throw hung[0];
   }
 
   const first = await startCoordinator(options.program).catch(async (error: unknown) => {
-    await rm(folder, { recursive: true, force: true });
+    await removeFiles();
     throw error;
   });
   let coordinator = first.process;

@@ -6,10 +6,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
  *
  * @throws after `withinMs`, naming `what`
  */
-export async function waitUntil(what: string, check: () => boolean | Promise<boolean>, withinMs = 120_000): Promise<void> {
+export async function waitUntil(what: string, check: () => boolean | Promise<boolean>, withinMs = 120_000, everyMs = 20): Promise<void> {
   const deadline = performance.now() + withinMs;
   while (!(await check())) {
     if (performance.now() > deadline) throw new Error(`timed out after ${withinMs} ms waiting until ${what}`);
-    await sleep(20);
+    await sleep(everyMs);
   }
 }

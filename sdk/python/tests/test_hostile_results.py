@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import pathlib
 import pickle
 import random
@@ -10,7 +11,9 @@ import sys
 import traceback
 import tracemalloc
 import warnings
+from collections.abc import Iterator
 from typing import Any
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -18,6 +21,7 @@ from test_results import ARRAYS, EXCEPTIONS, FRAME, INDEXES, PLAIN, SCALARS, SER
 
 from corpgrid import ResultError
 from corpgrid._decode import _BUILDERS, classes, decode
+from corpgrid._decode.checks import Scope
 from corpgrid._worker.encode import encode
 
 
@@ -110,24 +114,41 @@ def test_an_exception_gets_no_attribute_that_python_or_numpy_would_obey() -> Non
 
 
 SAMPLES = [*PLAIN, *ARRAYS, *SCALARS, *SERIES, *INDEXES, *SPARSE, *EXCEPTIONS, FRAME]
+LOADED_CLASSES: dict[Any, Any] = {}
+"""Shared by the thousands of inputs, each of which would list the classes again."""
+MAX_ALLOCATION = 2**25
 
 
-def outcomes(inputs: list[bytes]) -> set[bool]:
-    """Whether each was accepted. Any other error fails the test, and so does an allocation out of proportion."""
-    accepted = set()
+@contextlib.contextmanager
+def traced(peaks: list[int]) -> Iterator[None]:
     tracemalloc.start()
     try:
+        yield
+    finally:
+        peaks.append(tracemalloc.get_traced_memory()[1])
+        tracemalloc.stop()
+
+
+def acceptances(inputs: list[bytes]) -> set[bool]:
+    """Whether each was accepted. Any other error fails the test."""
+    accepted = set()
+    with patch("corpgrid._decode.Scope", lambda: Scope(LOADED_CLASSES)), warnings.catch_warnings():
+        warnings.simplefilter("ignore")
         for data in inputs:
             try:
-                with warnings.catch_warnings():
-                    warnings.simplefilter("ignore")
-                    decode(data)
+                decode(data)
                 accepted.add(True)
             except ResultError:
                 accepted.add(False)
-        assert tracemalloc.get_traced_memory()[1] < 2**25
-    finally:
-        tracemalloc.stop()
+    return accepted
+
+
+def outcomes(inputs: list[bytes]) -> set[bool]:
+    """As `acceptances`, and an allocation out of proportion fails the test too."""
+    peaks: list[int] = []
+    with traced(peaks):
+        accepted = acceptances(inputs)
+    assert max(peaks) < MAX_ALLOCATION
     return accepted
 
 
@@ -147,8 +168,15 @@ def test_changed_bytes_give_a_value_or_a_result_error(seed: int) -> None:
 def test_any_parts_give_a_value_or_a_result_error(seed: int) -> None:
     generator = random.Random(seed)
     parts = [Raw(encode(sample, 2**20)) for sample in [*SAMPLES, range(2**40), 2**40, (2**40,), [range(2**40)]]]
-    inputs = [bytes(forged(kind, *generator.choices(parts, k=generator.randrange(6)))) for kind in _BUILDERS for _ in range(40)]
-    assert outcomes(inputs) == {True, False}
+    assert outcomes([bytes(part) for part in parts]) == {True}
+    accepted: set[bool] = set()
+    for kind, builder in list(_BUILDERS.items()):
+        peaks: list[int] = []
+        # Tracing is slow, so it covers the valid parts only once, above, and here the builder that receives them.
+        with patch.dict(_BUILDERS, {kind: traced(peaks)(builder)}):
+            accepted |= acceptances([bytes(forged(kind, *generator.choices(parts, k=generator.randrange(6)))) for _ in range(40)])
+        assert max(peaks, default=0) < MAX_ALLOCATION, kind
+    assert accepted == {True, False}
 
 
 def test_no_truncation_is_accepted() -> None:

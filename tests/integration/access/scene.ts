@@ -1,6 +1,5 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import type { FastifyInstance } from 'fastify';
@@ -20,6 +19,7 @@ import { upload, wordCount } from '#tests/integration/gateway/visitors.ts';
 import { serveFile } from '#tests/support/file-server.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { tinyLlama } from '#tests/support/gguf/tiny-llama.ts';
+import { SCRATCH } from '#tests/support/scratch.ts';
 import { type Asked, startScriptedAgent } from '#tests/support/scripted-agent.ts';
 
 /** The tenant whose data nobody else may see. */
@@ -80,7 +80,7 @@ export async function startScene(): Promise<Scene> {
 }
 
 async function build(stops: (() => unknown)[]): Promise<Omit<Scene, 'end'>> {
-  const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-access-'));
+  const folder = await mkdtemp(path.join(SCRATCH, 'corpgrid-access-'));
   stops.push(() => rm(folder, { recursive: true, force: true }));
   const model = encodeGguf(tinyLlama());
   const hub = await serveFile(model);

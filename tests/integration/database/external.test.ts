@@ -2,11 +2,12 @@ import { expect, it, onTestFinished } from 'vitest';
 import { type Database, openDatabase } from '#runtime/database/open-database.ts';
 import { connectSql } from '#runtime/database/sql-client.ts';
 import { logRecord } from '#tests/support/log-record.ts';
+import { SCRATCH } from '#tests/support/scratch.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 /** Stands in for an external server: an embedded one that is used only by its URL. */
 async function externalServer(): Promise<Database> {
-  const database = await openDatabase({ dataFolder: await temporaryFolder('given'), log: logRecord() });
+  const database = await openDatabase({ dataFolder: await temporaryFolder('given', SCRATCH), log: logRecord() });
   onTestFinished(() => database.close());
   return database;
 }
