@@ -213,9 +213,12 @@ it('a deployment in a pool calls an allowed host with a secret, from its default
     file,
     `import { ask, defineActor, protocol } from 'corpgrid/actors';
     const call = async () => (await fetch('http://${host}', { headers: { 'x-token': process.env.DESK_TOKEN } })).text();
-    export const callers = defineActor({ protocol: protocol('caller', { call: ask() }), start: () => ({ call }) });`,
+    // An entity that saves nothing is not stored, and therefore not listed.
+    const start = (_, entity) => ({ call: () => entity.save('called').then(call) });
+    export const callers = defineActor({ protocol: protocol('caller', { call: ask() }), start });`,
   );
   await setSecret('DESK_TOKEN');
+  stdoutOf(await grid.corpgrid('tenants', 'set', 'art', '--allow-host', host));
   await grid.client.createPool({ name: 'studio', tenants: ['art'] });
   const { device } = await grid.startAgent('builder', { dedicated: true, more: ['--allow-host', host] });
   await untilPresent(grid, [device]);
