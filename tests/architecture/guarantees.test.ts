@@ -3,10 +3,18 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { runningTests } from './running-tests.ts';
+import { filesMatching, toolsFor } from '../../scripts/testing/find-tools.ts';
+import { select } from '../../scripts/testing/selection.ts';
+import { runningPythonTests, runningTests } from './running-tests.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
-const NAMED_TEST = /^ {2}- `(tests\/[\w./-]+\.(?:test|contract|suite)\.ts) › (.+)`$/;
+const NAMED_TEST = /^ {2}- `(tests\/[\w./-]+\.(?:test|contract|suite)\.ts|sdk\/python\/tests\/test_\w+\.py) › (.+)`$/;
+/** The marks of promises without a quick test, and the tools that justify each. */
+const MARKS = Object.entries({
+  'Its test needs root.': ['namespaces', 'debootstrap', 'gnome'],
+  'Its test needs Wine.': ['wine'],
+  'Its test needs a virtual machine.': ['qemu', 'debian-guest'],
+});
 
 const [promises = '', citations = ''] = readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8').split('\n## Tests\n');
 
@@ -28,14 +36,41 @@ describe('GUARANTEES.md', () => {
     expect(guarantees.length).toBeGreaterThan(70);
   });
 
+  it('names a test of npm test for every guarantee, or marks what its slow test needs', () => {
+    const quick = select([]).files;
+    const suites = new Set(citations.match(/tests\/\S+\.(contract|suite)\.ts/g));
+    const isImported = (file: string): boolean => filesMatching([new RegExp(`/${path.basename(file)}'`)], quick).length > 0;
+    const running = new Set([...quick, ...[...suites].filter(isImported)]);
+    const items = promises.split('\n- ');
+    const unmet = guarantees.filter(({ text, tests }) => {
+      const files = tests.map((line) => NAMED_TEST.exec(line)?.[1] ?? '');
+      const promise = items.find((item) => item.startsWith(`**${text}.**`));
+      const [, tools] = MARKS.find(([mark]) => promise?.includes(mark)) ?? [];
+      const hasQuickTest = files.some((file) => file.endsWith('.py') || running.has(file));
+      return tools === undefined ? !hasQuickTest : hasQuickTest || !toolsFor(files).some(({ name }) => tools.includes(name));
+    });
+    expect(unmet).toEqual([]);
+  });
+
   it('names only tests that run', () => {
     const named = guarantees.flatMap(({ tests }) => tests.map((line) => NAMED_TEST.exec(line) ?? []));
     const notRunning = [...Map.groupBy(named, ([, file = '']) => file)].flatMap(([file, tests]) => {
-      const titles = existsSync(path.join(ROOT, file)) ? runningTests(readFileSync(path.join(ROOT, file), 'utf8')) : [];
+      const titlesOf = file.endsWith('.py') ? runningPythonTests : runningTests;
+      const titles = existsSync(path.join(ROOT, file)) ? titlesOf(readFileSync(path.join(ROOT, file), 'utf8')) : [];
       return tests.filter(([, , title = '']) => !titles.includes(title)).map(([line]) => line);
     });
     expect(notRunning).toEqual([]);
   });
+});
+
+it('runningPythonTests leaves out disabled tests', () => {
+  const tests = [
+    '@pytest.mark.timeout(1)\ndef test_a():',
+    '@pytest.mark.skip\ndef test_b():',
+    '# def test_c():',
+    'def test_d():\n    pytest.xfail()',
+  ];
+  expect(runningPythonTests(tests.join('\n\n\n'))).toEqual(['test_a']);
 });
 
 describe('runningTests', () => {

@@ -27,6 +27,11 @@ export function runningTests(source: string): readonly string[] {
   return hasOnly ? [] : titles;
 }
 
+/** The same for a file of pytest, in which the formatter puts two empty lines between functions. */
+export function runningPythonTests(source: string): readonly string[] {
+  return source.split('\n\n\n').flatMap((text) => (/\.(skip|xfail)\b/.test(text) ? [] : (/^def (test_\w+)/m.exec(text)?.[1] ?? [])));
+}
+
 /** `it.skipIf(x).each(rows)` gives `['it', 'skipIf', 'each']`. A literal condition gives `skip`. */
 function chainOf(node: ts.Expression): readonly string[] {
   if (ts.isIdentifier(node)) return [node.text];

@@ -3,10 +3,11 @@ import { once } from 'node:events';
 import { readdir, readFile, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { connect } from '#sdk/index.ts';
-import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { connect, type Job } from '#sdk/index.ts';
+import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
+import { runInside, startWaitingJob } from '#tests/support/entered-jobs.ts';
 import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { CORPGRID } from '#tests/support/run-corpgrid.ts';
@@ -140,4 +141,41 @@ it('delivers results in shard order while a later shard still runs, and the rest
   expect((await printed.next()).value).toBe('3\n');
   expect(await closed).toEqual([1, null]);
   expect((await readdir(path.join(folder, 'out'))).sort()).toEqual(['partial.json', 'shard-000000', 'shard-000002', 'shards.json']);
+});
+
+describe.runIf(hasFullSandbox)('after the coordinator was killed under two running jobs', () => {
+  const SAVES = 'f=$CORPGRID_CHECKPOINT_DIR/state; test -e $f || { echo saved > $f; echo started >&2; sleep 600; }; cp $f first';
+  let entered: Job;
+  let lastStep: Job;
+  beforeAll(async () => {
+    const first = await startWaitingJob(grid.url, grid.adminKey, {
+      run: ['sh', '-c', SAVES],
+      outputs: ['first'],
+      checkpoint: { everySeconds: 600 },
+    });
+    lastStep = await (
+      await connect({ url: grid.url, key: grid.adminKey })
+    ).run({ run: ['cat', 'first'], workdir: false, from: [first.id] });
+    entered = await startWaitingJob(grid.url, grid.adminKey, { cache: true });
+    await runInside(entered, 'echo changed > next');
+    await grid.coordinator.kill();
+    await grid.restartCoordinator();
+    await untilPresent(grid, [grid.agents[0].device]);
+  });
+
+  it('an entered result keeps its mark, and is not reused', async () => {
+    expect(await entered.status()).toMatchObject({ entered: [0] });
+    await runInside(entered, 'mv next go');
+    const [result] = await entered.results();
+    expect([result?.entered, await result?.text()]).toEqual([true, 'changed\n']);
+    const again = await startWaitingJob(grid.url, grid.adminKey, { cache: true });
+    expect(await again.cancel()).toMatchObject({ state: 'cancelled', reused: 0 });
+  });
+
+  it('a pipeline finishes from the checkpoint that its agent saved when it was stopped', async () => {
+    expect(await grid.agents[0].stop()).toBe(0);
+    await grid.startAgent('desk', { slots: 2 });
+    expect(await (await lastStep.results())[0]?.text()).toBe('saved\n');
+    expect(await lastStep.verify()).toMatchObject({ ok: true });
+  });
 });

@@ -2,32 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import { LIMITS } from '#actors/generation/generation-work.ts';
 import type { StageHost } from '#actors/model-pool/model-pool.protocol.ts';
-import type { AnswerStatement } from '#contract/receipts/answer-receipt.ts';
-import { type Machine, SplitWorld, type Stream } from '#tests/support/split-world.ts';
-
-const ASK = { timeoutMs: 20_000 };
-const THREE = { a: {}, b: {}, c: {} };
-const TOKENS = 200;
-const TRUSTED = { trusted: true };
-
-/** Starts a long completion and returns in its middle, with the machines of its stages. */
-async function streaming(world: SplitWorld, at = 'one'): Promise<{ stream: Stream; chain: Machine[] }> {
-  const stream = await world.stream(TOKENS, { at });
-  await world.until(() => stream.text.length > 20);
-  return { stream, chain: await world.chain(at) };
-}
-
-async function failureOf(world: SplitWorld, stream: Stream): Promise<Stream['end']> {
-  await world.until(() => stream.end !== undefined, 60_000);
-  return stream.end;
-}
-
-async function statementOf(world: SplitWorld, { id }: Stream): Promise<AnswerStatement> {
-  await world.host.advance(500);
-  return JSON.parse((await world.store.findAnswer(id))?.statement ?? '{}') as AnswerStatement;
-}
-
-const loads = (machines: readonly Machine[]): number[] => machines.map(({ stages }) => stages.length);
+import { type Machine, SplitWorld } from '#tests/support/split-world.ts';
+import { ASK, THREE, TOKENS, TRUSTED, streaming, failureOf, loads } from './split-streams.ts';
 
 describe('placing a split model', () => {
   it('does not split a model that one machine holds, even on another coordinator', () =>
@@ -59,22 +35,6 @@ describe('placing a split model', () => {
         message: expect.stringMatching(/do not fit the 4.4 GiB that 2 machines have free/),
       });
       expect([...(old?.commands ?? [])]).toEqual(['drain']);
-    }));
-
-  it('loads nothing and frees all reservations if one machine refuses its own', () =>
-    SplitWorld.run(async (world) => {
-      const [a, b, c] = await world.add(THREE);
-      const hosts = await world.wait(world.hosts());
-      const { pool } = hosts[0] as StageHost;
-      // The plan is for a machine that has less memory than the planner believed.
-      const stages = hosts.map(({ device }, at) => {
-        const [from = 0, to = 0] = [0, 12, 24, 32].slice(at);
-        return { device, site: null, from, to, engine: null, ms: 1, memoryBytes: (device === c?.id ? 3 : 2) * 1024 ** 3 };
-      });
-      await world.wait(pool.startSplit({ plan: { stages, sequences: 1 }, hosts }, ASK));
-      await world.host.advance(20);
-      expect([a, b, c].map((machine) => machine?.commands.has('loadStage'))).toEqual([false, false, false]);
-      await world.expectComplete(await world.stream(5), 5);
     }));
 
   it('reports a stage that does not load, and unloads the others on request', () =>
@@ -150,25 +110,6 @@ describe.each([
   ['the first stage', 0],
   ['the head', 2],
 ])('a stream whose machine of %s', (_, at) => {
-  it.each<[string, (machine: Machine, world: SplitWorld) => unknown]>([
-    ['dies', (machine) => machine.kill()],
-    ['goes on battery', (machine) => machine.report({ power: 'battery' })],
-    ['is reclaimed by its user', (machine) => machine.report({ owner: 'present' })],
-    ['is paused', (machine) => machine.report({ paused: { until: null } })],
-    ['is drained', (machine, world) => world.drain(machine)],
-  ])('%s continues on a spare, and the other stages keep their weights', (__, disturb) =>
-    SplitWorld.run(async (world) => {
-      await world.add(THREE);
-      const { stream, chain } = await streaming(world);
-      const [spare] = await world.add({ spare: {} });
-      await disturb(chain[at] as Machine, world);
-      await world.expectComplete(stream, TOKENS);
-      expect(await world.chain()).toEqual(chain.with(at, spare as Machine));
-      expect(loads(world.machines)).toEqual([1, 1, 1, 1]);
-      expect(chain[at]?.stage).toBeUndefined();
-    }),
-  );
-
   it.each<[string, (machine: Machine, world: SplitWorld) => unknown]>([
     ['loses its engine', (machine) => machine.stage?.crash()],
     ['restarts its agent', async (machine, world) => [machine.kill(), await world.host.advance(3_000), machine.start()]],
@@ -405,20 +346,6 @@ describe('trust', () => {
       await failureOf(world, stream);
       await world.configure({ trustedOnly: true });
       expect([a?.stage, c?.stage]).toEqual([undefined, expect.anything()]);
-    }));
-
-  it('names every stage that took part in the receipt, also a replaced one', () =>
-    SplitWorld.run(async (world) => {
-      await world.add(THREE);
-      const { stream, chain } = await streaming(world);
-      const parts = chain.map(({ id, stage }) => ({ device: id, ...stage?.layers }));
-      const [spare] = await world.add({ spare: {} });
-      chain[0]?.kill();
-      await world.expectComplete(stream, TOKENS);
-      expect(await statementOf(world, stream)).toMatchObject({
-        device: chain[2]?.id,
-        stages: [...parts, { ...parts[0], device: spare?.id }],
-      });
     }));
 
   it('confirms a completion on a second replica that shares no machine with the first', () =>

@@ -1,4 +1,4 @@
-"""Dask computes with an executor whose calls share no folder, and whose results are not trusted."""
+"""Dask and scikit-learn compute with an executor whose calls share no folder, and whose results are not trusted."""
 
 from __future__ import annotations
 
@@ -6,18 +6,23 @@ import pickle
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
+from unittest.mock import patch
 
 import cloudpickle
 import dask
 import dask.array
 import dask.bag
 import dask.dataframe
+import joblib
 import numpy as np
 import pandas as pd
 import pytest
+from sklearn.linear_model import Ridge
+from sklearn.model_selection import cross_val_score
 from test_results import travel
 
 import corpgrid
+import corpgrid.joblib
 
 arrays: Any = dask.array
 bags: Any = dask.bag
@@ -108,3 +113,12 @@ def test_the_processes_scheduler_loads_no_pickle_of_a_worker() -> None:
     grid, forged = InProcess(2), pickle.dumps(("loaded", 0))
     grid.answer = None, forged, False, 0, {}
     assert library.delayed(abs)(1).compute(**WAYS["processes"](grid)) == forged
+
+
+def test_scikit_learn_gives_its_local_scores() -> None:
+    samples = np.random.default_rng(0).random((30, 3))
+    task = (Ridge(), samples, samples.sum(axis=1))
+    executor = InProcess(2)
+    with patch.object(executor, "submit", wraps=executor.submit) as submit, joblib.parallel_config("corpgrid", executor=executor):
+        assert list(cross_val_score(*task, n_jobs=2)) == list(cross_val_score(*task, n_jobs=1))
+    assert submit.called

@@ -70,6 +70,12 @@ class Grid:
     def end_next(self, result: dict[str, Any]) -> None:
         self.end(self.appended.get(), result)
 
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_: object) -> None:
+        pass
+
     def close(self) -> None:
         pass
 
@@ -103,6 +109,41 @@ def test_an_error_while_reading_a_result_fails_only_its_call(
     future = executor.submit(abs, 1)
     grid.end_next(ONE)
     assert type(future.exception()) is corpgrid.ResultError
+
+
+def test_a_call_that_ran_twice_is_delivered_once(grid: Grid, executor: corpgrid.Executor) -> None:
+    delivered: queue.Queue[int] = queue.Queue()
+    lost = {"state": "failed", "reason": "worker failed: the program ended with SIGKILL"}
+    for value, failures in ((1, [lost]), (2, [])):
+        executor.submit(abs, value).add_done_callback(lambda future: delivered.put(future.result()))
+        for result in (*failures, done(Outcome.VALUE, value)):
+            grid.end_next(result)
+        assert delivered.get() == value
+    assert (delivered.qsize(), grid.appended.qsize()) == (0, 0)
+
+
+def test_a_detached_map_is_closed_at_once_and_collected_in_order(grid: Grid, monkeypatch: pytest.MonkeyPatch) -> None:
+    sent: dict[str, Any] = {}
+
+    def request(method: str, path: str, body: Any = None, **_: object) -> Any:
+        name = path.rpartition("/")[2]
+        sent[name] = body
+        if name == "whoami":
+            return {"tenant": "lab"}
+        if name.startswith("jobs?"):
+            return [{"id": "1", "name": "night", "tenant": "lab", "open": {}}] if "jobs" in sent else []
+        if name == "description":
+            return {"command": ["data"], "env": sent["jobs"]["spec"]["env"]}
+        return Grid.request(grid, method, path, body)
+
+    monkeypatch.setattr(grid, "request", request)
+    with corpgrid.Executor(2) as executor:
+        executor.map(abs, range(3), detach="night")
+    assert (grid.appended.qsize(), "close" in sent, "cancel" in sent) == (3, True, False)
+    for shard in (2, 0, 1):
+        grid.end(shard, done(Outcome.VALUE, shard))
+    with corpgrid.Executor(2) as executor:
+        assert list(executor.collect("night")) == [0, 1, 2]
 
 
 def test_a_system_that_lacks_a_package_is_named_once(grid: Grid, capsys: pytest.CaptureFixture[str]) -> None:

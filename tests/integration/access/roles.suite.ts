@@ -1,7 +1,11 @@
+import { randomUUID } from 'node:crypto';
+
 import { describe, expect, it } from 'vitest';
 
 import type { AuditEvent, KeySummary } from '#contract/api/access.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
+import { call, upload } from '#tests/integration/gateway/visitors.ts';
 
 import * as the from './resources.ts';
 import { CHAT, COMPLETION, MESSAGE, OLLAMA_CHAT, RESPONSE } from './samples.ts';
@@ -30,6 +34,23 @@ export function rolesSuite(sceneOf: () => Scene): void {
     await expect.poll(() => client.get(`/v1/batches/${id}`)).toMatchObject({ status: 'completed' });
     return (await client.get(`/v1/batches/${id}`)) as never;
   }
+
+  it('another tenant’s object looks like one that does not exist', async () => {
+    const { url, keys, owner, job } = sceneOf();
+    async function answers(module: ObjectRef): Promise<string> {
+      const post = (at: string, body: object) => call(url, 'POST', at, { key: keys.outsider, body });
+      const { status, body } = await post('/api/jobs', {
+        id: randomUUID(),
+        spec: { version: 1, name: 'other', kind: 'wasm', module, shards: { count: 1 } },
+      });
+      const { state } = (await post('/api/objects', module)).body;
+      return [state, body.code, status, body.message, body.fix].join('|').replaceAll(module.sha256, 'HASH');
+    }
+    const absent = await answers({ sha256: 'cd'.repeat(32), size: 9 });
+    expect(absent).toMatch(/^missing\|OBJECT_MISSING\|/);
+    const outputs = (await owner.outputs(job.id)).map(({ ref }) => ref);
+    for (const ref of [await upload(owner, Buffer.from('uploaded and never named')), ...outputs]) expect(await answers(ref)).toBe(absent);
+  });
 
   describe('model scopes', () => {
     it('hide other models from every endpoint and list', async () => {

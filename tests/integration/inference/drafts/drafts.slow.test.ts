@@ -2,56 +2,11 @@ import type { Token } from 'node-llama-cpp';
 import { expect, it } from 'vitest';
 
 import { ForcedText } from '#agent/inference/llama-cpp/drafts/forced-text.ts';
-import type { GenerationRequest } from '#contract/inference/generation.ts';
-import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { writeSplitModel } from '#tests/support/gguf/split-models.ts';
-import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { spell } from '#tests/support/gguf/tiny-vocabulary.ts';
 
-import { sampling } from '../model-on-trial.ts';
-import { type Completed, countsOf, draftingEngine, type DraftingOptions, draftsOf, FEW_LETTERS, PROMPT } from './drafting-engine.ts';
-
-const ALWAYS: DraftingOptions = { change: (loaded) => draftsOf(5, loaded) };
-const RECITES: DraftingOptions = { write: (file) => writeTinyLlama(file, { recite: 'abcdefgh' }) };
-
-const request = (changes: Partial<SamplingOptions> = {}, more: Partial<GenerationRequest> = {}): GenerationRequest => ({
-  prompt: PROMPT,
-  sampling: sampling({ maxTokens: 60, temperature: 2, seedPerPosition: true, logitBias: FEW_LETTERS, ...changes }),
-  ...more,
-});
-const recital = (changes: Partial<SamplingOptions> = {}): GenerationRequest => ({ prompt: spell('a'), sampling: sampling(changes) });
-
-function expectSame(drafted: Completed, plain: Completed): void {
-  const numbers = ({ logprobs, end }: Completed): number[] => [
-    ...logprobs.flatMap(({ logprob, top }) => [logprob, ...top.map((other) => other.logprob)]),
-    ...(('proof' in end ? end.proof?.likelihoods : undefined) ?? []),
-  ];
-  const { outcome, completionTokens } = plain.end;
-  expect(drafted).toMatchObject({ ids: plain.ids, text: plain.text, end: { outcome, completionTokens } });
-  expect(numbers(drafted)).toEqual(numbers(plain).map((value) => expect.closeTo(value, 1)));
-}
-
-it('every way of sampling gives the same tokens with drafts as without', async () => {
-  const { complete } = await draftingEngine(ALWAYS);
-  const grammar = 'root ::= ([ab] [abc] "c"?)+';
-  const requests: Record<string, GenerationRequest> = {
-    greedy: request({ temperature: 0, frequencyPenalty: 1 }),
-    'a seed per position': request({ unsortedDraws: true }),
-    'one seed': request({ seedPerPosition: false }),
-    filters: request({ topK: 2, topP: 0.95, minP: 0.01 }),
-    penalties: request({ frequencyPenalty: 1.5, presencePenalty: 0.5 }),
-    repetition: request({ logitBias: [], repetition: { penalty: 1.8, window: 3 } }, { grammar }),
-    'log-probabilities': request({ logprobs: 2, frequencyPenalty: 1 }),
-    'a grammar': request({}, { grammar }),
-    'a grammar and log-probabilities': request({ logprobs: 1 }, { grammar }),
-  };
-  for (const [what, asked] of Object.entries(requests)) {
-    const [plain, drafted] = [await complete(asked, false, true), await complete(asked, true, true)];
-    expectSame(drafted, plain);
-    const { proposed, accepted } = countsOf(drafted);
-    expect([what, countsOf(plain).proposed, accepted > 0, accepted < proposed]).toEqual([what, 0, true, true]);
-  }
-});
+import { countsOf, draftingEngine, PROMPT } from './drafting-engine.ts';
+import { ALWAYS, RECITES, request, recital, expectSame } from './drafted-requests.ts';
 
 it('a completion ends inside a draft at its stop string, its limit, its end token or the end of the context', async () => {
   const { complete } = await draftingEngine({ ...RECITES, ...ALWAYS, contextSize: 64 });
@@ -111,14 +66,6 @@ it('forced text ends at the next choice, whatever tokens the completion has for 
   expect(after(spell('he Größe'))).toBe('');
   expect(after(spell('ü'))).toBe(' fox');
   expect(after(spell(' fox'))).toBe('');
-});
-
-it('a deterministic request has no drafts, and keeps its bits after requests that had', async () => {
-  const { complete } = await draftingEngine(ALWAYS);
-  const asked = request({ logprobs: 3 }, { deterministic: true });
-  const before = await complete(asked, false, true);
-  for (const seed of [1, 2, 3]) await complete(request({ seed }), true);
-  expect(await complete(asked, true, true)).toEqual(before);
 });
 
 it('a sliding window takes rejected tokens back without reading anything again', async () => {

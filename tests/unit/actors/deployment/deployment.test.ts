@@ -61,6 +61,18 @@ const carts = defineActor({
 
 const crashed = (text: string) => ({ error: { code: 'ENTITY_CRASHED', message: expect.stringContaining(text) } });
 
+it('a key that was revoked in the database starts no turn and gets no stored outcome', async () => {
+  const { call, deploy, service, run, store } = await hostedDeployment({ carts });
+  await deploy();
+  await store.createApiKey({ id: 'leaver', tenant: BY.tenant, name: 'leaver', role: 'submitter', createdAt: 1, revokedAt: null }, 'hash');
+  const add = (key?: string) =>
+    run(service.call(SHOP, { kind: 'cart', id: 'a' }, [{ message: 'add', payload: 'tea', key }], 30_000, 'leaver'));
+  await add('stored');
+  await store.revokeApiKey('leaver', 2);
+  for (const key of ['stored', 'new', undefined]) await expect(add(key)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
+  expect(await call('a', 'read')).toEqual({ reply: ['tea'] });
+});
+
 it('starts no further worker for a wait that is shorter than a start', async () => {
   const { call, host, machine, workers, deploy, service, run } = await hostedDeployment({ carts });
   Object.assign(machine, { startMs: 40_000, shardMs: 3_000 });

@@ -72,6 +72,18 @@ it('does not repeat the asks of a retried timer, also after a restart', async ()
   expect([await poller.read(), await grid.get(Poller, 'other').read()]).toEqual([[0], [1]]);
 });
 
+it('keeps state, a waiting tell, a timer and an idempotency key over a restart', async () => {
+  const { grid, service, poller } = await pollers({ retryForSeconds: 600 });
+  await poller.visit(undefined, { idempotencyKey: 'once' });
+  await poller.begin({ ms: 10 * MINUTE });
+  await poller.note(7);
+  await grid.restart();
+  service.isDown = false;
+  await grid.advance(11 * MINUTE);
+  await poller.visit(undefined, { idempotencyKey: 'once' });
+  expect(await poller.read()).toEqual([1, 7, 0]);
+});
+
 it('cancels a timer that is being retried', async () => {
   const { grid, service, poller } = await pollers();
   await poller.begin({ ms: 0 });

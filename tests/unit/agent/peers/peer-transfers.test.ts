@@ -10,6 +10,7 @@ import { PeerService } from '#agent/peers/peer-service.ts';
 import { mayDial, readPeer, startPeerServer } from '#agent/peers/peer-wire.ts';
 import { peerPortOf } from '#bin/commands/agent/peer-port.ts';
 import { type Holding, type PeerCommand, type PeerSource, type Ticket, ticketBytes } from '#contract/agent/peer-link.ts';
+import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { bytesFile } from '#contract/gguf/gguf-writer.ts';
 import { MIB } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';
@@ -175,4 +176,40 @@ it('--peers takes a port or an address, and names what is wrong', () => {
   for (const bad of ['on', '70000', 'desk:7071', '']) expect(() => peerPortOf(bad, undefined)).toThrow('is not a port');
   expect(() => peerPortOf('7071', 'desk')).toThrow('not an IP address');
   expect(() => peerPortOf(undefined, '10.0.0.7:80')).toThrow('no port for peers');
+});
+
+it('listens only while its owner and an admin allow it, and the machine is not needed', async () => {
+  const [{ key, device, cache }, file] = [await machine(), await serveListed(BYTES)];
+  const idle = { ...UNKNOWN_VITALS, power: 'mains', owner: 'away' } as const;
+  const options = {
+    device,
+    gridKey: grid.publicKey,
+    key,
+    host: realHost(),
+    bundles: cache,
+    holdings: { seed: () => () => {} },
+    log: logRecord(),
+  };
+  const services = [undefined, { host: '127.0.0.1', port: 0 }].map(
+    (port) => new PeerService({ ...options, port, transfer: () => file.transfer({}) }),
+  );
+  for (const service of services) onTestFinished(() => service.close());
+  async function expectListening(isListening: boolean, serve: boolean, change: Partial<Vitals> = {}, isDraining = false): Promise<void> {
+    for (const service of services) {
+      service.review({ ...idle, ...change }, isDraining);
+      service.obey({ type: 'peering', serve, now: NOW }, () => {});
+    }
+    await expect.poll(() => services.map(({ downloads }) => downloads.isServing), { interval: 5 }).toEqual([false, isListening]);
+  }
+  const obstacles = [
+    [false],
+    [true, { power: 'battery' }],
+    [true, { owner: 'present' }],
+    [true, { paused: { until: null } }],
+    [true, {}, true],
+  ] as const;
+  for (const [serve, change, isDraining] of obstacles) {
+    await expectListening(true, true);
+    await expectListening(false, serve, change, isDraining);
+  }
 });

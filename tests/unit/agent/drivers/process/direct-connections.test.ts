@@ -9,6 +9,7 @@ import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import { DirectConnections } from '#agent/sandbox/bubblewrap/direct-connections.ts';
 import { machineNetwork } from '#runtime/net/route.ts';
 import { commandDriver } from '#tests/support/command-driver.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
 /** Names and addresses are invented. They never leave the sandbox, and the proxy's network leads only to a server of the test on loopback. */
 
@@ -50,7 +51,7 @@ for target in sys.argv[1:]:
     except OSError as error: print(type(error).__name__)`;
 const read = (...targets: string[]): string[] => ['python3', '-c', READ, ...targets];
 
-describe('a program that knows no proxy', () => {
+describe.runIf(process.platform === 'linux' && hasFullSandbox)('a program that knows no proxy', () => {
   it('reaches allowed names and addresses, also on low ports and on any port', async () => {
     const { process, connected } = await allow(['db.corp.test:*', '192.0.2.7:22', '[2001:db8::7]:1433', 'localhost:5432', '127.0.0.9:25']);
     const targets = ['DB.corp.test:389', 'db.corp.test:27000', '192.0.2.7:22', '2001:db8::7:1433', 'localhost:5432', '127.0.0.9:25'];
