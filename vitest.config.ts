@@ -14,7 +14,9 @@ const common = {
   // No test reads or writes the credentials in the real home directory.
   // Hints name the command in one way, however a test starts it.
   // Agents read the sensors of a machine that has mains power, and no battery, heat or user.
+  // Engines' archives come only from a test's own mirror.
   env: {
+    CORPGRID_ENGINE_MIRROR: 'data:,',
     AWS_EC2_METADATA_DISABLED: 'true',
     CORPGRID_CREDENTIALS: 'none',
     CORPGRID_COMMAND: 'corpgrid',

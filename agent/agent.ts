@@ -16,6 +16,7 @@ import { LocalControl } from '#agent/control/local-control.ts';
 import { logActivity } from '#agent/drivers/activity-log.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { JobData } from '#agent/erasure/job-data.ts';
+import type { ModelEngines } from '#agent/models/model-engines.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import { listSlices } from '#agent/models/slice-files.ts';
@@ -45,10 +46,10 @@ import { diskOf } from '#runtime/os/disk-space.ts';
 import { useIdleIoClass } from '#runtime/os/io-class.ts';
 
 import type { AgentOptions } from './agent-options.ts';
-import { type Compute, openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
+import { type Compute, openEngines, openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
 import { gridConnection } from './grid-connection.ts';
 import { join, saveAddress } from './grid-membership.ts';
-import { engineOf, listModels, sized } from './own-models.ts';
+import { engineOf, listModels, loadsProjectors, sized } from './own-models.ts';
 
 export interface Agent {
   readonly device: string;
@@ -62,7 +63,7 @@ const DEFAULT_ENVIRONMENTS_DISK_BYTES = 20 * 1024 ** 3;
 
 /** The composition root of the agent. */
 export async function startAgent(options: AgentOptions): Promise<Agent> {
-  const { log, isLocal, host = realHost(), sequences = DEFAULT_SEQUENCES } = options;
+  const { log, isLocal, threads, dedicated: isDedicated, host = realHost(), sequences = DEFAULT_SEQUENCES } = options;
   const folder = await openStateFolder(options.stateFolder);
   const searching = findGpus({ platform: process.platform, root: options.systemRoot });
   const confining = searchSandbox(options);
@@ -96,7 +97,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       slots: options.slots,
       models,
       takesModels: options.modelsDiskBytes > 0,
-      loadsProjectors: options.llamaServer !== undefined,
+      loadsProjectors: loadsProjectors(options),
       runsStages,
       maxMemoryBytes: options.maxMemoryBytes,
       sequences,
@@ -119,7 +120,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const { bundles, environments, jobData } = await openCaches(options, { folder, journal, compute, cool: () => runner.cool() }, shared);
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
     const readRoom = await watchRoom(() => diskOf(folder.work), [bundles, environments]);
-    const readVitals = async (): Promise<Vitals> => ({ ...(await sensors.read(environments)), ...(await readRoom()) });
+    let engines: ModelEngines | undefined = undefined;
+    const readVitals = async (): Promise<Vitals> => ({ ...(await sensors.read(environments)), ...(await readRoom()), ...engines?.vitals });
     const { limits, watch, isWatched } = await watchMachine(options, folder.root, host, control, readVitals);
     const epochs = await openEpochs(folder.root);
     tracing = tracingOfProcess();
@@ -127,6 +129,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const grid = gridConnection(membership, key, host, log);
     const { holdings } = jobData;
     const bulk = await openBulkWork(host, isWatched, log);
+    engines = openEngines(options, compute, { host, bulk, caches });
+    const serving = { offered: models, gpus: compute.plan, engines, stages, sequences, threads, isDedicated };
     const forPeers = bulk.pace('data for other machines', FULL_SPEED);
     const transfer: typeof grid.transfer = () => ({ ...grid.transfer(), pace: forPeers });
     const peerService = new PeerService({ ...membership, port: options.peers, key, host, transfer, bundles, holdings, log });
@@ -163,8 +167,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         models: modelsActor,
         modelArgs: {
           host,
-          offered: models,
-          gpus: compute.plan,
+          ...serving,
+          freeMemory: () => sensors.readLoad().memoryFreeBytes,
           engineFor: await engineOf(options, host, isWatched),
           files: (inUse) => caches.add('models', new ModelFiles({ ...modelFiles, inUse })),
           usage: control.models,
@@ -172,10 +176,6 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           peers: peerService.downloads,
           bulk,
           signatory: { device: membership.device, key },
-          sequences,
-          threads: options.threads,
-          isDedicated: options.dedicated,
-          stages,
           log,
         },
         openLink: grid.openLink,
@@ -193,7 +193,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         await control.stop();
         await system.shutdown();
         await control.save();
-        await runner.close();
+        await Promise.all([runner.close(), engines?.close()]);
         await jobData.close();
         tracing?.close();
         gpus?.stop();

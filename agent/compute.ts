@@ -1,7 +1,11 @@
+import type { BulkWork } from '#agent/bulk/bulk-work.ts';
+import type { Caches } from '#agent/bundle/caches.ts';
 import type { DriverContext } from '#agent/drivers/driver.ts';
 import { createDrivers, selectDrivers, type SelectedDrivers } from '#agent/drivers/registry.ts';
+import { EngineInstalls } from '#agent/engines/engine-installs.ts';
 import { gpuCapabilities, type GpuPlan, planGpus } from '#agent/inference/gpu-plan.ts';
-import { tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
+import { installingTrial, tryLlamaServer } from '#agent/inference/llama-cpp/engine-trial.ts';
+import { ModelEngines } from '#agent/models/model-engines.ts';
 import type { StartStage } from '#agent/models/model-stages.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
@@ -10,6 +14,7 @@ import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import type { GpusFound } from '#agent/telemetry/gpus/find-gpus.ts';
 import { memoryBytes } from '#agent/telemetry/memory.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { AgentOptions } from './agent-options.ts';
@@ -33,7 +38,7 @@ export async function planCompute(options: AgentOptions, found: GpusFound, confi
   const plan = await planGpus(found.gpus, {
     selection: options.gpu ?? 'auto',
     environment: process.env,
-    tryEngine: options.llamaServer === undefined ? tryOwnEngine : tryLlamaServer.bind(null, options.llamaServer),
+    tryEngine: options.llamaServer === undefined ? installingTrial(found.gpus) : tryLlamaServer.bind(null, options.llamaServer),
   });
   const usableGpus = gpuCapabilities(plan, memoryBytes());
   const confinement = await confining;
@@ -41,6 +46,13 @@ export async function planCompute(options: AgentOptions, found: GpusFound, confi
   if (confinement && (own || !takesPrograms) && options.onNoFullSandbox) options.onNoFullSandbox(confinement);
   else if (confinement !== undefined) logSandbox(confinement, options.log);
   return { found, plan, usableGpus, confinement, ownSandbox: own && { ...own, serves: options.isLocal === true ? 'admins' : 'tenant' } };
+}
+
+export function openEngines(options: AgentOptions, { plan }: Compute, parts: { host: Host; bulk: BulkWork; caches: Caches }): ModelEngines {
+  const { gpu: selection = 'auto', dedicated: isDedicated = false, isLocal, stateFolder, log } = options;
+  // A coordinator on the same machine would only keep a second copy.
+  const installs = new EngineInstalls({ ...parts, log, stateFolder: isLocal === true ? undefined : stateFolder });
+  return new ModelEngines({ host: parts.host, installs, plan, selection, isDedicated, mayBeUsed: parts.bulk.isWatched });
 }
 
 /** Selects the drivers that run jobs. */

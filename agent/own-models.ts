@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { access, constants, readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
+import { buildsOf } from '#agent/engines/engines.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
 import { inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
@@ -43,11 +44,17 @@ export async function listModels(
 ): Promise<{ readonly own: UnsizedModel[]; readonly others: (OfferedModel | OfferedUpstream)[] }> {
   const own = await readModels(options);
   const fetched = await new ModelFiles({ folder, quotaBytes: 0, inUse: () => new Set() }).list();
-  const kept = fetched.map((model) => (options.llamaServer === undefined ? { ...model, projector: undefined } : model));
+  const kept = fetched.map((model) => (loadsProjectors(options) ? model : { ...model, projector: undefined }));
   return { own, others: [...kept, ...(await readUpstreams(options, host))] };
 }
 
-async function readModels({ models, llamaServer: program, log }: AgentOptions): Promise<UnsizedModel[]> {
+/** Whether the agent has a llama-server, or can install one. */
+export function loadsProjectors(options: AgentOptions): boolean {
+  return options.llamaServer !== undefined || buildsOf('llama-server').length > 0;
+}
+
+async function readModels(options: AgentOptions): Promise<UnsizedModel[]> {
+  const { models, log } = options;
   const offered: UnsizedModel[] = [];
   const projectors: string[] = [];
   for (const given of models) {
@@ -62,8 +69,9 @@ async function readModels({ models, llamaServer: program, log }: AgentOptions): 
       offered.push({ name, file: inspected });
     }
   }
-  if (program !== undefined) return withProjectors(offered, projectors, log);
-  if (projectors.length > 0) log.warn({ projectors }, 'projectors not used: only an agent with --llama-server reads images');
+  if (loadsProjectors(options)) return withProjectors(offered, projectors, log);
+  if (projectors.length > 0)
+    log.warn({ projectors }, 'projectors not used: on this platform, only an agent with --llama-server reads images');
   return offered;
 }
 

@@ -271,6 +271,22 @@ const MODELS: readonly Tool[] = [
     recipe: { conda: 'llama.cpp=9222=cpu*' },
   },
   {
+    name: 'engine-archives',
+    check: `${IS_X64} && test -e "$CORPGRID_TEST_ARCHIVES/linux-x64-vulkan-3.18.1.tgz"`,
+    files: [/support\/engine-mirror\.ts/],
+    needs: ['micromamba'],
+    variable: ['CORPGRID_TEST_ARCHIVES', '.'],
+    recipe: {
+      apt: 'python3-venv',
+      script: `python3 -m venv python
+        python/bin/pip download --no-deps nvidia-cuda-runtime-cu12==12.4.127 nvidia-cublas-cu12==12.4.5.8 nvidia-cuda-runtime==13.1.80 nvidia-cublas==13.2.1.1
+        CONDA_PKGS_DIRS="$PWD/conda" micromamba create -y -p "$PWD/prefix" -c conda-forge --no-deps \\
+          llama.cpp=8646=cpu_mkl_h0393721_0 libstdcxx=16.2.0=h934c35e_7 openssl=3.6.5=h781a0a9_0
+        find conda -name '*.conda' -exec mv {} . ';'; rm -r python conda prefix
+        mv "$(npm pack --silent @node-llama-cpp/linux-x64-vulkan@3.18.1)" linux-x64-vulkan-3.18.1.tgz`,
+    },
+  },
+  {
     name: 'gguf-split',
     check: '"${CORPGRID_LLAMA_SERVER%llama-server}llama-gguf-split" --version',
     files: ['integration/gateway/getting-models.slow'],

@@ -38,6 +38,7 @@ function gpuSummary(
   at: number,
   session: SessionView,
 ): GpuSummary {
+  const tried = session.vitals.gpuUnused?.[at];
   const watts = session.vitals.gpuWatts?.[at] ?? null;
   return {
     name,
@@ -48,7 +49,7 @@ function gpuSummary(
     usedBytes: session.vitals.gpuUsedBytes[at] ?? null,
     modelBytes: session.modelsOnGpu(at),
     celsius: session.vitals.gpuCelsius?.[at] ?? null,
-    unused: engine === undefined ? (unused ?? 'its agent reports no reason') : null,
+    unused: tried !== undefined ? tried : engine === undefined ? (unused ?? 'its agent reports no reason') : null,
     ...(watts !== null && { watts }),
   };
 }
@@ -81,6 +82,7 @@ export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
       v.gpuUsedBytes,
       v.gpuCelsius,
       v.gpuWatts,
+      v.gpuUnused,
       v.paused,
       v.outsideHours,
       v.limits,

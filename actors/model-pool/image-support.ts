@@ -32,15 +32,12 @@ export function whyNoImages(support: ImageSupport, model: string): GridError | n
   if (input === 'text only') {
     const fix =
       stored === null
-        ? 'use a vision model, or start its agent with --llama-server and with its projector (mmproj) file in --models'
+        ? 'use a vision model, or start its agent with its projector (mmproj) file in --models'
         : 'use a vision model, or pull this one again with --projector and its mmproj file';
     return new GridError('BAD_REQUEST', `model ${model} does not accept images`, { path: 'model', fix });
   }
   if (input !== 'no device') return null;
   return new GridError('UNREACHABLE', `no connected device runs model ${model} with images`, {
-    fix:
-      stored === null
-        ? 'start the agent that offered it with images'
-        : 'start an agent with --llama-server; the built-in engine reads only text',
+    fix: stored === null ? 'start the agent that offered it with images' : 'update an agent, or start one with --llama-server',
   });
 }

@@ -104,11 +104,12 @@ export const modelPoolActor = defineActor({
         serve();
       },
       back: (session) => void replicas.resume(session),
-      state({ device, memoryBytes, engine = null, hold, ...report }) {
+      state({ device, memoryBytes, engine = null, hold, placement, ...report }) {
         const entry = replicas.wholeAt(device);
         if (entry === undefined) return;
         entry.memoryBytes = memoryBytes;
         entry.engine = engine;
+        entry.placement = placement;
         turns.reported(entry, report.state, hold);
         replicas.state(entry, report);
         serve();

@@ -213,6 +213,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
     receivedBytes?: number | undefined;
     sequences?: number | undefined;
     cpuBytes?: number | undefined;
+    placement?: ModelReplica['placement'];
   }>(),
   /** From a device that needs memory: unloads the replica there if it gives way `to` that work. Without any, only if it is idle. */
   makeRoom: tell<{ device: string; to?: Claimant | undefined }>(),

@@ -1,4 +1,5 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
+import type { ReplicaPlacement } from '#contract/inference/replica-placement.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { Claimant, Hold, Standing } from '#actors/services/scheduling/memory-rule.ts';
 
@@ -20,6 +21,7 @@ export type Entry = Replica & {
   /** The parallel sequences that its agent reported when it became ready. */
   sequences?: number | undefined;
   cpuBytes?: number | undefined;
+  placement?: ReplicaPlacement | undefined;
   /** The progress of its last load. */
   arrival: Arrival;
   /** The bytes of the file that it has downloaded or loaded, as last reported. */

@@ -34,5 +34,8 @@ export function resultRule(terms: Terms = { longSuspensions: true }): SpeedRule 
 /** An admin may pause a server in order to update it. */
 export const UPDATE_RULE: SpeedRule = (vitals, isWatched) => (isWatched ? resultRule()(vitals, isWatched) : 'full');
 
+/** An engine that a model needs. */
+export const ENGINE_RULE: SpeedRule = (vitals) => (isWantedBack(vitals, ['battery']) || isMeteredOut(vitals) ? 'waiting' : 'full');
+
 /** For models, jobs' connections and objects that peers need. Others wait for these, so they are never delayed. */
 export const FULL_SPEED: SpeedRule = () => 'full';

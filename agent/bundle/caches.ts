@@ -51,6 +51,8 @@ export class Caches {
   limitBytes = Infinity;
   /** The files of running shards, which count towards the limit. */
   workBytes = 0;
+  /** The engines for GPUs and images count too, and are never evicted. */
+  engineBytes = 0;
   readonly #options: CachesOptions;
   readonly #caches = new Map<CacheName, SharedCache>();
   /** Evictions run one at a time. */
@@ -86,7 +88,7 @@ export class Caches {
   async shrink(bytes = 0): Promise<boolean> {
     const { readDisk, now, isBusy } = this.#options;
     const fits = await this.#evict(
-      async () => this.limitBytes === Infinity || (await this.bytes()) + this.workBytes + bytes <= this.limitBytes,
+      async () => this.limitBytes === Infinity || (await this.bytes()) + this.workBytes + this.engineBytes + bytes <= this.limitBytes,
     );
     const leavesRoom = async (): Promise<boolean> => {
       const disk = await readDisk().catch(() => null);

@@ -1,33 +1,49 @@
-import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { promisify } from 'node:util';
 
-import { GridError } from '#runtime/errors.ts';
-import { rename } from '#runtime/os/rename.ts';
-import { CACHE_FOLDER, IS_CLONE, MACHINE_FOLDER, ROOT, STATE_FOLDER } from '#runtime/programs/locations.js';
-import { NPM_CI } from '#runtime/programs/programs.js';
+import { CACHE_FOLDER, IS_CLONE, ROOT } from '#runtime/programs/locations.js';
+import { type PinnedBuild, pinnedBuilds } from '#runtime/release/pinned-archives.ts';
 
 /**
- * The native packages that are not dependencies of the npm package, each with a lockfile in a folder beside this file. `cpu` is
- * node-llama-cpp, which is installed when a model is first loaded. The others are installed only on request.
+ * The native packages that are not dependencies of the npm package. Each has an npm lockfile or an archives.json in a folder beside this
+ * file. `cpu` is node-llama-cpp. An agent installs each when a model first needs it, and `webgpu` only on request.
  */
-export const ENGINES = ['cpu', 'cuda', 'vulkan', 'webgpu'] as const;
+export const CUDA_RUNTIMES = ['cuda-12', 'cuda-13'] as const;
+const FROM_ARCHIVES = ['llama-server', ...CUDA_RUNTIMES] as const;
+export const ENGINES = ['cpu', 'cuda', 'vulkan', 'webgpu', ...FROM_ARCHIVES] as const;
 export type EngineName = (typeof ENGINES)[number];
 
-const INSTALL_MS = 30 * 60_000;
+export const SERVER_PROGRAM = process.platform === 'win32' ? 'llama-server.exe' : 'llama-server';
 
-function manifestOf(engine: EngineName, file: string): Buffer {
-  return readFileSync(path.join(import.meta.dirname, engine, file));
+export function isFromNpm(engine: EngineName): boolean {
+  return !FROM_ARCHIVES.some((name) => name === engine);
 }
 
-/** The folder that has the engine's `node_modules` once it is installed. In the cache, each version of the lockfile has its own. */
+/** The file with the engine's hashes. @param release the folder of this or another release */
+export function pinsOf(engine: EngineName, release = ROOT): string {
+  return path.join(release, 'agent/engines', engine, isFromNpm(engine) ? 'package-lock.json' : 'archives.json');
+}
+
+/** For an engine that is not from npm: its builds for this machine. */
+export function buildsOf(engine: EngineName, release?: string): PinnedBuild[] {
+  return pinnedBuilds(pinsOf(engine, release)).filter(({ platform }) => platform === `${process.platform}-${process.arch}`);
+}
+
+function folderIn(release: string, engine: EngineName): string {
+  if (IS_CLONE && isFromNpm(engine)) return engine === 'cpu' && hasEngineAsDependency() ? ROOT : path.join(import.meta.dirname, engine);
+  const pins = readFileSync(pinsOf(engine, release));
+  return path.join(CACHE_FOLDER, 'engines', `${engine}-${createHash('sha256').update(pins).digest('hex').slice(0, 12)}`);
+}
+
+/** In the cache, each version of an engine has its own folder. */
 export function engineFolder(engine: EngineName): string {
-  if (IS_CLONE) return engine === 'cpu' && hasEngineAsDependency() ? ROOT : path.join(import.meta.dirname, engine);
-  const hash = createHash('sha256').update(manifestOf(engine, 'package-lock.json')).digest('hex');
-  return path.join(CACHE_FOLDER, 'engines', `${engine}-${hash.slice(0, 12)}`);
+  return folderIn(ROOT, engine);
+}
+
+/** The subfolder that exists once the engine is installed. conda-forge's programs look for their libraries in `../lib`. */
+export function engineFiles(engine: EngineName, release = ROOT): string {
+  return path.join(folderIn(release, engine), isFromNpm(engine) ? 'node_modules' : 'lib');
 }
 
 /** A clone has node-llama-cpp among its development dependencies. */
@@ -36,51 +52,9 @@ export function hasEngineAsDependency(): boolean {
 }
 
 export function isEngineInstalled(engine: EngineName): boolean {
-  return existsSync(path.join(engineFolder(engine), 'node_modules'));
+  return existsSync(engineFiles(engine));
 }
 
 export function installCommand(engine: EngineName): string {
   return `corpgrid engines install ${engine}`;
-}
-
-/**
- * Installs an engine unless it is installed: with npm, or on a joined machine from its coordinator. It appears completely or not at all, so
- * several processes may call this at once.
- *
- * @throws GridError MODEL_FAILED
- */
-export async function installEngine(engine: EngineName, signal?: AbortSignal): Promise<void> {
-  if (isEngineInstalled(engine)) return;
-  const folder = engineFolder(engine);
-  let draft: string | undefined;
-  try {
-    await mkdir(folder, { recursive: true });
-    draft = await mkdtemp(path.join(folder, '.installing-'));
-    for (const file of ['package.json', 'package-lock.json']) await writeFile(path.join(draft, file), manifestOf(engine, file));
-    await download(draft, AbortSignal.any([AbortSignal.timeout(INSTALL_MS), ...(signal === undefined ? [] : [signal])]));
-    if (!existsSync(path.join(draft, 'node_modules'))) throw new Error(`it has no package for ${process.platform}-${process.arch}`);
-    await rename(path.join(draft, 'node_modules'), path.join(folder, 'node_modules'));
-  } catch (cause) {
-    // Another process finished first.
-    if (isEngineInstalled(engine)) return;
-    const source = MACHINE_FOLDER === null ? 'npm is on the PATH, that it reaches its registry' : 'the coordinator reaches an npm registry';
-    throw new GridError('MODEL_FAILED', `the ${engine} engine could not be installed in ${folder}: ${reasonOf(cause)}`, {
-      fix: `check that ${source} and that this folder is writable; then run \`${installCommand(engine)}\``,
-      cause,
-    });
-  } finally {
-    if (draft !== undefined) await rm(draft, { recursive: true, force: true, maxRetries: 5 });
-  }
-}
-
-async function download(folder: string, signal: AbortSignal): Promise<void> {
-  if (MACHINE_FOLDER !== null) return (await import('./from-grid.ts')).installFromGrid(folder, STATE_FOLDER, signal);
-  const shell = process.platform === 'win32';
-  await promisify(execFile)(shell ? 'npm.cmd' : 'npm', NPM_CI, { cwd: folder, shell, signal, windowsHide: true });
-}
-
-function reasonOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
-  const stderr = 'stderr' in error ? String(error.stderr).trim() : '';
-  return stderr === '' ? error.message : stderr.split('\n').slice(0, 3).join('; ');
 }

@@ -18,10 +18,12 @@ export interface Unused {
 export interface SeenGpus {
   readonly names: readonly string[];
   readonly memoryBytes?: number | undefined;
+  readonly freeBytes?: number | undefined;
   readonly integrated?: boolean | undefined;
 }
 
-export type EngineTrial = SeenGpus | Unused;
+/** `missing` names a package that the first model installs. Until then, the plan assumes that the engine will work. */
+export type EngineTrial = SeenGpus | Unused | { readonly missing: string };
 
 export interface GpuPlan {
   /** Per GPU, whether jobs must not get it: its owner has not selected it, or it is the integrated one beside a card. */
@@ -30,6 +32,12 @@ export interface GpuPlan {
   readonly gpus: readonly FoundGpu[];
   /** The engine of each. */
   readonly uses: readonly (ModelEngine | Unused)[];
+  /** Per GPU: why it does not use its fastest engine, or that its engine is not installed yet. */
+  readonly notes?: readonly (string | undefined)[];
+  /** An engine is not installed yet, so `deviceFor` must not be used. */
+  readonly isProvisional?: boolean;
+  /** The part of main memory that Metal may use. */
+  readonly workingSetBytes?: number | undefined;
   /** The device for a model in the memory of these GPUs. For none it is the CPU, or a GPU that uses the machine's memory. */
   deviceFor(gpus: readonly number[]): ComputeDevice;
 }
@@ -61,6 +69,8 @@ interface Planned {
   readonly use: ModelEngine | Unused;
   /** The value that selects this GPU in the engine's environment variable. */
   readonly selector?: string | undefined;
+  readonly note?: string | undefined;
+  readonly workingSetBytes?: number | undefined;
 }
 
 /** Chooses the engine of each GPU by trying the engines. */
@@ -73,14 +83,14 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     const trying = trials.get(engine) ?? tryEngine(engine);
     trials.set(engine, trying);
     const trial = await trying;
+    if ('missing' in trial) return { gpu, use: engine, note: `the first model installs the ${trial.missing} engine` };
     if (!('names' in trial)) return { gpu, use: trial };
-    if (engine === 'metal') return { gpu, use: engine };
+    if (engine === 'metal') return { gpu, use: engine, workingSetBytes: trial.memoryBytes };
     if (engine === 'cuda') {
       const selector = cudaSelector(gpu, environment) ?? String(at);
       const alone = gpu.isSizeUnknown === true ? await tryEngine(engine, { [CUDA_VISIBLE]: selector }) : trial;
-      return 'names' in alone
-        ? { gpu: gpu.isSizeUnknown === true ? sized(gpu, alone.memoryBytes) : gpu, use: engine, selector }
-        : { gpu, use: alone };
+      if ('reason' in alone) return { gpu, use: alone };
+      return { gpu: gpu.isSizeUnknown === true && 'names' in alone ? sized(gpu, alone.memoryBytes) : gpu, use: engine, selector };
     }
     const device = matchVulkanDevices(found, await (vulkan ??= listVulkanDevices(trial, options)))[at];
     if (device === undefined)
@@ -95,11 +105,17 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     const refusal = refusalOf(gpu, at, selection) ?? hiddenBy(environment, gpu, found);
     if (refusal !== null) return { gpu, use: refusal };
     let planned: Planned = { gpu, use: { reason: 'no engine supports it' } };
-    // If no engine works, the reason comes from the last one, which has the fewest requirements.
-    for (const engine of ENGINES_FOR[gpu.backend]) if (typeof planned.use !== 'string') planned = await planWith(engine, gpu, at);
-    if (typeof planned.use !== 'string') return planned;
-    if (planned.gpu.isSizeUnknown === true) return { gpu, use: { reason: 'neither its driver nor the engine reports its memory size' } };
-    return { ...planned, use: refusalOf(planned.gpu, at, selection) ?? planned.use };
+    const reasons = new Set<string>();
+    for (const engine of ENGINES_FOR[gpu.backend]) {
+      planned = await planWith(engine, gpu, at);
+      if (typeof planned.use === 'string') break;
+      reasons.add(planned.use.reason);
+    }
+    const reason = [...reasons].join('; ');
+    if (typeof planned.use !== 'string') return { gpu, use: { ...planned.use, reason } };
+    if (planned.gpu.isSizeUnknown === true)
+      return { gpu, use: { reason: planned.note ?? 'neither its driver nor the engine reports its memory size' } };
+    return { ...planned, use: refusalOf(planned.gpu, at, selection) ?? planned.use, note: reason || planned.note };
   }
 
   const planned = await Promise.all(found.map(plan));
@@ -112,11 +128,16 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     gpus: planned.map(({ gpu }) => gpu),
     withheld: planned.map(({ gpu }, at) => isLent[at] !== true || (selection === 'auto' && gpu.integrated && hasCard)),
     uses: planned.map(({ use }) => use),
+    notes: planned.map(({ note }) => note),
+    isProvisional: (await Promise.all(trials.values())).some((trial) => 'missing' in trial),
+    workingSetBytes: planned[0]?.workingSetBytes,
     deviceFor(given) {
       const inMachineMemory = planned.findIndex(({ gpu, use }) => gpu.memoryBytes === 0 && typeof use === 'string');
-      const gpus = given.length > 0 || inMachineMemory < 0 ? given : [inMachineMemory];
-      const engine = planned[gpus[0] ?? -1]?.use;
-      if (typeof engine !== 'string') return PROCESSOR;
+      const wanted = given.length > 0 || inMachineMemory < 0 ? given : [inMachineMemory];
+      const engine = wanted.map((at) => planned[at]?.use).find((use) => typeof use === 'string');
+      if (engine === undefined) return PROCESSOR;
+      // The grid may have chosen them from a provisional plan.
+      const gpus = wanted.filter((at) => planned[at]?.use === engine);
       const selectors = gpus.map((at) => planned[at]?.selector).join(',');
       return { engine, gpus, visible: engine === 'metal' ? {} : { [engine === 'cuda' ? CUDA_VISIBLE : VULKAN_VISIBLE]: selectors } };
     },
@@ -143,18 +164,23 @@ async function listVulkanDevices({ names }: SeenGpus, { environment, tryEngine }
 
 /** The GPUs as the agent advertises them. */
 export function gpuCapabilities({ gpus, uses, withheld }: GpuPlan, machineBytes: number): Gpu[] {
-  return gpus.map(({ name, backend, memoryBytes, isSizeUnknown, driver, uuid }, at) => {
+  return gpus.map(({ name, backend, memoryBytes, isSizeUnknown, driver, uuid, reservedBytes }, at) => {
     const use = uses[at] ?? { reason: 'not checked' };
     return {
       name: name.slice(0, 200),
       backend,
       ...(memoryBytes === 0 && isSizeUnknown !== true ? { memoryBytes: machineBytes, unified: true } : { memoryBytes }),
+      ...(reservedBytes !== undefined && { reservedBytes }),
       ...(driver === null ? {} : { driver: driver.slice(0, 100) }),
       ...(uuid === null ? {} : { uuid: uuid.slice(0, 100) }),
-      ...(typeof use === 'string' ? { engine: use } : { unused: [use.reason, use.fix ?? []].flat().join('; ').slice(0, 500) }),
+      ...(typeof use === 'string' ? { engine: use } : { unused: unusedText(use) }),
       ...(withheld?.[at] === true && { withheld: true }),
     };
   });
+}
+
+export function unusedText({ reason, fix }: Unused): string {
+  return [reason, fix ?? []].flat().join('; ').slice(0, 500);
 }
 
 function refusalOf(gpu: FoundGpu, at: number, selection: GpuSelection): Unused | null {

@@ -1,12 +1,12 @@
 import { GridError } from '#runtime/errors.ts';
 
-import { type ComputeDevice, PROCESSOR } from './compute-device.ts';
+import { type ComputeDevice, type DeviceChoices, PROCESSOR } from './compute-device.ts';
 import type { StartEngine } from './engine.ts';
 import { EngineSession, type GenerationHandle } from './engine-session.ts';
 import { hostEnvironment } from './host-environment.ts';
 import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } from './host-options.ts';
 import { type ComputeCommand, type GenerateCommand, shortReason, type ToHost } from './host-protocol.ts';
-import { forkHost, SERIAL_POOL } from './llama-cpp/forked-host.ts';
+import { forkHost, ONLY_CPU, SERIAL_POOL } from './llama-cpp/forked-host.ts';
 import { type CheckedFile, fileIdentity, inspectModelFile, inspectUnchanged } from './model-file.ts';
 import type { Offload } from './offload.ts';
 import { type GenerationSink, RunningGenerations } from './running-generations.ts';
@@ -47,8 +47,9 @@ export interface InferenceHost {
   readonly gpus: readonly number[];
   /** Set if those GPUs hold only a part of the model. */
   readonly offload: Offload | undefined;
-  /** @throws GridError MODEL_FAILED, HASH_MISMATCH, or CONFLICT unless `absent` is true */
-  load(device?: ComputeDevice): Promise<void>;
+  readonly device?: ComputeDevice;
+  /** With choices, only the last failure is reported. @throws GridError MODEL_FAILED, HASH_MISMATCH, or CONFLICT unless `absent` is true */
+  load(device?: ComputeDevice | ((signal: AbortSignal) => DeviceChoices)): Promise<void>;
   /** Never throws. Failures go to the sink, which is never called before this method returns. */
   generate(request: GenerateRequest, sink: GenerationSink): GenerationHandle;
   /** Like `generate`, for a task with numeric results. The sink receives the values and then the outcome. */
@@ -67,32 +68,47 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   let inspection: AbortController | undefined;
   const inspect = fileInspector(options);
   let loadedOn = PROCESSOR;
-  let threadsNow = options.threads ?? defaultThreads();
+  let threadsNow = 0;
 
   const startEngine: StartEngine =
     options.engine ??
     ((events, visible) => {
       const environment = hostEnvironment(options.environment ?? process.env, visible);
-      return forkHost(loadedOn.engine === false ? { ...environment, ...SERIAL_POOL } : environment, events, options.isDedicated);
+      return forkHost(
+        loadedOn.engine === false ? { ...environment, ...SERIAL_POOL, ...ONLY_CPU } : environment,
+        events,
+        options.isDedicated,
+      );
     });
 
-  async function load(device: ComputeDevice = PROCESSOR): Promise<void> {
+  async function load(device: Parameters<InferenceHost['load']>[0] = PROCESSOR): Promise<void> {
     if (session !== undefined || inspection !== undefined)
       throw new GridError('CONFLICT', `The model ${name} is loaded already, or about to be.`);
-    const { modelPath, contextSize, sequences, kvCache, threads = defaultThreads() } = options;
-    loadedOn = device;
-    threadsNow = threads;
+    loadedOn = typeof device === 'function' ? PROCESSOR : device;
     options.onState('loading', 0);
-    inspection = new AbortController();
-    const { signal } = inspection;
+    const abort = new AbortController();
+    return tryLoad(abort, typeof device === 'function' ? device(abort.signal) : undefined);
+  }
+
+  async function tryLoad(abort: AbortController, choices: DeviceChoices | undefined, failure = ''): Promise<void> {
+    const { modelPath, contextSize, sequences, kvCache } = options;
+    const { signal } = (inspection = abort);
+    let retry: Promise<void> | undefined;
+    const onState: typeof options.onState = (state, memoryBytes, reason) => {
+      if (state === 'failed' && choices !== undefined && own.phase === 'loading') (retry = tryLoad(abort, choices, reason)).catch(() => {});
+      else options.onState(state, memoryBytes, reason);
+    };
     let files: CheckedFile[] = [];
     let own: EngineSession;
     try {
       if (modelPath !== null) files = await inspect(modelPath, signal);
+      const choice = choices && (await choices.next(failure));
+      if (choice?.done === true) throw new GridError('MODEL_FAILED', failure);
+      loadedOn = choice?.value ?? loadedOn;
       // A known, unchanged file is not read, so nothing has checked the signal yet.
       signal.throwIfAborted();
-      own = new EngineSession({ options, limits, running, onGone: () => (session = undefined) }, (events) =>
-        startEngine(events, device.visible),
+      own = new EngineSession({ options: { ...options, onState }, limits, running, onGone: () => (session = undefined) }, (events) =>
+        (loadedOn.server ?? startEngine)(events, loadedOn.visible),
       );
     } catch (error) {
       if (signal.aborted) options.onState('unloaded', 0);
@@ -104,15 +120,17 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     }
     session = own;
     const part = adapter && { path: adapter.file.path, size: adapter.file.size, scale: adapter.scale };
+    const threads = (threadsNow = options.threads ?? defaultThreads());
     await own.load({
-      modelPath: modelPath ?? '', contextSize, sequences, threads, gpu: device.engine, adapter: part, overheadBytes: limits.overheadBytes,
-      projector, kvCache, offload: device.offload,
-    }); // prettier-ignore
+      modelPath: modelPath ?? '', contextSize, sequences, threads, gpu: loadedOn.engine, adapter: part, overheadBytes: limits.overheadBytes,
+      projector, kvCache, offload: loadedOn.offload,
+    }).catch((error: unknown) => retry ?? Promise.reject(error)); // prettier-ignore
     // The file might have been replaced between the check and the moment when the engine opened it.
     const now = await Promise.all(files.map(({ path }) => fileIdentity(path).catch(() => undefined)));
     if (files.some(({ identity }, i) => identity !== now[i]?.identity))
       session?.terminate('NOT_READY', 'the model file was replaced while it was loaded');
     if (own.killedFor !== undefined || own.phase !== 'loading') await own.ended;
+    if (retry !== undefined) return retry;
     if (session !== own)
       throw new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${own.killedFor ?? 'its host ended'}.`);
     own.open();
@@ -152,6 +170,9 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     },
     get offload() {
       return loadedOn.offload;
+    },
+    get device() {
+      return loadedOn;
     },
     load,
     generate({ generation, request, tenant, likelihoods, drafts }, sink) {

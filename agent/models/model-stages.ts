@@ -10,6 +10,7 @@ import type { Host } from '#runtime/actor/host.ts';
 import { messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
+import type { ModelEngines } from './model-engines.ts';
 import type { ModelFiles } from './model-files.ts';
 import type { ModelsProtocol } from './models.protocol.ts';
 import { sliceKeyOf } from './slice-files.ts';
@@ -28,6 +29,7 @@ export interface ModelStagesArgs extends Pick<StageOptions, 'isDedicated'> {
   readonly host: Host;
   readonly log: Log;
   readonly gpus: GpuPlan;
+  readonly engines?: Pick<ModelEngines, 'builtIn'> | undefined;
   readonly files: ModelFiles;
   readonly stock: StageStore;
   readonly start: StartStage;
@@ -191,6 +193,7 @@ export class ModelStages {
     const slice = await fetch().catch((error: unknown) => (error === UNLOADED && !signal.aborted ? fetch() : Promise.reject(error)));
     stock.used({ table: delivery.table.sha256, ...delivery.layers });
     await files.used(held.slice, new Date(host.clock.wall()));
+    const { plan = this.#args.gpus } = (await this.#args.engines?.builtIn(gpus, { signal })) ?? {};
     const stage = await start({
       host, name, log, contextSize, sequences, kvCache, threads, isDedicated, slice,
       onState: (state, memoryBytes, reason) => {
@@ -205,7 +208,7 @@ export class ModelStages {
     }); // prettier-ignore
     signal.throwIfAborted();
     held.stage = stage;
-    await stage.model.load(this.#args.gpus.deviceFor(gpus));
+    await stage.model.load(plan.deviceFor(gpus));
   }
 
   #receive(id: number, frame: Uint8Array): void {

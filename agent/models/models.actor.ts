@@ -33,6 +33,8 @@ export interface ModelsArgs extends ServingArgs, GenerationArgs {
   readonly isInUse: () => boolean;
   /** The machine's limit of cores, and what its attempts leave of its limits. Default: there are none. */
   readonly room?: (() => { readonly maxCores: number; readonly cores: number; readonly memoryMiB: number }) | undefined;
+  /** The machine's available main memory in bytes; 0 if unknown. */
+  readonly freeMemory?: () => number;
   readonly usage?: ModelUsage | undefined;
   /** Absent if this machine runs no stages of split models. */
   readonly stages?: { readonly stock: StageStore; readonly start: StartStage } | undefined;
@@ -47,13 +49,15 @@ export const modelsActor = defineActor({
     const cores = allocatedCores();
     const files = args.files(() => new Set([...loads.hashesInUse, ...(stages?.slices ?? [])]));
     // A llama-server keeps the threads that it starts with. The built-in engine is given its share with each request.
-    const served = new ServedModels(args, () => (engineFor === undefined ? threads : Math.min(threads, maxCores)));
+    const freeBytes = (): number => Math.min(args.freeMemory?.() || Infinity, room().memoryMiB * MIB - mainMemoryOf(engines(), gpus.gpus));
+    const served = new ServedModels(args, (isServer) => (isServer ? Math.min(threads, maxCores) : threads), freeBytes);
     const shared = { context, host, log, send, files, transfer };
     const loads: ModelLoads = new ModelLoads(args.offered, { ...shared, served, peers: args.peers });
     const generations = new ModelGenerations(args, shareThreads);
     const cancelAll = (engine: InferenceHost): void => generations.cancelWhere((inference) => inference === engine);
     const stages: ModelStages | undefined =
-      args.stages && new ModelStages({ ...args.stages, ...shared, gpus, threads, isDedicated, cancelAll, woke: shareThreads });
+      args.stages &&
+      new ModelStages({ ...args.stages, ...shared, gpus, engines: args.engines, threads, isDedicated, cancelAll, woke: shareThreads });
     const engines = (): Engine[] => [...loads.engines, ...(stages?.engines ?? [])];
     const loaded = (): LoadedModel[] => describeModels(engines(), generations.running, stages?.busy ?? []);
 
@@ -86,7 +90,12 @@ export const modelsActor = defineActor({
       }
       const { inference, offer } = served.all.get(model) ?? {};
       if (inference === undefined || offer === undefined) return undefined;
-      return { inference, takesImages: takesImages(offer), signed: { ...partsOf(offer), projector: offer.projector?.sha256 } };
+      const isBuiltIn = !('engine' in offer) && engineFor === undefined && inference.device?.server === undefined;
+      return {
+        inference,
+        takesImages: takesImages(offer) && !isBuiltIn,
+        signed: { ...partsOf(offer), projector: offer.projector?.sha256 },
+      };
     }
 
     /** Divides the CPU threads among the models that are computing on the CPU now; an idle model needs none. */
@@ -134,7 +143,8 @@ export const modelsActor = defineActor({
           stages.unloadAll('the user of its machine has emptied the caches');
       },
       limited() {
-        const hasTooManyThreads = engineFor !== undefined && room().maxCores < Math.min(threads, maxCores);
+        const hasServer = engineFor !== undefined || engines().some(([, engine]) => engine?.device?.server !== undefined);
+        const hasTooManyThreads = hasServer && room().maxCores < Math.min(threads, maxCores);
         ({ maxCores } = room());
         if (hasTooManyThreads || mainMemoryOf(engines(), gpus.gpus) > room().memoryMiB * MIB) unloadAll(LIMITED);
         else shareThreads();

@@ -3,19 +3,21 @@ import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
 import type { ModelState } from '#agent/inference/host-options.ts';
 import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
 import type { ModelFile } from '#agent/inference/model-file.ts';
-import { type Offload, planOffload } from '#agent/inference/offload.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
+import { MAX_NOTE_LENGTH, type ReplicaPlacement } from '#contract/inference/replica-placement.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
+import { LoadSteps, type StepsArgs } from './load-steps.ts';
 import type { LoadOrder } from './models.protocol.ts';
 import { identityOf, type Offer } from './offered-model.ts';
 
 export interface ServingArgs {
   readonly host: Host;
   readonly gpus: GpuPlan;
+  /** Absent: the engines are installed. */
+  readonly engines?: StepsArgs['engines'];
   /** The engine for a model file; undefined for the built-in engine. */
   readonly engineFor?: ((file: ModelFile) => StartEngine | undefined) | undefined;
   /** The number of concurrent completions per model. */
@@ -39,13 +41,20 @@ const PROGRESS_EVERY_MS = 500;
 /** The inference host behind each model name, and the reports of its state to the grid. */
 export class ServedModels {
   readonly #args: ServingArgs;
-  readonly #threads: () => number;
+  readonly #threads: (isServer: boolean) => number;
+  readonly #steps: LoadSteps;
   readonly #served = new Map<string, Served>();
   /** Models whose last order in this session had a plan. An older coordinator refuses the fields that report one. */
-  readonly #planned = new Set<string>();
+  readonly #planned = new Map<string, LoadOrder['plan']>();
 
   /** @param threads the CPU threads with which an engine starts now */
-  constructor(args: ServingArgs, threads: () => number) {
+  constructor(args: ServingArgs, threads: (isServer: boolean) => number, freeBytes: StepsArgs['freeBytes']) {
+    const metalBytes = (): number =>
+      [...this.#served.values()].reduce(
+        (sum, { inference }) => sum + (inference.device?.engine === 'metal' ? inference.memoryBytes : 0),
+        0,
+      );
+    this.#steps = new LoadSteps({ ...args, clock: args.host.clock, freeBytes, metalBytes });
     this.#args = args;
     this.#threads = threads;
   }
@@ -59,7 +68,7 @@ export class ServedModels {
     const threads = this.#threads;
     const use = this.#useOf(offer, order);
     let reported = { at: 0, memoryBytes: 0 };
-    const inference = createInferenceHost({
+    const inference: InferenceHost = createInferenceHost({
       host,
       ...('engine' in offer
         ? { modelPath: null, engine: offer.engine }
@@ -73,7 +82,7 @@ export class ServedModels {
       name: model,
       ...use,
       get threads() {
-        return threads();
+        return threads(engineFor !== undefined || inference.device?.server !== undefined);
       },
       isDedicated,
       log,
@@ -101,15 +110,25 @@ export class ServedModels {
 
   notePlan({ model, plan }: LoadOrder): void {
     if (plan === undefined) this.#planned.delete(model);
-    else this.#planned.add(model);
+    else this.#planned.set(model, plan);
   }
 
   forgetPlans(): void {
     this.#planned.clear();
   }
 
-  load(served: Served, order: LoadOrder): Promise<void> {
-    return served.inference.load({ ...this.#args.gpus.deviceFor(order.gpus ?? []), offload: this.#offloadOf(served, order) });
+  load({ offer, use, inference }: Served, order: LoadOrder): Promise<void> {
+    const { gpus, engineFor, send } = this.#args;
+    const { model } = order;
+    if ('engine' in offer) return inference.load(gpus.deviceFor(order.gpus ?? []));
+    let reported = '';
+    const onProgress = (note: string): void => {
+      if (note === reported || this.#planned.get(model)?.reportsPlacement !== true) return;
+      reported = note;
+      send({ type: 'modelState', model, state: 'loading', memoryBytes: 0, receivedBytes: 0, placement: { engine: null, note } });
+    };
+    const hasGivenServer = engineFor?.(offer.file) !== undefined;
+    return inference.load((signal) => this.#steps.of({ offer, use, order, hasGivenServer, signal, onProgress }));
   }
 
   isAsOrdered({ offer, use, inference }: Served, order: LoadOrder): boolean {
@@ -126,7 +145,8 @@ export class ServedModels {
     const served = state === 'ready' && this.#planned.has(model) ? this.#served.get(model) : undefined;
     const offload = served?.inference.offload;
     const shape = { ...(served && { sequences: served.use.sequences }), ...(offload && { cpuBytes: offload.cpuBytes }) };
-    const more = { ...gpus, ...shape, ...(reason === undefined ? {} : { reason }) };
+    const placement = served && this.#planned.get(model)?.reportsPlacement && placementOf(served);
+    const more = { ...gpus, ...shape, ...(placement && { placement }), ...(reason === undefined ? {} : { reason }) };
     send({ type: 'modelState', model, state, memoryBytes, ...more });
   }
 
@@ -137,11 +157,12 @@ export class ServedModels {
       kvCache: ordered?.kvCache ?? 'f16',
     };
   }
+}
 
-  #offloadOf({ offer, use }: Served, { gpus = [], plan: ordered }: LoadOrder): Offload | undefined {
-    if ('engine' in offer || ordered?.gpuBytes === undefined) return undefined;
-    const gpuBytes = ordered.gpuBytes - (offer.adapter?.file.size ?? 0) - projectorMemory(offer.projector);
-    // The built-in engine moves whole layers only.
-    return planOffload(offer.file.header, use, { gpuBytes, gpus: gpus.length, movesExperts: this.#args.engineFor !== undefined });
-  }
+function placementOf({ offer, inference: { device } }: Served): ReplicaPlacement | undefined {
+  if ('engine' in offer || device === undefined) return undefined;
+  const { engine, offload, note } = device;
+  const total = (offer.file.header.layout?.layers.length ?? 0) + 1;
+  const layers = { total, onGpus: engine === false ? 0 : (offload?.gpuLayers ?? total), withCpuExperts: offload?.cpuExpertLayers ?? 0 };
+  return { engine: engine || null, ...(total > 1 && { layers }), ...(note !== undefined && { note: note.slice(0, MAX_NOTE_LENGTH) }) };
 }

@@ -6,7 +6,8 @@ import { promisify } from 'node:util';
 
 import { installInBackground } from '#agent/builds/build-tools.ts';
 import { canUseCondaForge } from '#agent/builds/conda-forge-programs.ts';
-import { engineFolder, installEngine } from '#agent/engines/engines.ts';
+import { engineFolder } from '#agent/engines/engines.ts';
+import { installEngine } from '#agent/engines/install-engine.ts';
 import { GridError } from '#runtime/errors.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { CACHE_FOLDER } from '#runtime/programs/locations.js';

@@ -1,4 +1,5 @@
-import { installEngine, isEngineInstalled } from '#agent/engines/engines.ts';
+import { isEngineInstalled } from '#agent/engines/engines.ts';
+import { installEngine } from '#agent/engines/install-engine.ts';
 import { libraryFolder } from '#agent/inference/stages/stage-program.ts';
 import { type Quantization, QUANTIZATIONS } from '#contract/inference/quantization.ts';
 import { MIB } from '#contract/primitives.ts';

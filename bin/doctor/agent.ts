@@ -1,6 +1,6 @@
 import { installCommand, isEngineInstalled } from '#agent/engines/engines.ts';
 import { planGpus } from '#agent/inference/gpu-plan.ts';
-import { loadEngine, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
+import { installingTrial, loadEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
@@ -69,13 +69,17 @@ export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSand
 /** One verdict for each GPU, as an agent without options would use it, and numbered as for `--gpu`. */
 export async function checkGpus(root?: string): Promise<(readonly [check: string, verdict: Verdict])[]> {
   const found = await findGpus({ platform: process.platform, root });
-  const { gpus, uses } = await planGpus(found.gpus, { selection: 'auto', environment: process.env, tryEngine: tryOwnEngine });
+  const { gpus, uses, notes } = await planGpus(found.gpus, {
+    selection: 'auto',
+    environment: process.env,
+    tryEngine: installingTrial(found.gpus),
+  });
   const verdicts = gpus.map(({ name, memoryBytes, isSizeUnknown, integrated, driver }, at): [string, Verdict] => {
     const noSize = isSizeUnknown === true ? 'memory size unknown' : 'in the machine’s memory';
     const memory = memoryBytes === 0 ? noSize : gib(memoryBytes);
     const text = `${name}, ${memory}${driver === null ? '' : `, driver ${driver}`}`;
     const use = uses[at] ?? { reason: 'not checked' };
-    if (typeof use === 'string') return [`gpu ${at}`, ok(`${text}: computes models with ${use}`)];
+    if (typeof use === 'string') return [`gpu ${at}`, ok(`${text}: computes models with ${[use, notes?.[at] ?? []].flat().join('; ')}`)];
     // An integrated GPU is unused by default.
     if (integrated) return [`gpu ${at}`, ok(`${text}: ${use.reason}`)];
     return [`gpu ${at}`, warn(`${text}: computes no models: ${use.reason}`, use.fix ?? 'see docs/operate/gpus.md')];

@@ -1,12 +1,13 @@
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import path from 'node:path';
-import { promisify } from 'node:util';
 
 import type { AgentUpdates } from '#agent/agent-options.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import { engineFolder, ENGINES, isEngineInstalled } from '#agent/engines/engines.ts';
+import { engineFolder, type EngineName, ENGINES, isEngineInstalled, pinsOf } from '#agent/engines/engines.ts';
+import { installEngine } from '#agent/engines/install-engine.ts';
 import { type Machine, readMachine, releaseFolder, writeMachine } from '#agent/machine/machine-file.ts';
 import { type StagedRelease, stageUpdate } from '#agent/machine/stage-release.ts';
 import { checkAgent } from '#bin/service/check-agent.ts';
@@ -53,7 +54,7 @@ export async function openUpdater(folder: string, log: Log, stop: () => void): P
   async function stage(order: UpdateMessage, transfer: Omit<Transfer, 'signal'>, current: Machine): Promise<void> {
     staged = undefined;
     const release = await stageUpdate(folder, current, order.package, { ...transfer, signal: closed.signal });
-    await installEngines(path.join(folder, release.entry), closed.signal);
+    await installEngines(path.join(folder, releaseFolder(release.release)), { ...transfer, signal: closed.signal });
     staged = { order, release };
   }
 
@@ -110,15 +111,12 @@ async function restart(folder: string): Promise<void> {
   process.exit(typeof code === 'number' ? code : 1);
 }
 
-/** The new release may have other versions of the engines. It installs them while the old one is still working. */
-async function installEngines(entry: string, signal: AbortSignal): Promise<void> {
-  for (const engine of ENGINES.filter(isEngineInstalled)) {
-    await promisify(execFile)(process.execPath, [entry, 'engines', 'install', engine], { signal, windowsHide: true }).catch(
-      (cause: Error & { stderr?: string }) => {
-        throw new Error(`the new release cannot install its ${engine} engine: ${cause.stderr?.trim() || cause.message}`, { cause });
-      },
-    );
-  }
+/** The new release may have other versions of the engines. They are installed at the update's pace, while the old one is still working. */
+async function installEngines(release: string, paced: Transfer): Promise<void> {
+  // Beside a user, the large engines would delay the update for hours. The first model that needs one installs it.
+  const early: readonly EngineName[] = paced.pace?.bulk.isWatched === true ? ['cpu', 'webgpu'] : ENGINES;
+  for (const engine of early.filter(isEngineInstalled))
+    if (existsSync(pinsOf(engine, release))) await installEngine(engine, { ...paced, release });
 }
 
 async function prune(folder: string, { release }: Machine, log: Log): Promise<void> {

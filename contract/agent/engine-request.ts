@@ -2,10 +2,10 @@ import { z } from 'zod';
 
 import { DeviceId, Signature } from '../primitives.ts';
 
-/** The SHA-512 of an npm tarball, in hex. */
-export const Sha512 = z.string().regex(/^[0-9a-f]{128}$/, 'expected a SHA-512 as 128 lower-case hex digits');
+/** The SHA-512 of an npm tarball, or the SHA-256 of another archive. */
+export const Sha512 = z.string().regex(/^(?:[0-9a-f]{64}){1,2}$/, 'expected a SHA-512 or a SHA-256 in lower-case hex digits');
 
-/** An enrolled device asks its coordinator to cache the npm packages of an engine. Repeating the request has no further effect. */
+/** An enrolled device asks its coordinator to cache the packages of an engine. Repeating the request has no further effect. */
 export const EngineRequest = z.strictObject({ device: DeviceId, packages: z.array(Sha512).min(1).max(400), signature: Signature });
 export type EngineRequest = z.infer<typeof EngineRequest>;
 

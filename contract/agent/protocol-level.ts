@@ -25,9 +25,12 @@ export const STAY_AWAKE = 'stay-awake';
 /** The agent knows the limits `bandwidthMbit`, `metered` and `modelsInUse`. */
 export const BULK_LIMITS = 'bulk-limits';
 
+/** The agent reports where a model's layers are, if the plan asks for that. */
+export const PLACEMENT_REPORTS = 'placement-reports';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
-  [REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT, STAY_AWAKE, BULK_LIMITS, CONVERTED_IMAGES, PLAIN_RESULTS],
+  [REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT, STAY_AWAKE, BULK_LIMITS, CONVERTED_IMAGES, PLAIN_RESULTS, PLACEMENT_REPORTS],
 ];
 
 export const PROTOCOL_LEVEL = LEVELS.length;

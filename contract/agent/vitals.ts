@@ -32,6 +32,8 @@ export const Vitals = z.object({
   gpuCelsius: z.array(z.number().min(-100).max(500).nullable()).max(64).optional(),
   /** The power draw of each GPU in watts, in the same order; absent if none reports it. */
   gpuWatts: z.array(z.number().nonnegative().nullable()).max(64).optional(),
+  /** Replaces `unused` of each GPU once a model has tried to install its engine; null for a GPU that runs models. */
+  gpuUnused: z.array(z.string().max(500).nullable()).max(64).optional(),
   /** Absent unless paused. During a pause `owner` is `present`, for coordinators that do not know this field. */
   paused: Pause.optional(),
   /** The cause of `paused` is not a command of the user, but the hours in `limits`. */

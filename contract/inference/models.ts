@@ -6,6 +6,7 @@ import { PoolNames } from '../pools/pool-names.ts';
 import { DeviceId, Label, OBJECT_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
 import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
+import type { ReplicaPlacement } from './replica-placement.ts';
 import { Quantization } from './quantization.ts';
 import { MAX_STAGES, type SplitPreview, type StageReport } from './split-plan.ts';
 
@@ -202,6 +203,7 @@ export interface ModelReplica {
   /** For a ready replica, if its agent reports them: its parallel sequences, and the main memory that it uses besides its GPUs. */
   readonly sequences?: number | undefined;
   readonly cpuBytes?: number | undefined;
+  readonly placement?: ReplicaPlacement | undefined;
   /** While it is downloading or loading: the finished share of that step, from 0 to 1, if the agent reports it. */
   readonly progress?: number;
   /** Why it failed, or what holds the memory that its load waits for. */

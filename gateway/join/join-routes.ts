@@ -9,7 +9,8 @@ import type { JoinScripts } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
-import { enginePackages, type LockedPackage } from '#runtime/release/locked-packages.ts';
+import { parseRange } from '#runtime/objects/byte-range.ts';
+import { type EnginePackage, enginePackages } from '#runtime/release/locked-packages.ts';
 import { packAgent } from '#runtime/release/pack-agent.ts';
 import { PackageCache } from '#runtime/release/package-cache.ts';
 
@@ -43,10 +44,14 @@ async function sendBytes(reply: FastifyReply, source: Buffer | string | null): P
     });
   }
   const size = typeof source === 'string' ? (await stat(source)).size : source.length;
+  const range = typeof source === 'string' ? parseRange(reply.request.headers.range, size) : null;
+  if (range === 'unsatisfiable') return reply.code(416).header('content-range', `bytes */${size}`).send();
+  const { first: start, last: end } = range ?? { first: 0, last: size - 1 };
+  if (range !== null) void reply.code(206).header('content-range', `bytes ${start}-${end}/${size}`);
   return reply
     .type('application/octet-stream')
-    .header('content-length', size)
-    .send(typeof source === 'string' ? createReadStream(source) : source);
+    .header('content-length', end - start + 1)
+    .send(typeof source === 'string' ? createReadStream(source, { start, end }) : source);
 }
 
 /** Serves the agent, the CLI and the Python client, so that they install without git or a registry. Nothing is prepared before it is requested. */
@@ -63,7 +68,7 @@ export function joinRoutes(
   const cache = new PackageCache(packagesFolder);
   app.addHook('preClose', () => cache.close());
 
-  async function fetchPackages(packages: readonly LockedPackage[]): Promise<void> {
+  async function fetchPackages(packages: readonly EnginePackage[]): Promise<void> {
     await cache.fetch(packages).catch((error: Error) => {
       log.warn({ error: error.cause ?? error }, 'packages for a machine could not be downloaded');
       throw error;
@@ -146,6 +151,6 @@ export function joinRoutes(
     throw new GridError('NOT_FOUND', 'this coordinator does not have that file', { fix: `its Python client is /python/${name}` });
   });
 
-  /** These are public npm packages, and only cached ones are served. */
+  /** These are public packages, and only cached ones are served. */
   serve('GET /join/packages/:sha512', ({ params, reply }) => sendBytes(reply, cache.find(params.sha512)));
 }

@@ -6,6 +6,8 @@ import { z } from 'zod';
 
 import { ROOT } from '#runtime/programs/locations.js';
 
+import { type PinnedArchive, pinnedBuilds } from './pinned-archives.ts';
+
 /** A package of an npm lockfile. Its hash lets a machine take it from a coordinator without trusting that coordinator. */
 export interface LockedPackage {
   /** The package's folder, such as `node_modules/a/node_modules/b`. */
@@ -46,9 +48,16 @@ export async function lockedPackages(file: string, platform?: Platform): Promise
   });
 }
 
-/** The packages of all engines and platforms in this installation's lockfiles, by SHA-512. */
-export async function enginePackages(): Promise<Map<string, LockedPackage>> {
-  const lockfiles = globSync('agent/engines/*/package-lock.json', { cwd: ROOT });
-  const packages = await Promise.all(lockfiles.map((file) => lockedPackages(path.join(ROOT, file))));
-  return new Map(packages.flat().map((locked) => [locked.sha512, locked]));
+export type EnginePackage = LockedPackage | PinnedArchive;
+
+export function digestOf(one: EnginePackage): string {
+  return 'url' in one ? one.sha256 : one.sha512;
+}
+
+/** The packages of all engines and platforms that this installation pins, by their digests. */
+export async function enginePackages(): Promise<Map<string, EnginePackage>> {
+  const named = (name: string): string[] => globSync(`agent/engines/*/${name}`, { cwd: ROOT }).map((file) => path.join(ROOT, file));
+  const packages = await Promise.all(named('package-lock.json').map((file) => lockedPackages(file)));
+  const builds = named('archives.json').flatMap(pinnedBuilds);
+  return new Map([...packages.flat(), ...builds.flatMap(({ archives }) => archives)].map((one) => [digestOf(one), one]));
 }

@@ -1,25 +1,26 @@
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
-import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { promisify } from 'node:util';
 
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { NPM_DEFAULTS } from '#runtime/programs/programs.js';
 
-import type { LockedPackage } from './locked-packages.ts';
+import { digestOf, type EnginePackage } from './locked-packages.ts';
+import { addressOf, type PinnedArchive } from './pinned-archives.ts';
 
 const NPM_TIMEOUT_MS = 3_600_000;
 const MAX_NPM_OUTPUT_BYTES = 16 * 1024 * 1024;
 
-/** The tarballs of npm packages that machines need, by their SHA-512. The coordinator gets each once, with its own npm and npm settings. */
+/** The packages that machines need, by their digests. The coordinator gets each once, and npm's with its own npm and npm settings. */
 export class PackageCache {
   readonly #folder: string;
   readonly #closed = new AbortController();
-  /** Downloads in progress, by SHA-512. */
+  /** Downloads in progress, by digest. */
   readonly #running = new Map<string, Promise<void>>();
 
   constructor(folder: string) {
@@ -27,19 +28,19 @@ export class PackageCache {
   }
 
   /** The file of a cached package, or null. */
-  find(sha512: string): string | null {
-    const file = this.#fileOf(sha512);
+  find(digest: string): string | null {
+    const file = this.#fileOf(digest);
     return existsSync(file) ? file : null;
   }
 
-  /** Resolves when all these packages are cached. @throws GridError UNREACHABLE if npm cannot get them */
-  async fetch(packages: readonly LockedPackage[]): Promise<void> {
-    const missing = packages.filter(({ sha512 }) => !this.#running.has(sha512) && this.find(sha512) === null);
+  /** Resolves when all these packages are cached. @throws GridError UNREACHABLE if they cannot be downloaded */
+  async fetch(packages: readonly EnginePackage[]): Promise<void> {
+    const missing = packages.filter((one) => !this.#running.has(digestOf(one)) && this.find(digestOf(one)) === null);
     if (missing.length > 0) {
-      const download = this.#download(missing).finally(() => missing.forEach(({ sha512 }) => this.#running.delete(sha512)));
-      for (const { sha512 } of missing) this.#running.set(sha512, download);
+      const download = this.#download(missing).finally(() => missing.forEach((one) => this.#running.delete(digestOf(one))));
+      for (const one of missing) this.#running.set(digestOf(one), download);
     }
-    await Promise.all(packages.flatMap(({ sha512 }) => this.#running.get(sha512) ?? []));
+    await Promise.all(packages.flatMap((one) => this.#running.get(digestOf(one)) ?? []));
   }
 
   /** Ends the downloads in progress. */
@@ -48,15 +49,17 @@ export class PackageCache {
     await Promise.allSettled(this.#running.values());
   }
 
-  #fileOf(sha512: string): string {
-    return path.join(this.#folder, `${sha512}.tgz`);
+  #fileOf(digest: string): string {
+    return path.join(this.#folder, `${digest}.tgz`);
   }
 
-  async #download(packages: readonly LockedPackage[]): Promise<void> {
+  async #download(wanted: readonly EnginePackage[]): Promise<void> {
+    const packages = wanted.filter((one) => 'sha512' in one);
     await mkdir(this.#folder, { recursive: true });
     const temporary = await mkdtemp(path.join(this.#folder, 'download-'));
     try {
-      await this.#pack([...new Set(packages.map(({ name, version }) => `${name}@${version}`))], temporary);
+      for (const one of wanted) if ('url' in one) await this.#fetchArchive(one, path.join(temporary, 'archive'));
+      if (packages.length > 0) await this.#pack([...new Set(packages.map(({ name, version }) => `${name}@${version}`))], temporary);
       for (const name of await readdir(temporary)) {
         const hash = createHash('sha512');
         await pipeline(createReadStream(path.join(temporary, name)), hash);
@@ -67,6 +70,20 @@ export class PackageCache {
         throw new GridError('UNREACHABLE', `the registry's ${wrong.name}@${wrong.version} does not match its lockfile`);
     } finally {
       await rm(temporary, { recursive: true, force: true });
+    }
+  }
+
+  async #fetchArchive(archive: PinnedArchive, file: string): Promise<void> {
+    try {
+      const response = await fetch(addressOf(archive), { signal: this.#closed.signal });
+      await writeFile(file, response.body ?? '');
+      if (!response.ok) throw new Error(`status ${response.status}`);
+      const hash = createHash('sha256');
+      await pipeline(createReadStream(file), hash);
+      if (hash.digest('hex') !== archive.sha256) throw new Error('it does not match its pinned hash');
+      await rename(file, this.#fileOf(archive.sha256));
+    } catch (cause) {
+      throw new GridError('UNREACHABLE', `the coordinator cannot download ${addressOf(archive)}: ${messageOf(cause)}`, { cause });
     }
   }
 

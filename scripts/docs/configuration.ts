@@ -142,6 +142,9 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CUDA_VISIBLE_DEVICES: { meaning: 'The GPUs that CUDA may use' },
     SLURM_JOB_ID: { meaning: 'Set by Slurm. The agent offers only the cores, memory and GPUs that Slurm’s other variables name' },
     GGML_VK_VISIBLE_DEVICES: { meaning: 'The GPUs that Vulkan may use for models' },
+    CORPGRID_ENGINE_MIRROR: {
+      meaning: 'Also for coordinators: the URL of a folder with the [engines’ archives](../operate/gpus.md#engines)',
+    },
     VK_DRIVER_FILES: { meaning: 'The Vulkan drivers, passed on to engines and kernels' },
     LD_LIBRARY_PATH: {
       meaning: 'On Linux, further folders with NVIDIA’s driver libraries or NVRTC, for [GPU jobs](../operate/gpus.md#gpu-programs)',

@@ -238,13 +238,16 @@ export class DeviceModels {
     this.#memory.reading(freeInPools(this.#memories, { memoryFreeBytes: message.memoryFreeBytes, vitals: this.#vitals }));
   }
 
-  state({ model, state, memoryBytes, reason, gpus, receivedBytes, sequences, cpuBytes }: Extract<FromAgent, { type: 'modelState' }>): void {
+  state(report: Extract<FromAgent, { type: 'modelState' }>): void {
+    const { model, state, memoryBytes, reason, gpus, receivedBytes, sequences, cpuBytes, placement } = report;
+    // Both parts of a model on a GPU without a pool count as main memory.
+    const sharedBytes = gpus?.every((at) => this.#memories.every(({ gpu }) => gpu !== at)) === true ? (cpuBytes ?? 0) : 0;
     const served = this.#served.get(model);
-    const isNews = this.#memory.state(model, state, memoryBytes, gpus, cpuBytes);
+    const isNews = this.#memory.state(model, state, memoryBytes + sharedBytes, gpus, cpuBytes);
     if (served === undefined) return state === 'ready' ? this.#found(model) : undefined;
     served.state = { name: model, state, memoryBytes, ...(gpus === undefined ? {} : { gpus }) };
     if (!isNews) return;
-    const engine = this.#gpus[gpus?.[0] ?? -1]?.engine ?? null;
+    const engine = placement?.engine ?? this.#gpus[gpus?.[0] ?? -1]?.engine ?? null;
     served.pool.state({
       device: this.#device,
       state,
@@ -253,6 +256,7 @@ export class DeviceModels {
       receivedBytes,
       sequences,
       cpuBytes,
+      placement,
       ...(reason === undefined ? {} : { reason }),
     });
   }

@@ -1,4 +1,5 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { featuresOfLevel, PLACEMENT_REPORTS } from '#contract/agent/protocol-level.ts';
 import { DEFAULT_SEQUENCES, sequenceCounts } from '#contract/gguf/default-context.ts';
 import { LOAD_PLANS, type LoadPlan } from '#contract/inference/model-settings.ts';
 
@@ -14,7 +15,7 @@ export interface PlannedLoad {
 /** What an order takes on a device. An older agent ignores the model's settings: it loads its own number of sequences with a 16-bit cache. */
 export function planLoad(
   { needsBytes, layers, sizing }: Pick<LoadOrder, 'needsBytes' | 'layers' | 'sizing'>,
-  { features = [], sequences: own = DEFAULT_SEQUENCES }: Pick<Capabilities, 'features' | 'sequences'>,
+  { features = [], level, sequences: own = DEFAULT_SEQUENCES }: Pick<Capabilities, 'features' | 'level' | 'sequences'>,
 ): PlannedLoad {
   if (!features.includes(LOAD_PLANS)) {
     const bytes = sizing === undefined ? needsBytes : needsBytes - sizing.cacheBytes + own * sizing.f16SequenceBytes;
@@ -35,6 +36,7 @@ export function planLoad(
     planFor: ({ sequences = wanted, gpuBytes }) => ({
       kvCache,
       isFixed: fixed !== null,
+      ...(featuresOfLevel(level).includes(PLACEMENT_REPORTS) && { reportsPlacement: true }),
       ...(sizing === undefined ? {} : { sequences }),
       ...(gpuBytes === undefined ? {} : { gpuBytes }),
     }),

@@ -31,8 +31,10 @@ export type Debit = readonly number[];
 export const USUAL_LAYERS = 24;
 
 export function poolsOf({ gpus, memoryBytes }: Pick<Capabilities, 'gpus' | 'memoryBytes'>): MemoryPool[] {
-  const own = gpus.flatMap(({ engine, unified, memoryBytes: totalBytes }, gpu) =>
-    engine === undefined || unified === true ? [] : [{ totalBytes, gpu, engine, overheadBytes: DRIVER_BYTES }],
+  const own = gpus.flatMap(({ engine, unified, memoryBytes: size, reservedBytes = 0 }, gpu) =>
+    engine === undefined || unified === true
+      ? []
+      : [{ totalBytes: Math.max(0, size - reservedBytes), gpu, engine, overheadBytes: DRIVER_BYTES }],
   );
   return [...own, { totalBytes: memoryBytes, gpu: null, engine: 'processor', overheadBytes: 0 }];
 }

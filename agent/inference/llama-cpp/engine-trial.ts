@@ -4,13 +4,15 @@ import { promisify } from 'node:util';
 
 import { z } from 'zod';
 
-import { installCommand, isEngineInstalled } from '#agent/engines/engines.ts';
+import { type EngineName, isEngineInstalled } from '#agent/engines/engines.ts';
+import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
+import { messageOf } from '#runtime/errors.ts';
 
-import type { EngineTrial, SeenGpus, Unused } from '../gpu-plan.ts';
+import type { EngineTrial, PlanOptions, SeenGpus, Unused } from '../gpu-plan.ts';
 import { hostEnvironment } from '../host-environment.ts';
-import { isInstalled } from './gpu-packages.ts';
-import { ENGINE_ENVIRONMENT, engineFlags } from './installed-engine.ts';
+import { isInstalled, isPublished } from './gpu-packages.ts';
+import { engineEnvironment, engineFlags } from './installed-engine.ts';
 
 const LOADER = fileURLToPath(new URL('./load-engine.main.ts', import.meta.url));
 const LOAD_MS = 30_000;
@@ -19,7 +21,13 @@ const LOAD_MS = 30_000;
 type Variables = Readonly<Record<string, string>>;
 
 const Answer = z.union([
-  z.object({ gpu: z.union([z.string(), z.literal(false)]), names: z.array(z.string()), memoryBytes: z.number(), integrated: z.boolean() }),
+  z.object({
+    gpu: z.union([z.string(), z.literal(false)]),
+    names: z.array(z.string()),
+    memoryBytes: z.number(),
+    freeBytes: z.number(),
+    integrated: z.boolean(),
+  }),
   z.object({ gpu: z.null(), reason: z.string() }),
 ]);
 
@@ -29,7 +37,7 @@ const Answer = z.union([
  * @param engine undefined selects the best installed backend
  */
 export async function loadEngine(engine?: ModelEngine, visible?: Variables): Promise<z.infer<typeof Answer>> {
-  const options = { timeout: LOAD_MS, env: { ...hostEnvironment(process.env, visible), ...ENGINE_ENVIRONMENT }, windowsHide: true };
+  const options = { timeout: LOAD_MS, env: engineEnvironment(hostEnvironment(process.env, visible)), windowsHide: true };
   try {
     const { stdout } = await promisify(execFile)(
       process.execPath,
@@ -43,10 +51,41 @@ export async function loadEngine(engine?: ModelEngine, visible?: Variables): Pro
   }
 }
 
+/** CUDA 12.4 needs driver 550. CUDA 13 needs driver 580, and has dropped the GPUs before Turing. */
+function cudaRuntimeFor(gpus: readonly FoundGpu[]): EngineName | undefined {
+  const cards = gpus.filter(({ backend }) => backend === 'cuda');
+  const driver = Number.parseInt(cards[0]?.driver ?? '', 10);
+  if (driver < 550) return undefined;
+  return driver >= 580 && cards.every(({ computeCapability = 0 }) => computeCapability >= 7.5) ? 'cuda-13' : 'cuda-12';
+}
+
+/** Tries the built-in engine, and installs what it lacks. Without `install`, it reports that as `missing`. */
+export function installingTrial(
+  gpus: readonly FoundGpu[],
+  install?: (name: EngineName) => Promise<void>,
+  { tryEngine = tryOwnEngine, has = isEngineInstalled } = {},
+): PlanOptions['tryEngine'] {
+  return async (engine, visible) => {
+    let trial = await tryEngine(engine, visible);
+    if ('names' in trial || visible !== undefined) return trial;
+    if (!isPublished(engine)) return { reason: `there is no ${engine} engine for ${process.platform}-${process.arch}` };
+    const runtime = engine === 'cuda' ? cudaRuntimeFor(gpus) : [];
+    if (runtime === undefined) return { reason: 'the cuda engine needs NVIDIA’s driver 550 or newer' };
+    for (const name of ['cpu' as const, engine === 'metal' ? [] : engine, runtime].flat()) {
+      // The machine may have a CUDA runtime of its own.
+      if (has(name) || 'names' in trial) continue;
+      if (install === undefined) return { missing: name };
+      const failure = await install(name).catch(messageOf);
+      if (typeof failure === 'string') return { reason: failure };
+      trial = await tryEngine(engine);
+    }
+    return trial;
+  };
+}
+
 export async function tryOwnEngine(engine: ModelEngine, visible?: Variables): Promise<EngineTrial> {
-  if (!isInstalled(engine) || !isEngineInstalled('cpu')) {
-    return { reason: 'the engine for GPUs is not installed', fix: `run \`${installCommand(engine === 'metal' ? 'cpu' : engine)}\`` };
-  }
+  if (!isInstalled(engine) || !isEngineInstalled('cpu'))
+    return { reason: `the engine for ${engine} is not installed`, fix: 'run `corpgrid engines install`' };
   const loaded = await loadEngine(engine, visible);
   if (!('names' in loaded)) return notLoaded(engine, loaded.reason);
   return loaded.names.length > 0 ? loaded : notLoaded(engine, 'it sees no GPU');
@@ -54,7 +93,7 @@ export async function tryOwnEngine(engine: ModelEngine, visible?: Variables): Pr
 
 function notLoaded(engine: ModelEngine, reason: string): Unused {
   const fix = {
-    cuda: 'the CUDA runtime 12 or 13',
+    cuda: 'NVIDIA’s driver, and the CUDA runtime 12.4+ or 13.1+',
     vulkan: 'a driver with Vulkan and its loader (libvulkan1)',
     metal: 'macOS on Apple silicon',
   }[engine];
@@ -73,11 +112,12 @@ const DEVICE_NAMES: Readonly<Record<ModelEngine, string>> = { cuda: 'CUDA', vulk
 
 /** Reads lines like `  CUDA0: NVIDIA L4 (22478 MiB, 22311 MiB free)`. Some builds also log `| uma: 1 |` for an integrated Vulkan device. */
 export function parseLlamaDevices(text: string, engine: ModelEngine): SeenGpus {
-  const devices = [...text.matchAll(new RegExp(`^ +(?:${DEVICE_NAMES[engine]})\\d*: (.+) \\((\\d+) MiB, \\d+ MiB free\\)$`, 'gm'))];
+  const devices = [...text.matchAll(new RegExp(`^ +(?:${DEVICE_NAMES[engine]})\\d*: (.+) \\((\\d+) MiB, (\\d+) MiB free\\)$`, 'gm'))];
   const kinds = engine === 'vulkan' ? [...text.matchAll(/\| uma: ([01]) \|/g)] : [];
   return {
     names: devices.map(([, name = '']) => name),
     memoryBytes: devices.reduce((sum, [, , mib]) => sum + Number(mib) * 1024 ** 2, 0),
+    freeBytes: devices.reduce((sum, [, , , mib]) => sum + Number(mib) * 1024 ** 2, 0),
     integrated: kinds.length === 0 ? undefined : kinds.every(([, uma]) => uma === '1'),
   };
 }

@@ -22,7 +22,7 @@ import { addonSequences } from './addon-sequence.ts';
 import { addonContextOf } from './addon.ts';
 import { Batches } from './batches.ts';
 import type { Evaluating } from './evaluating.ts';
-import { findGpuPackages } from './gpu-packages.ts';
+import { binaryFor, findGpuPackages } from './gpu-packages.ts';
 import { createGrammars } from './grammar.ts';
 import { type LoadedModel, modelTextOf } from './loaded-model.ts';
 import { createNumberContexts, type NumberContext, type Taken, takenBy } from './number-contexts.ts';
@@ -62,8 +62,8 @@ export interface Engine {
 }
 
 /** Sums the memory of a model and its adapter. On discrete GPUs, its main memory is not counted. */
-function bytesOf(parts: readonly Taken[], { gpu, adapter }: LoadOptions): number {
-  const onCards = gpu === 'cuda' || gpu === 'vulkan';
+function bytesOf(parts: readonly Taken[], { gpu, adapter, offload }: LoadOptions): number {
+  const onCards = gpu === 'cuda' || gpu === 'vulkan' || offload !== undefined;
   return Math.ceil(parts.reduce((sum, { ram, vram }) => sum + vram + (onCards ? 0 : ram), adapter?.size ?? 0));
 }
 
@@ -78,7 +78,7 @@ function checkpointsOf(frame: GgufFrame, { isRecurrent, isHybrid }: GgufInsights
 
 async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
   const insights = await GgufInsights.from(await readGgufFileInfo(options.modelPath, { logWarnings: false }), llama);
-  const gpuLayers = llama.gpu === false ? 0 : (options.offload?.gpuLayers ?? insights.totalLayers);
+  const gpuLayers = options.gpu === false ? 0 : (options.offload?.gpuLayers ?? insights.totalLayers);
   const weights = await insights.estimateModelResourceRequirementsV2({ gpuLayers });
   const { sequences } = options;
   const own = { ram: weights.cpuRam, vram: weights.gpuVram };
@@ -97,11 +97,10 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
   const { adapter, offload, kvCache = 'f16' } = given;
   const frame = readModelFrame(given.modelPath);
   const purpose = purposeOf(frame);
-  // The ledger has reserved GPU memory for these layers. Metal may get only a part of main memory, so there the library chooses.
-  const layers = given.gpu === 'cuda' || given.gpu === 'vulkan' ? { gpuLayers: offload?.gpuLayers ?? ('max' as const) } : {};
-  const model = await llama.loadModel({ modelPath: given.modelPath, checkTensors: true, onLoadProgress, ...layers });
+  const gpuLayers = given.gpu === false ? 0 : (offload?.gpuLayers ?? 'max');
+  const model = await llama.loadModel({ modelPath: given.modelPath, checkTensors: true, onLoadProgress, gpuLayers });
   try {
-    const text = modelTextOf(llama, model, { ...given, gpu: llama.gpu });
+    const text = modelTextOf(llama, model, { ...given, gpu: given.gpu && llama.gpu });
     // Embedding and reranking models have a fixed position table, and the engine would read past its end.
     const options =
       purpose === 'text' ? given : { ...given, contextSize: Math.min(given.contextSize, model.trainContextSize ?? given.contextSize) };
@@ -171,7 +170,7 @@ export async function startEngine(gpu: LoadOptions['gpu'], options: EngineOption
   const { log } = options;
   findGpuPackages();
   const llama = await getLlama({
-    gpu,
+    gpu: binaryFor(gpu),
     build: 'never',
     skipDownload: true,
     progressLogs: false,

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { isCrash } from '../engine-crash.ts';
 import type { EngineEvents, EngineProcess } from '../engine.ts';
 import { FromHost } from '../host-protocol.ts';
-import { ENGINE_ENVIRONMENT, whenInstalled } from './installed-engine.ts';
+import { engineEnvironment } from './installed-engine.ts';
 
 const PROGRAM = fileURLToPath(new URL('./inference-host.main.ts', import.meta.url));
 
@@ -15,6 +15,9 @@ const PROGRAM = fileURLToPath(new URL('./inference-host.main.ts', import.meta.ur
  * core that has the logits in its cache. A GPU's batches are so short that it needs several threads to sample for its streams.
  */
 export const SERIAL_POOL = { UV_THREADPOOL_SIZE: '1' } as const;
+
+/** Metal's binary would otherwise compute large batches on the GPU, even without any layer there. */
+export const ONLY_CPU = { GGML_OP_OFFLOAD_MIN_BATCH: '1000000000' } as const;
 
 /** Reads a child process's output line by line. The stream is missing if the spawn failed for lack of file descriptors. */
 export function readLines(stream: Readable | null | undefined, onLine: (line: string) => void): void {
@@ -25,18 +28,14 @@ export function readLines(stream: Readable | null | undefined, onLine: (line: st
 }
 
 /**
- * Starts an inference host with this environment and none of this process's Node flags. The first start may install the engine.
+ * Starts an inference host with this environment and none of this process's Node flags.
  *
  * @param isDedicated runs it at normal instead of low priority
  */
 export function forkHost(environment: Readonly<Record<string, string>>, events: EngineEvents, isDedicated = false): EngineProcess {
-  return whenInstalled(events, () => forkNow({ ...environment, ...ENGINE_ENVIRONMENT }, events, isDedicated));
-}
-
-function forkNow(env: Record<string, string>, events: EngineEvents, isDedicated: boolean): EngineProcess {
   // Node 24 runs TypeScript directly. The parent's flags are dropped, because they may belong to a debugger or a test runner.
   const child: ChildProcess = fork(PROGRAM, isDedicated ? ['--normal-priority'] : [], {
-    env,
+    env: engineEnvironment(environment),
     execArgv: [],
     serialization: 'advanced',
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],

@@ -5,12 +5,23 @@ import { pathToFileURL } from 'node:url';
 
 import { engineFolder } from '#agent/engines/engines.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
+import { loadKoffi } from '#runtime/os/koffi.ts';
 
-/** node-llama-cpp's binaries for GPUs. They are larger than everything else together, so they are installed only on request. */
+/** node-llama-cpp's binaries for GPUs. They are larger than everything else together, so they are installed only where a GPU needs them. */
 
 /** The binary for macOS is small, and part of the `cpu` engine. */
 export function isInstalled(engine: ModelEngine): boolean {
   return engine === 'metal' || existsSync(binaryOf(engine));
+}
+
+/** Whether node-llama-cpp publishes this binary for this machine. */
+export function isPublished(engine: ModelEngine): boolean {
+  return process.platform === 'darwin' ? engine === 'metal' && process.arch === 'arm64' : engine !== 'metal' && process.arch === 'x64';
+}
+
+/** Apple silicon has only the binary with Metal, which computes on the CPU if it gets no layers. */
+export function binaryFor(gpu: ModelEngine | false): ModelEngine | false {
+  return isPublished('metal') ? 'metal' : gpu;
 }
 
 /** Makes the current thread resolve the GPU packages in their engine folders, instead of next to node-llama-cpp. */
@@ -27,12 +38,19 @@ export function findGpuPackages(): void {
 /** The loader's error if the binary needs a shared library that is missing, and otherwise null. */
 export function missingLibrary(engine: ModelEngine): string | null {
   if (engine === 'metal') return null;
-  try {
-    process.dlopen({ exports: {} }, binaryOf(engine));
-  } catch (error) {
-    return /^[^:]*: cannot open shared object file/.exec(error instanceof Error ? error.message : '')?.[0] ?? null;
-  }
-  return null;
+  const base = path.join(path.dirname(binaryOf(engine)), 'libggml-base.so');
+  // The older build has no copy of this library beside it.
+  if (existsSync(base)) loadKoffi().load(base);
+  const missing = backEndFiles(engine).map((file) => {
+    try {
+      process.dlopen({ exports: {} }, file);
+    } catch (error) {
+      return /^[^:]*: cannot open shared object file/.exec(error instanceof Error ? error.message : '')?.[0] ?? null;
+    }
+    return null;
+  });
+  // Only one of CUDA's two builds needs its runtime.
+  return missing.includes(null) ? null : (missing.find((text) => !text?.startsWith('libcudart')) ?? missing[0] ?? null);
 }
 
 /** The back end's library, and then its build for an older CUDA runtime. */

@@ -1,8 +1,7 @@
-import { hasEngineAsDependency, installEngine, isEngineInstalled } from '#agent/engines/engines.ts';
-import { CACHE_FOLDER, IS_CLONE } from '#runtime/programs/locations.js';
+import path from 'node:path';
 
-import type { EngineEvents, EngineProcess } from '../engine.ts';
-import { shortReason, type ToHost } from '../host-protocol.ts';
+import { CUDA_RUNTIMES, engineFiles, hasEngineAsDependency, isEngineInstalled } from '#agent/engines/engines.ts';
+import { CACHE_FOLDER, IS_CLONE } from '#runtime/programs/locations.js';
 
 /** The Node flags of a process or thread that imports node-llama-cpp. */
 export function engineFlags(): string[] {
@@ -10,33 +9,17 @@ export function engineFlags(): string[] {
 }
 
 /**
- * What such a process needs in its environment. It does not get the user's home directory, but node-llama-cpp fails without one for a user
+ * Adds what such a process needs to its environment. It does not get the user's home directory, but node-llama-cpp fails without one for a user
  * who has no account, and GPU drivers write their caches there.
  */
-export const ENGINE_ENVIRONMENT: Readonly<Record<string, string>> = IS_CLONE
-  ? {}
-  : { CORPGRID_CACHE_DIR: CACHE_FOLDER, HOME: CACHE_FOLDER };
+export function engineEnvironment(given: Readonly<Record<string, string>>): Record<string, string> {
+  const search = process.platform === 'win32' ? 'PATH' : 'LD_LIBRARY_PATH';
+  const folders = [...runtimeFolders(), given[search] ?? ''].filter((folder) => folder !== '');
+  const cache = IS_CLONE ? {} : { CORPGRID_CACHE_DIR: CACHE_FOLDER, HOME: CACHE_FOLDER };
+  return { ...given, ...cache, ...(folders.length > 0 && { [search]: folders.join(path.delimiter) }) };
+}
 
-/** Calls `start` once node-llama-cpp is installed. Messages wait until then, and a failed installation is reported as the exit. */
-export function whenInstalled(events: EngineEvents, start: () => EngineProcess): EngineProcess {
-  if (isEngineInstalled('cpu')) return start();
-  const killed = new AbortController();
-  const waiting: ToHost[] = [];
-  let started: EngineProcess | undefined;
-  // The caller takes events only after it has got the process.
-  queueMicrotask(() => events.onLine('installing the inference engine (once)'));
-  installEngine('cpu', killed.signal)
-    .then(() => {
-      killed.signal.throwIfAborted();
-      started = start();
-      for (const message of waiting.splice(0)) started.send(message);
-    })
-    .catch((error: unknown) => events.onExit(shortReason(error)));
-  return {
-    get pid() {
-      return started?.pid;
-    },
-    send: (message) => (started === undefined ? void waiting.push(message) : started.send(message)),
-    kill: () => (started === undefined ? killed.abort() : started.kill()),
-  };
+/** The installed CUDA runtimes. */
+export function runtimeFolders(): string[] {
+  return CUDA_RUNTIMES.filter(isEngineInstalled).map((runtime) => engineFiles(runtime));
 }

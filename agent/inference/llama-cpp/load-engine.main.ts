@@ -12,8 +12,9 @@ const answer = (value: object): void => void process.stdout.write(JSON.stringify
 findGpuPackages();
 try {
   const llama = await getLlama({ gpu: engine ?? 'auto', build: 'never', skipDownload: true, progressLogs: false });
-  const { total, unifiedSize } = await llama.getVramState();
-  answer({ gpu: llama.gpu, names: await llama.getGpuDeviceNames(), memoryBytes: total, integrated: total > 0 && unifiedSize >= total });
+  const { total, free, unifiedSize } = await llama.getVramState();
+  const memory = { memoryBytes: total, freeBytes: free, integrated: total > 0 && unifiedSize >= total };
+  answer({ gpu: llama.gpu, names: await llama.getGpuDeviceNames(), ...memory });
 } catch (error) {
   const missing = engine === undefined ? null : missingLibrary(engine);
   answer({ gpu: null, reason: missing ?? messageOf(error) });

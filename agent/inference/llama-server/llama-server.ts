@@ -102,8 +102,16 @@ function createBackend(
       ...(adapter && { '--lora-scaled': `${path.relative('', adapter.path)}:${adapter.scale}` }),
     };
     const purpose = readModelPurpose(modelPath);
-    const args = [...Object.entries(settings).flat(), ...forPurpose(purpose, contextSize), '--jinja', '--offline', '--no-ui', '--no-slots'];
-    args.push(...forProjector(load));
+    const args = [
+      ...Object.entries(settings).flat(),
+      ...forPurpose(purpose, contextSize),
+      '--jinja',
+      '--offline',
+      '--no-webui',
+      '--no-slots',
+    ];
+    // Without layers, the server would still compute large batches on a GPU.
+    args.push(...forProjector(load), ...(gpu === false ? ['--device', 'none'] : []));
     const env = {
       ...hostEnvironment(process.env, visible),
       // On the command line, the key would be visible to every process of the machine.

@@ -9,7 +9,7 @@ import { MIB } from '#contract/primitives.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
 import type { LoadOptions } from '../host-protocol.ts';
-import { ENGINE_ENVIRONMENT, engineFlags } from '../llama-cpp/installed-engine.ts';
+import { engineEnvironment, engineFlags, runtimeFolders } from '../llama-cpp/installed-engine.ts';
 
 const PROGRAM = fileURLToPath(new URL('./child/stage.main.ts', import.meta.url));
 /** Otherwise the young generation grows by about 30 MB while a head starts, and a stage allocates too little afterwards to need it. */
@@ -47,11 +47,11 @@ export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, i
     file: process.execPath,
     args: ['--no-warnings', SMALL_YOUNG_GENERATION, ...engineFlags(), PROGRAM],
     cwd: path.parse(PROGRAM).root,
-    reads: [...new Set([...SOURCES, lockfile, ...packages])].filter((file) => existsSync(file)).concat(slicePath),
+    reads: [...new Set([...SOURCES, lockfile, ...packages, ...runtimeFolders()])].filter((file) => existsSync(file)).concat(slicePath),
     writes: [],
     memoryMiB: memoryBytes / MIB,
     // Also without a GPU, because this shows the system's C++ library to the process.
-    gpus: { devices: [], ...own, environment: { ...environment, ...ENGINE_ENVIRONMENT, ...own?.environment } },
+    gpus: { devices: [], ...own, environment: engineEnvironment({ ...environment, ...own?.environment }) },
     loadsCuda: gpu === 'cuda',
     hasNormalPriority: isDedicated,
   };

@@ -5,7 +5,6 @@ import type { StartEngine } from '../engine.ts';
 import { hostEnvironment } from '../host-environment.ts';
 import { type InferenceHostOptions, LIMITS } from '../host-options.ts';
 import { createInferenceHost, type InferenceHost } from '../inference-host.ts';
-import { whenInstalled } from '../llama-cpp/installed-engine.ts';
 import { type StageProcess, startStageProcess } from './stage-process.ts';
 import type { RouteFailure } from './stage-protocol.ts';
 
@@ -64,7 +63,7 @@ export function stageEngine(options: EngineOptions): StageRing & { readonly star
   return {
     start(events, visible) {
       const environment = hostEnvironment(options.environment ?? process.env, visible);
-      return whenInstalled(events, () => (current = startStageProcess({ ...options, gpus, isDedicated, environment, limits }, events)));
+      return (current = startStageProcess({ ...options, gpus, isDedicated, environment, limits }, events));
     },
     receive: (frame) => current?.receive(frame),
     reroute: (route, stages) =>

@@ -11,6 +11,9 @@ export interface FoundGpu {
   readonly integrated: boolean;
   /** The UUIDs of the instances of an NVIDIA GPU in MIG mode. */
   readonly migInstances?: readonly string[];
+  /** What NVIDIA's driver keeps of the memory, and does not report as used. */
+  readonly reservedBytes?: number;
+  readonly computeCapability?: number;
   readonly driver: string | null;
   readonly uuid: string | null;
   /** Such as `0000:01:00.0`; null if the system does not report it. */

@@ -15,12 +15,13 @@ const FIELDS = [
   'temperature.gpu',
   'mig.mode.current',
   'power.draw',
+  'memory.free',
 ];
 const NVIDIA_QUERY: readonly string[] = [`--query-gpu=${FIELDS.join(',')}`, '--format=csv,noheader,nounits'];
 
 /** Parses one line; null for a line that describes no GPU, such as an error. */
 export function parseNvidiaLine(line: string): { readonly gpu: FoundGpu; readonly reading: GpuReading } | null {
-  const [uuid = '', address = '', name = '', driver = '', total = '', used = '', celsius = '', mig = '', power = ''] = line
+  const [uuid = '', address = '', name = '', driver = '', total = '', used = '', celsius = '', mig = '', power = '', free = ''] = line
     .split(',')
     .map((part) => part.trim());
   if (!uuid.startsWith('GPU-') || name === '') return null;
@@ -29,16 +30,32 @@ export function parseNvidiaLine(line: string): { readonly gpu: FoundGpu; readonl
   // GB10, has no size.
   const isSizeUnknown = mig === 'Enabled' || (figure(total) === null && !/^\[?(?:N\/A|Not Supported)\]?$/.test(total));
   const size = isSizeUnknown ? { memoryBytes: 0, isSizeUnknown } : { memoryBytes: (figure(total) ?? 0) * MIB };
+  const reservedBytes = size.memoryBytes - ((figure(used) ?? Infinity) + (figure(free) ?? Infinity)) * MIB;
   const watts = times(figure(power), 1);
   return {
-    gpu: { name, backend: 'cuda', ...size, integrated: false, driver: words(driver), uuid, pci },
+    gpu: {
+      name,
+      backend: 'cuda',
+      ...size,
+      integrated: false,
+      driver: words(driver),
+      uuid,
+      pci,
+      ...(reservedBytes > 0 && { reservedBytes }),
+    },
     reading: { usedBytes: isSizeUnknown ? null : times(figure(used), MIB), celsius: figure(celsius), ...(watts !== null && { watts }) },
   };
 }
 
 /** @param ask runs `nvidia-smi` with these arguments */
 export async function findNvidiaGpus(ask: (args: readonly string[]) => Promise<string>): Promise<FoundGpu[]> {
-  const gpus = (await ask(NVIDIA_QUERY)).split('\n').flatMap((line) => parseNvidiaLine(line)?.gpu ?? []);
+  const listed = (await ask(NVIDIA_QUERY)).split('\n').flatMap((line) => parseNvidiaLine(line)?.gpu ?? []);
+  // Drivers before 510 refuse a query with this field.
+  const capabilities = await ask(['--query-gpu=uuid,compute_cap', '--format=csv,noheader']).catch(() => '');
+  const gpus = listed.map((gpu) => {
+    const computeCapability = figure(capabilities.split(`${gpu.uuid}, `)[1]?.split(/\s/)[0] ?? '');
+    return computeCapability === null ? gpu : { ...gpu, computeCapability };
+  });
   if (!gpus.some(({ isSizeUnknown }) => isSizeUnknown)) return gpus;
   // `GPU 0: NAME (UUID: GPU-…)`, followed by `  MIG 1g.5gb Device 0: (UUID: MIG-…)` for each instance.
   const blocks = (await ask(['-L']).catch(() => '')).split(/^(?=GPU )/m);

@@ -1,6 +1,7 @@
 import { Argument, type Command } from 'commander';
 
-import { engineFolder, type EngineName, ENGINES, installEngine, isEngineInstalled } from '#agent/engines/engines.ts';
+import { engineFolder, type EngineName, ENGINES, isEngineInstalled } from '#agent/engines/engines.ts';
+import { installEngine } from '#agent/engines/install-engine.ts';
 import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 
 const reportOf = (name: EngineName) => ({ name, installed: isEngineInstalled(name), folder: engineFolder(name) });
@@ -21,14 +22,20 @@ export function engineCommands(program: Command): void {
     });
   engines
     .command('install')
-    .addArgument(new Argument('[engine]', 'cpu, cuda or vulkan for models; webgpu for GPU kernels').choices(ENGINES))
+    .addArgument(
+      new Argument(
+        '[engine]',
+        'cpu, cuda or vulkan for models; cuda-12 or cuda-13 for NVIDIA’s runtime; llama-server for images; webgpu for GPU kernels',
+      ).choices(ENGINES),
+    )
     .description('download an engine; without a name, the one that runs models on this machine’s GPUs')
     .option('--json', 'print one JSON document')
     .action(async (named: EngineName | undefined, { json }: { json?: boolean }) => {
       if (named !== undefined) await install(named);
       const name = named ?? (await (await import('./engine-for-gpus.ts')).installForGpus(install));
       if (json) printJson(reportOf(name));
-      else print(`the ${name} engine is installed in ${engineFolder(name)}; restart a running agent to use it`);
+      else
+        print(`the ${name} engine is installed in ${engineFolder(name)}${name === 'webgpu' ? '; restart a running agent to use it' : ''}`);
     });
 }
 

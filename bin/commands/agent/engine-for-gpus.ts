@@ -1,6 +1,6 @@
 import type { EngineName } from '#agent/engines/engines.ts';
-import { planGpus, type PlanOptions } from '#agent/inference/gpu-plan.ts';
-import { tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
+import { planGpus } from '#agent/inference/gpu-plan.ts';
+import { installingTrial } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import { note } from '#bin/terminal/print.ts';
@@ -9,7 +9,7 @@ import { GridError } from '#runtime/errors.ts';
 
 interface Hardware {
   readonly gpus: readonly FoundGpu[];
-  readonly tryEngine: PlanOptions['tryEngine'];
+  readonly engines?: Parameters<typeof installingTrial>[2];
 }
 
 /** The binary for Metal is part of the `cpu` engine. */
@@ -22,10 +22,8 @@ const packageOf = (engine: ModelEngine): EngineName => (engine === 'metal' ? 'cp
  * @throws GridError MODEL_FAILED if there are such GPUs and no engine loads for any of them
  */
 export async function installForGpus(install: (name: EngineName) => Promise<void>, hardware?: Hardware): Promise<EngineName> {
-  const { gpus, tryEngine } = hardware ?? {
-    ...(await findGpus({ platform: process.platform, root: process.env['CORPGRID_SYSTEM_ROOT'] })),
-    tryEngine: tryOwnEngine,
-  };
+  const { gpus, engines }: Hardware =
+    hardware ?? (await findGpus({ platform: process.platform, root: process.env['CORPGRID_SYSTEM_ROOT'] }));
   await install('cpu');
   let tried = false;
   const { uses } = await planGpus(gpus, {
@@ -33,10 +31,7 @@ export async function installForGpus(install: (name: EngineName) => Promise<void
     environment: process.env,
     async tryEngine(engine, visible) {
       tried = true;
-      return install(packageOf(engine)).then(
-        () => tryEngine(engine, visible),
-        (error: Error) => ({ reason: error.message }),
-      );
+      return installingTrial(gpus, install, engines)(engine, visible);
     },
   });
   for (const [index, use] of uses.entries()) {

@@ -10,7 +10,9 @@ type Replica = ModelReport['replicas'][number];
 export function arrivalsOf(replicas: readonly Replica[]): string[] {
   return replicas
     .filter(isArriving)
-    .map(({ state, progress }) => (progress === undefined ? state : `${state} ${Math.floor(100 * progress)} %`));
+    .map(
+      ({ state, progress, placement }) => placement?.note ?? (progress === undefined ? state : `${state} ${Math.floor(100 * progress)} %`),
+    );
 }
 
 /**

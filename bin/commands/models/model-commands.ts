@@ -5,6 +5,7 @@ import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
+import { placementText } from '#contract/inference/replica-placement.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 
 import { withGrid } from '../jobs/job-commands.ts';
@@ -92,6 +93,14 @@ function printModels(models: readonly ModelReport[]): void {
       ...(hasLoad ? loadOf(m) : []),
     ]),
   );
+  for (const { name, replicas } of models) {
+    const explained = replicas.filter(({ state, placement }) => state === 'ready' && placementText(placement) !== '');
+    for (const [text, [first, ...others]] of Map.groupBy(
+      explained,
+      ({ engine, placement }) => `(${engine ?? 'CPU'}): ${placementText(placement)}`,
+    ))
+      print(`${name} on ${first?.device}${others.length === 0 ? '' : ` and ${others.length} more`} ${text}`);
+  }
   for (const { waiting } of models) if (waiting) print(`\n${waiting.requests} queued, because ${waiting.reason}`);
   // The table has already said that a model without a plan fits nowhere.
   for (const model of models) if (model.split?.stages !== null || model.settings.split !== undefined) printSplit(model);

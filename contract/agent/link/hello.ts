@@ -18,6 +18,8 @@ export const Gpu = z.object({
   name: z.string().max(200),
   backend: GpuBackend,
   memoryBytes: z.number().int().nonnegative(),
+  /** The part of it that the driver keeps, and does not report as used. */
+  reservedBytes: z.number().int().nonnegative().optional(),
   /** The GPU shares the machine's main memory. */
   unified: z.boolean().optional(),
   /** The driver version; absent if unknown. */

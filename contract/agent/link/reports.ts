@@ -4,6 +4,7 @@ import { ExecReplyMessage } from '../../exec/exec.ts';
 import { GenerationEndedMessage, GenerationEndingMessage } from '../../inference/generation-end.ts';
 import { ReattachedMessage, TokensMessage } from '../../inference/generation.ts';
 import { ValuesMessage } from '../../inference/model-task.ts';
+import { ReplicaPlacement } from '../../inference/replica-placement.ts';
 import { Bytes, Fence, JobId, Label, ObjectRef, Signature } from '../../primitives.ts';
 import { MAX_VOTE_BATCH, VoteBatch } from '../../receipts/vote-batch.ts';
 import { UpdateStateMessage } from '../agent-update.ts';
@@ -128,6 +129,8 @@ export const FromAgent = z.discriminatedUnion('type', [
     /** For a ready model that was loaded with a plan in this session: its parallel sequences, and the main memory used besides its GPUs. */
     sequences: z.number().int().min(1).max(4096).optional(),
     cpuBytes: z.number().int().positive().optional(),
+    /** Only after a plan with `reportsPlacement`. */
+    placement: ReplicaPlacement.optional(),
     /** The bytes of the file that the agent has downloaded, or in state `loading`, that the engine has read. */
     receivedBytes: z.number().int().nonnegative().optional(),
     reason: z.string().max(2000).optional(),

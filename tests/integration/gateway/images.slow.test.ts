@@ -12,6 +12,7 @@ import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { writeTinyProjector } from '#tests/support/gguf/tiny-projector.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
+import { installRelease } from '#tests/support/release.ts';
 import { dataUrl, png } from '#tests/support/png.ts';
 
 import { call, newKey } from './visitors.ts';
@@ -30,7 +31,9 @@ describe.skipIf(LLAMA_SERVER === undefined)('images in a chat', () => {
     grid = await startGrid();
     writeTinyLlama(file('tiny.gguf'));
     writeTinyProjector(file('eyes.gguf'));
-    devices.builtIn = (await grid.startAgent('built-in', { slots: 0, sequences: 1, threads: 1 })).device;
+    // An agent of this release cannot install a llama-server.
+    const program = installRelease('ea80240e');
+    devices.builtIn = (await grid.startAgent('built-in', { slots: 0, sequences: 1, threads: 1, program })).device;
     await untilPresent(grid, [devices.builtIn]);
     ({ key } = await newKey(grid, 'viewers'));
     openai = new OpenAI({ baseURL: `${grid.url}/v1`, apiKey: key, maxRetries: 0 });

@@ -38,7 +38,7 @@ async function expectAnswerWithDrafts(grid: Grid): Promise<void> {
   expect(proposed).toBeGreaterThan(accepted);
 }
 
-describe('a machine without an engine for its GPUs', () => {
+describe('a machine whose GPUs are turned off', () => {
   it('lists them with their usage and why models do not use them, and serves on its CPU', async () => {
     const grid = await startTestGrid();
     const program = path.join(grid.folder, 'nvidia-smi');
@@ -46,7 +46,11 @@ describe('a machine without an engine for its GPUs', () => {
     await writeFile(program, `#!/bin/sh\n${reports}\ncase "$*" in *--loop*) while sleep 1; do ${reports}\ndone;; esac\n`);
     await chmod(program, 0o755);
     const systemRoot = path.join(grid.folder, 'machine');
-    const device = await startMachine(grid, { systemRoot, environment: { PATH: `${grid.folder}:${process.env['PATH']}` } });
+    const device = await startMachine(grid, {
+      systemRoot,
+      more: ['--gpu', 'off'],
+      environment: { PATH: `${grid.folder}:${process.env['PATH']}` },
+    });
 
     await expectAnswerWithDrafts(grid);
     const summary = async (): Promise<DeviceSummary> => JSON.parse((await grid.corpgrid('devices', device, '--json')).stdout);
@@ -59,13 +63,13 @@ describe('a machine without an engine for its GPUs', () => {
         usedBytes: 1_423 * MIB,
         celsius: 45,
         modelBytes: 0,
-        unused: expect.stringContaining('engine'),
+        unused: expect.stringContaining('--gpu off'),
       },
       { usedBytes: 0, celsius: 38 },
     ]);
     expect(models).toMatchObject([{ name: 'tiny', state: 'ready', gpus: [] }]);
     expect((await grid.corpgrid('devices')).stdout).toContain('2 × NVIDIA L4: 1.4 GiB of 45.0 GiB');
-    expect((await grid.corpgrid('devices', device)).stdout).toMatch(/1 +NVIDIA L4 +580\.95\.05 .*none: .*engine/);
+    expect((await grid.corpgrid('devices', device)).stdout).toMatch(/1 +NVIDIA L4 +580\.95\.05 .*none: .*--gpu off/);
   });
 });
 

@@ -65,7 +65,6 @@ describe('an update of joined machines', () => {
 
   /** A release whose CLI is this script. */
   async function releaseOf(script: string, { key = releaseKey, createdAt = Date.now() } = {}): Promise<{ file: string; bytes: Buffer }> {
-    // It must pass the installation of engines to be tried.
     const files = new Map([['main.mjs', Buffer.from(`if (process.argv[2] === 'agent') { ${script} }`)]]);
     const bytes = await packAgent({ key, version: '9.9.9', createdAt, contents: { entry: 'main.mjs', files } });
     const file = path.join(grid.folder, `${sha256Hex(bytes)}.release`);

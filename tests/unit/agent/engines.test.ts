@@ -1,32 +1,24 @@
 import { spawnSync } from 'node:child_process';
-import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { ROOT } from '#runtime/programs/locations.js';
+import { newInstallation } from '#tests/support/new-installation.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const WORKING_NPM = '#!/bin/sh\necho "$*" >> "$CALLS"\n[ -e package-lock.json ] && /bin/mkdir -p node_modules/node-llama-cpp\n';
 const FAILING_NPM = '#!/bin/sh\n/bin/mkdir node_modules\necho "npm error code ENOTFOUND" >&2\nexit 1\n';
-const FILES = [
-  'package.json',
-  'runtime/errors.ts',
-  'runtime/actor/errors.ts',
-  'runtime/os/rename.ts',
-  'runtime/programs',
-  'agent/engines/engines.ts',
-  'agent/engines/cpu',
-];
 
 /** Installs the `cpu` engine twice at once, in a tree that is no clone because it has no lockfile. */
 async function install(npm: string) {
   const root = await temporaryFolder('engines');
   const file = (name: string): string => path.join(root, name);
-  for (const name of FILES) await cp(path.join(ROOT, name), file(name), { recursive: true });
+  await newInstallation(root, ['agent/engines', 'agent/bulk', 'agent/bundle', 'agent/session', 'contract', 'runtime']);
   await mkdir(file('tools'));
   await writeFile(file('tools/npm'), npm, { mode: 0o755 });
-  const program = `import { engineFolder, installEngine, isEngineInstalled } from '#agent/engines/engines.ts';
+  const program = `import { engineFolder, isEngineInstalled } from '#agent/engines/engines.ts';
+    import { installEngine } from '#agent/engines/install-engine.ts';
     const errors = await Promise.all([1, 2].map(() => installEngine('cpu').then(() => null, (error) => error.message)));
     console.log(JSON.stringify({ errors, installed: isEngineInstalled('cpu'), folder: engineFolder('cpu') }));`;
   const env = { PATH: file('tools'), CALLS: file('calls'), CORPGRID_CACHE_DIR: file('cache') };

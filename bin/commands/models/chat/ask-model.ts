@@ -16,6 +16,8 @@ async function reasonToWait(client: GridClient, name: string): Promise<string | 
   if (model === undefined) return `waiting for ${name} ...`;
   if (model.waiting !== undefined) return `waiting, because ${model.waiting.reason}`;
   if (model.replicas.some(({ state }) => state === 'ready')) return null;
+  const note = model.replicas.find(({ state }) => state === 'loading')?.placement?.note;
+  if (note !== undefined) return `loading ${name}: ${note}`;
   const [download] = arrivalsOf(model.replicas.filter(({ state }) => state === 'downloading'));
   return download === undefined ? `loading ${name} ...` : `loading ${name}: a device is ${download}`;
 }

@@ -1,11 +1,13 @@
 import { readFileSync } from 'node:fs';
 
+import { gpuBytesOf, poolsOf } from '#actors/device/models/memory-pools.ts';
 import { describe, expect, it } from 'vitest';
 
 import { gpuCapabilities, type GpuPlan, type GpuSelection, planGpus } from '#agent/inference/gpu-plan.ts';
 import type { EngineTrial, SeenGpus } from '#agent/inference/gpu-plan.ts';
 import { parseLlamaDevices } from '#agent/inference/llama-cpp/engine-trial.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
+import { findNvidiaGpus } from '#agent/telemetry/gpus/nvidia-smi.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
 const card = (pci: string, backend: FoundGpu['backend'] = 'cuda', memoryBytes = 100): FoundGpu => ({
@@ -44,7 +46,7 @@ describe('the engine of a GPU', () => {
     const none = await plan(cards, {});
     expect(none.deviceFor([])).toEqual({ engine: false, gpus: [], visible: {} });
     expect(gpuCapabilities(none, 500)).toEqual([
-      { name: 'card 01', backend: 'cuda', memoryBytes: 100, driver: '1', uuid: 'GPU-01', unused: 'no vulkan; install it' },
+      { name: 'card 01', backend: 'cuda', memoryBytes: 100, driver: '1', uuid: 'GPU-01', unused: 'no cuda; no vulkan; install it' },
     ]);
   });
 
@@ -153,7 +155,11 @@ describe('the kind and the size of a GPU come from its engine:', () => {
 
 it('reads the GPUs of a llama-server', () => {
   const text = 'Available devices:\n  CUDA0: NVIDIA L4 (22478 MiB, 22311 MiB free)\n  CUDA1: NVIDIA L4 (22478 MiB, 9 MiB free)\n';
-  expect(parseLlamaDevices(text, 'cuda')).toEqual({ names: ['NVIDIA L4', 'NVIDIA L4'], memoryBytes: 2 * 22_478 * 1024 ** 2 });
+  expect(parseLlamaDevices(text, 'cuda')).toEqual({
+    names: ['NVIDIA L4', 'NVIDIA L4'],
+    freeBytes: 22_320 * 1024 ** 2,
+    memoryBytes: 2 * 22_478 * 1024 ** 2,
+  });
   expect(parseLlamaDevices(text, 'vulkan').names).toEqual([]);
   const apu = 'ggml_vulkan: 0 = AMD Radeon (radv) | uma: 1 | fp16: 1\r\n  Vulkan0: AMD Radeon (8 MiB, 8 MiB free)\r\n';
   expect(parseLlamaDevices(apu, 'vulkan')).toMatchObject({ names: ['AMD Radeon'], integrated: true });
@@ -177,4 +183,10 @@ it('locks GPU binaries of the engine’s own version', () => {
     const versions = Object.entries(packages).flatMap(([name, { version: pinned }]) => (name === '' ? [] : [pinned]));
     expect(new Set(versions)).toEqual(new Set([version]));
   }
+});
+
+it('the memory that NVIDIA’s driver reserves is not granted to models', async () => {
+  const cards = await findNvidiaGpus(async () => 'GPU-1, 00000000:01:00.0, RTX 4090, 580.95.05, 24564, 4, 40, [N/A], 20, 24080');
+  const gpus = gpuCapabilities(await plan(cards, { engines: { cuda: 1 } }), 0);
+  expect(gpuBytesOf(poolsOf({ gpus, memoryBytes: 0 }))).toBe((24_084 - 512) * 1024 ** 2);
 });

@@ -5,6 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
+import { isPublished } from '#agent/inference/llama-cpp/gpu-packages.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { checkGpus, checkModelEngine, checkSandbox } from '#bin/doctor/agent.ts';
@@ -149,8 +150,13 @@ describe('a check', () => {
     writeFileSync(program, `#!/bin/sh\ncat <<'END'\n${NVIDIA_SERVER}END\n`, { mode: 0o755 });
     const found = await checkGpus(root);
     expect(found.map(([check]) => check)).toEqual(['gpu 0', 'gpu 1']);
-    for (const [, verdict] of found)
-      expect(verdict).toMatchObject(wrong('warn', /^NVIDIA L4, 22\.5 GiB, driver 580\.95\.05: computes no models: .*engine/));
+    if (isPublished('cuda'))
+      expect(found[0]?.[1]).toMatchObject({ state: 'ok', detail: expect.stringContaining('the first model installs') });
+    vi.stubEnv('CUDA_VISIBLE_DEVICES', '');
+    for (const [, verdict] of await checkGpus(root))
+      expect(verdict).toMatchObject(
+        wrong('warn', /^NVIDIA L4, 22\.5 GiB, driver 580\.95\.05: computes no models: CUDA_VISIBLE_DEVICES hides/),
+      );
     writeFileSync(program, `#!/bin/sh\ncat <<'END'\n${NVIDIA_BROKEN}END\nexit 9\n`);
     expect(await checkGpus(root)).toEqual([['gpus', wrong('warn', /nvidia-smi failed: .*NVIDIA driver/)]]);
   });

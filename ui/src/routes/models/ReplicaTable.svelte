@@ -1,4 +1,6 @@
 <script lang="ts">
+  import { placementText } from '#contract/inference/replica-placement.ts';
+
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
   import { count, DASH, duration } from '../../parts/format.ts';
@@ -26,11 +28,13 @@
   <tbody>
     {#each sorted as replica, index (index)}
       {@const { kind, text } = replicaState(replica)}
+      {@const placed = placementText(replica.placement)}
       <tr>
         <td class="wraps">
           <ol>
             {#each placementsOf(replica) as { device, detail } (device)}<li><DeviceLink {device} /> <span>{detail}</span></li>{/each}
           </ol>
+          {#if placed !== ''}<p class="quiet"><Sentence text={placed} /></p>{/if}
         </td>
         <td class="wraps" data-label="State"><Cell {kind} />{text}{#if replica.reason}<p class="quiet"><Sentence text={replica.reason} /></p>{/if}</td>
         <td class="n" data-label="Running">{replica.state === 'ready' ? count(replica.active) : DASH}{#if replica.state === 'ready' && replica.sequences !== undefined}<span>&nbsp;of {count(replica.sequences)}</span>{/if}</td>

@@ -1,0 +1,116 @@
+import type { BulkWork } from '#agent/bulk/bulk-work.ts';
+import { ENGINE_RULE } from '#agent/bulk/speed-rules.ts';
+import type { Caches } from '#agent/bundle/caches.ts';
+import { MIB } from '#contract/primitives.ts';
+import { messageOf } from '#runtime/errors.ts';
+import { pause } from '#runtime/net/resumable.ts';
+import type { Log } from '#runtime/observe/log.ts';
+import { IS_CLONE } from '#runtime/programs/locations.js';
+
+import { type EngineName, ENGINES, installCommand, isEngineInstalled } from './engines.ts';
+
+/** The most that each takes on disk. `cpu` and `webgpu` count as parts of the agent. */
+const DISK_MIB: Readonly<Partial<Record<EngineName, number>>> = {
+  cuda: 560,
+  vulkan: 100,
+  'cuda-12': 550,
+  'cuda-13': 540,
+  'llama-server': 130,
+};
+const bytesOf = (engine: EngineName): number => (DISK_MIB[engine] ?? 0) * MIB;
+const POLL_MS = 500;
+/** Otherwise each load would wait for the same failure. */
+const RETRY_MS = 300_000;
+
+interface InstallsArgs {
+  readonly bulk: BulkWork;
+  readonly caches: Pick<Caches, 'admit' | 'engineBytes'>;
+  /** As for `installEngine`. */
+  readonly stateFolder: string | undefined;
+  readonly log: Log;
+}
+
+interface Install {
+  readonly what: string;
+  readonly abort: AbortController;
+  receivedBytes: number;
+  done?: Promise<void>;
+  end?: { readonly at: number; readonly error: unknown };
+}
+
+/** A load that waits for an engine. */
+export interface Waiter {
+  readonly signal: AbortSignal;
+  readonly onProgress?: (text: string) => void;
+}
+
+/** The installations of a running agent. Loads share one, and it continues when they are cancelled. */
+export class EngineInstalls {
+  readonly #args: InstallsArgs;
+  readonly #installs = new Map<EngineName, Install>();
+
+  constructor(args: InstallsArgs) {
+    this.#args = args;
+    // All agents of a clone share its engines.
+    if (!IS_CLONE) for (const engine of ENGINES.filter(isEngineInstalled)) args.caches.engineBytes += bytesOf(engine);
+  }
+
+  /**
+   * Resolves when the engine is installed, also by another process.
+   *
+   * @param isOptional rejects while the installation waits for the machine's user
+   */
+  async need(engine: EngineName, { signal, onProgress }: Waiter, isOptional = false): Promise<void> {
+    const { bulk } = this.#args;
+    const { end } = this.#installs.get(engine) ?? {};
+    if (end && (engine === 'cpu' || bulk.host.clock.now() - end.at > RETRY_MS)) this.#installs.delete(engine);
+    while (!isEngineInstalled(engine)) {
+      const install = this.#installs.get(engine) ?? this.#start(engine);
+      if (install.end) throw install.end.error;
+      const waits = bulk.describe().some(({ what, speed }) => what === install.what && speed === 'waiting');
+      const wait = `${install.what} is installed when the machine is idle, or with \`${installCommand(engine)}\``;
+      if (waits && isOptional) throw new Error(wait);
+      const received = install.receivedBytes === 0 ? '' : `: ${Math.ceil(install.receivedBytes / MIB)} MiB received`;
+      onProgress?.(waits ? wait : `installing ${install.what}${received}`);
+      await pause({ signal, after: (ms, run) => bulk.host.scheduler.after(ms, run) }, POLL_MS);
+    }
+    this.#installs.get(engine)?.abort.abort();
+  }
+
+  async close(): Promise<void> {
+    for (const { abort } of this.#installs.values()) abort.abort();
+    for (const { done } of this.#installs.values()) await done;
+  }
+
+  #start(engine: EngineName): Install {
+    const { bulk, log } = this.#args;
+    const install: Install = { what: `the ${engine} engine`, abort: new AbortController(), receivedBytes: 0 };
+    this.#installs.set(engine, install);
+    install.done = this.#run(engine, install).then(
+      () => void this.#installs.delete(engine),
+      (error: unknown) => {
+        install.end = { at: bulk.host.clock.now(), error };
+        if (!install.abort.signal.aborted) log.warn({ engine, error }, 'engine not installed');
+      },
+    );
+    return install;
+  }
+
+  async #run(engine: EngineName, install: Install): Promise<void> {
+    const { bulk, caches, stateFolder, log } = this.#args;
+    const [pace, { signal }, bytes] = [bulk.pace(install.what, ENGINE_RULE), install.abort, bytesOf(engine)];
+    using _operation = bulk.begin(pace, 'download');
+    await bulk.untilAllowed(pace, signal);
+    // Its archives are on the disk too while they are unpacked.
+    if (bytes > 0)
+      await caches.admit(2 * bytes).catch((cause: unknown) => Promise.reject(new Error(`${install.what}: ${messageOf(cause)}`)));
+    log.info({ engine }, 'installing an engine');
+    caches.engineBytes += 2 * bytes;
+    try {
+      const { installEngine } = await import('./install-engine.ts');
+      await installEngine(engine, { pace, signal, stateFolder, onReceived: (more) => (install.receivedBytes += more) });
+    } finally {
+      caches.engineBytes -= isEngineInstalled(engine) ? bytes : 2 * bytes;
+    }
+  }
+}

@@ -1,0 +1,83 @@
+import path from 'node:path';
+
+import type { EngineInstalls, Waiter } from '#agent/engines/engine-installs.ts';
+import { engineFiles, type EngineName, SERVER_PROGRAM } from '#agent/engines/engines.ts';
+import type { StartEngine } from '#agent/inference/engine.ts';
+import { type GpuPlan, planGpus, type PlanOptions, unusedText } from '#agent/inference/gpu-plan.ts';
+import { installingTrial, tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
+import { llamaServer, type LlamaServerOptions } from '#agent/inference/llama-server/llama-server.ts';
+import type { ModelFile } from '#agent/inference/model-file.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+
+interface EnginesArgs extends Pick<PlanOptions, 'selection'>, Omit<LlamaServerOptions, 'program' | 'file'> {
+  readonly installs: EngineInstalls;
+  /** The plan that the agent has advertised. */
+  readonly plan: GpuPlan;
+}
+
+/** An installed engine, and its view of the GPUs. */
+export interface ReadyEngine {
+  readonly plan: GpuPlan;
+  readonly tryEngine?: PlanOptions['tryEngine'];
+  readonly server?: StartEngine;
+}
+
+/** Provides the engines of models. It installs each when it is first needed, and then finds out which GPUs it can use. */
+export class ModelEngines {
+  readonly #args: EnginesArgs;
+  #plan: GpuPlan;
+  #isFinal: boolean;
+  #serverPlan: Promise<GpuPlan> | undefined;
+
+  constructor(args: EnginesArgs) {
+    this.#args = args;
+    this.#plan = args.plan;
+    this.#isFinal = args.plan.isProvisional !== true;
+  }
+
+  /** Corrects what the agent has advertised. */
+  get vitals(): Pick<Vitals, 'gpuUnused'> {
+    return this.#plan === this.#args.plan
+      ? {}
+      : { gpuUnused: this.#plan.uses.map((use) => (typeof use === 'string' ? null : unusedText(use))) };
+  }
+
+  /** @param gpus those that the grid has chosen. It never chooses one without a known memory of its own. */
+  async builtIn(gpus: readonly number[], waiter: Waiter): Promise<ReadyEngine> {
+    const { installs, plan: advertised } = this.#args;
+    await installs.need('cpu', waiter);
+    if (!this.#isFinal && (gpus.length > 0 || advertised.gpus.some(({ memoryBytes }) => memoryBytes === 0))) {
+      const lacking = new Set<EngineName>();
+      const install = async (name: EngineName): Promise<void> => {
+        waiter.signal.throwIfAborted();
+        lacking.add(name);
+        await installs.need(name, waiter, true);
+        lacking.delete(name);
+      };
+      const plan = await this.#planWith(installingTrial(advertised.gpus, install));
+      waiter.signal.throwIfAborted();
+      [this.#plan, this.#isFinal] = [plan, lacking.size === 0];
+    }
+    return { plan: this.#plan, tryEngine: tryOwnEngine };
+  }
+
+  async server(file: ModelFile, waiter: Waiter): Promise<ReadyEngine> {
+    await this.#args.installs.need('llama-server', waiter);
+    const program = path.join(engineFiles('llama-server'), SERVER_PROGRAM);
+    const tryEngine: PlanOptions['tryEngine'] = async (engine, visible) =>
+      engine === 'cuda' ? { reason: 'CUDA needs a build of your own (--llama-server)' } : tryLlamaServer(program, engine, visible);
+    return {
+      plan: await (this.#serverPlan ??= this.#planWith(tryEngine)),
+      tryEngine,
+      server: llamaServer({ ...this.#args, program, file }),
+    };
+  }
+
+  close(): Promise<void> {
+    return this.#args.installs.close();
+  }
+
+  #planWith(tryEngine: PlanOptions['tryEngine']): Promise<GpuPlan> {
+    return planGpus(this.#args.plan.gpus, { selection: this.#args.selection, environment: process.env, tryEngine });
+  }
+}

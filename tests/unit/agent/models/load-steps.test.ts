@@ -1,0 +1,100 @@
+import { expect, it, vi } from 'vitest';
+
+import { type EngineTrial, planGpus } from '#agent/inference/gpu-plan.ts';
+import { type Load, LoadSteps } from '#agent/models/load-steps.ts';
+import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
+import { MIB } from '#contract/primitives.ts';
+import { inventHeader } from '#tests/support/gguf/invented-header.ts';
+
+const installed = vi.hoisted(() => new Set<string>());
+vi.mock('#agent/engines/engines.ts', async (original) => ({
+  ...(await original<object>()),
+  isEngineInstalled: (name: string) => installed.has(name),
+  buildsOf: () => [{}],
+}));
+
+/** The model has 33 layers, and takes 5,120 MiB on a GPU. */
+async function scene(
+  backend: FoundGpu['backend'],
+  trials: Record<string, object>,
+  more: { expertBytes?: number; gpuBytes?: number; projector?: object } = {},
+) {
+  const gpu = { name: 'GPU', backend, memoryBytes: backend === 'metal' ? 0 : 8_192 * MIB, pci: null } as FoundGpu;
+  const tryEngine = async (engine: string): Promise<EngineTrial> =>
+    engine in trials ? { names: ['GPU'], ...trials[engine] } : { reason: `no ${engine}` };
+  const plan = await planGpus([gpu], { selection: 'auto', environment: {}, tryEngine });
+  const machine = { now: 0, freeBytes: Infinity, metalBytes: 0, note: '' };
+  const steps = new LoadSteps({
+    clock: { now: () => machine.now, wall: () => 0 },
+    gpus: plan,
+    engines: {
+      builtIn: async () => ({ plan, tryEngine }),
+      server: async () =>
+        installed.has('llama-server') ? { plan, server: vi.fn<() => never>() } : Promise.reject(new Error('no download')),
+    },
+    freeBytes: () => machine.freeBytes,
+    metalBytes: () => machine.metalBytes,
+  });
+  const load = {
+    offer: { file: { sha256: 'a'.repeat(64), header: inventHeader({ expertBytes: more.expertBytes ?? 0 }) }, projector: more.projector },
+    use: { contextSize: 4_096, sequences: 1 },
+    order: { gpus: backend === 'metal' ? [] : [0], plan: { gpuBytes: more.gpuBytes } },
+    signal: new AbortController().signal,
+  } as unknown as Load;
+  /** The layers on the GPU in each try, if at most this many load. */
+  async function tries(fitting = 33): Promise<number[]> {
+    const [choices, layers] = [steps.of(load), [] as number[]];
+    while ((layers.at(-1) ?? Infinity) > fitting) {
+      const { done, value } = await choices.next('out of memory');
+      if (done === true) break;
+      layers.push(value.engine === false ? 0 : (value.offload?.gpuLayers ?? 33));
+      machine.note = value.note ?? '';
+    }
+    return layers;
+  }
+  return { machine, tries };
+}
+
+it('a failed load steps down, and the plan that ran is remembered for some hours', async () => {
+  const { machine, tries } = await scene('cuda', { cuda: {} });
+  expect(await tries(20)).toEqual([33, 27, 19]);
+  expect([await tries(), machine.note]).toEqual([[19], 'a load with more on the GPU failed: out of memory']);
+  machine.now = 7 * 3_600_000;
+  expect([await tries(), machine.note]).toEqual([[33], '']);
+});
+
+it('a model that also fails on the CPU starts with the first plan again', async () => {
+  const { tries } = await scene('cuda', { cuda: {} });
+  expect([await tries(-1), await tries()]).toEqual([[33, 27, 19, 9, 0], [33]]);
+});
+
+it('no step takes more main memory than is free', async () => {
+  const { machine, tries } = await scene('cuda', { cuda: {} });
+  machine.freeBytes = 2_000 * MIB;
+  expect(await tries(27)).toEqual([33, 27]);
+  await expect(tries(0)).rejects.toThrow(/too little main memory.*out of memory/);
+});
+
+it('plans within Vulkan’s free memory, and says why an NVIDIA card does not use CUDA', async () => {
+  const { machine, tries } = await scene('cuda', { vulkan: { freeBytes: 4_256 * MIB } });
+  expect([await tries(), machine.note]).toEqual([[25], 'no cuda']);
+});
+
+it('plans within what other models leave of Metal’s working set', async () => {
+  const { machine, tries } = await scene('metal', { metal: { memoryBytes: 6_256 * MIB } });
+  expect(await tries()).toEqual([33]);
+  machine.metalBytes = 2_000 * MIB;
+  expect(await tries()).toEqual([25]);
+});
+
+it('names the step that keeps only the experts in main memory, which works without a restart', async () => {
+  const { machine, tries } = await scene('vulkan', { vulkan: {} }, { expertBytes: 112 * MIB, gpuBytes: 4_000 * MIB });
+  expect([await tries(), machine.note]).toEqual([[25], expect.stringContaining('`corpgrid engines install llama-server`')]);
+  installed.add('llama-server');
+  expect([await tries().finally(() => installed.clear()), machine.note]).toEqual([[33], '']);
+});
+
+it('a vision model serves text if llama-server cannot be installed, and says so', async () => {
+  const { machine, tries } = await scene('vulkan', {}, { projector: { size: 1 } });
+  expect([await tries(), machine.note]).toEqual([[0], 'it reads no images: no download; GPU 0 is unused: no vulkan']);
+});
