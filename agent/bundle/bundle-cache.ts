@@ -1,10 +1,9 @@
 import { createHash } from 'node:crypto';
-import { addAbortListener } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { link, mkdir, open, readdir, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { onDisk, uncached } from '#agent/bulk/paced.ts';
+import { onDisk, sharedResult, uncached } from '#agent/bulk/paced.ts';
 import type { LocalFile } from '#agent/peers/shared-object.ts';
 import type { Body } from '#contract/primitives.ts';
 import { copyOf } from '#runtime/chunks/fetch-chunks.ts';
@@ -282,9 +281,7 @@ export class BundleCache implements SharedCache {
     // Another attempt's download ends when that attempt is stopped. This one then starts its own.
     for (let shared = cached.tree; shared !== null; shared = cached.tree) {
       // That download may wait for the machine's user, and an erasure waits for this attempt.
-      const stopped = Promise.withResolvers<null>();
-      using _listener = addAbortListener(transfer.signal, () => stopped.resolve(null));
-      const tree = await Promise.race([shared, stopped.promise]).catch(() => null);
+      const tree = await sharedResult(shared, transfer.signal);
       if (tree !== null) return this.#touch(cached, tree);
       transfer.signal.throwIfAborted();
       if (cached.tree === shared) cached.tree = null;
