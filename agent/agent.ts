@@ -21,6 +21,7 @@ import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import { listSlices } from '#agent/models/slice-files.ts';
 import { StageStore } from '#agent/models/stage-store.ts';
+import { sendWakePacket, wakeReporter } from '#agent/network/wake-on-lan.ts';
 import { PeerService } from '#agent/peers/peer-service.ts';
 import { obstacleOf } from '#agent/sandbox/sandbox-problem.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
@@ -154,6 +155,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         environments: caches.add('environments', environments),
         contribute: control.contribute,
         onPoolLimits: (sets) => limits.setPools(sets),
+        sendWakePacket: (order) => sendWakePacket(order, options.systemRoot),
         jobData,
         peerService,
         workFolder: folder.work,
@@ -261,7 +263,9 @@ async function watchMachine(
   }
   if (options.checkOnly !== true) await saveOwnerAny(options, folder);
   const limits = await control.readLimits(pausedBy(sensed, paused), options.adminLimits);
-  const watch = watchPause(host, { sensed, paused, sensors: (listener) => watchVitals(host, vitals, listener), read });
+  const withWake = wakeReporter(host.clock, options.systemRoot);
+  const later = async (): Promise<Vitals> => withWake(await vitals(), limits.sets);
+  const watch = watchPause(host, { sensed, paused, sensors: (listener) => watchVitals(host, later, listener), read });
   return { limits, watch, isWatched: sensed.owner !== 'unwatched' };
 }
 

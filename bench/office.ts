@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 
 import { type Benchmark, rounded, type Target } from './benchmark.ts';
 import { htcondor, reference, twoMinutes } from './office/models.ts';
+import { night, NIGHT_HOURS } from './office/night.ts';
 import { DAY, generatedWeek, HOUR, parseTrace, type Presence } from './office/presence.ts';
 import { PERIOD_MINUTES, replay } from './office/replay.ts';
 import { type Desk, freeMinutes, type Run, type Scheduler, withLosses } from './office/scenario.ts';
@@ -17,6 +18,8 @@ interface Scenario {
   readonly useful?: number;
   readonly overReference?: number;
   readonly overFastAlone?: number;
+  /** For desktops that sleep when idle. */
+  readonly overAwake?: number;
 }
 
 function scenariosOf(week: readonly Presence[], submissions: readonly number[]): Scenario[] {
@@ -40,6 +43,11 @@ function scenariosOf(week: readonly Presence[], submissions: readonly number[]):
       sizes.map(([size, shards]) => ({ name: `job_${minutes}min_${size}`, runs: jobs(desks, shards, minutes) })),
     ),
     { name: 'slow_machines', runs: jobs(mixed, 200, 10), overFastAlone: 1.2 },
+    ...sizes.map(([size, shards]) => ({
+      name: `sleep_10min_${size}`,
+      runs: jobs(desks, shards, 10).filter(({ from }) => from % DAY === 22 * HOUR),
+      overAwake: 1.1,
+    })),
   ];
 }
 
@@ -56,7 +64,9 @@ export const office: Benchmark = {
   readsTrace: true,
   async run({ quick, note, share, trace }) {
     const week = trace === undefined ? generatedWeek(quick ? 6 : 24, SEED) : parseTrace(await readFile(trace));
-    note(`${week.length} desks in virtual time, with simulated programs. Heartbeats and polls are stretched to ${PERIOD_MINUTES} minutes.`);
+    note(
+      `${week.length} desks in virtual time, with simulated programs. Unless desks sleep, polls are stretched to ${PERIOD_MINUTES} minutes.`,
+    );
     const [figures, ratios]: [Record<string, number>, Record<string, number>] = [{}, {}];
     const targets: Record<string, Target> = {};
     function ratio(name: string, value: number, atMost: number): void {
@@ -64,8 +74,20 @@ export const office: Benchmark = {
       targets[name] = { atMost };
     }
     const submissions = SUBMISSIONS.filter((_, n) => !quick || n % 5 === 0);
-    for (const { name, runs, useful, overReference, overFastAlone } of share(scenariosOf(week, submissions))) {
+    for (const { name, runs, useful, overReference, overFastAlone, overAwake } of share(scenariosOf(week, submissions))) {
       note(name);
+      if (overAwake !== undefined) {
+        let [awake, woken, saved] = [0, 0, 0];
+        for (const run of runs) {
+          const { jobMinutes, hoursAsleep } = await night(run, true);
+          [awake, woken, saved] = [awake + (await night(run, false)).jobMinutes, woken + jobMinutes, saved + hoursAsleep];
+        }
+        figures[`${name}_awake_minutes`] = rounded(awake / runs.length);
+        figures[`${name}_woken_minutes`] = rounded(woken / runs.length);
+        figures[`${name}_machine_hours_saved_of_${week.length * NIGHT_HOURS}`] = rounded(saved / runs.length);
+        ratio(`${name}_over_awake`, woken / awake, overAwake);
+        continue;
+      }
       const means: number[] = [];
       for (const [label, scheduler] of Object.entries(SCHEDULERS)) {
         means.push(await meanOf(scheduler, runs));

@@ -10,6 +10,7 @@ import { schedulesActor } from '#actors/schedule/schedules.actor.ts';
 import { createGateway } from '#gateway/gateway.ts';
 
 import { watchUnstoredOutputs } from './data-disk.ts';
+import { wakerActor } from './demand/waker.actor.ts';
 import { deploymentRoutes } from './deployment-host.ts';
 import { guardJobService } from './guard-job-service.ts';
 import { guardStorage } from './guard-storage.ts';
@@ -84,5 +85,7 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
   waits.start();
   const isServing = (): boolean => cluster.standby === null && cluster.epochs.size > 0;
   forGateway.actors.spawn({ id: 'schedules', actor: schedulesActor, restart: 'permanent', args: { store, jobs, log, isServing } });
+  const waking = { store, log, devices: grid.allDevices, waiting: demand.waiting, isLeader: () => isServing() && cluster.owned.has(0) };
+  forGateway.actors.spawn({ id: 'waker', actor: wakerActor, restart: 'permanent', args: waking });
   return { gateway, audience: waits.observing(gateway.audience) };
 }

@@ -1,4 +1,5 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
 import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
 import type { JobInterruptions } from '#contract/api/live.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
@@ -121,6 +122,20 @@ export interface DeviceRow {
   readonly retired?: true;
   /** The sorted names of its pools; absent if there are none. */
   readonly pools?: readonly string[];
+  readonly sleep?: SleepNote;
+}
+
+/** What the grid must remember of a device while it sleeps. Its session writes it, and the waker adds `tries` and `bar`. */
+export interface SleepNote extends Pick<Vitals, 'wake' | 'power' | 'metered' | 'paused' | 'limits'> {
+  /** One of its pools had `wake: on`. Other devices only send packets. */
+  readonly maySleep: boolean;
+  readonly wasInUse: boolean;
+  /** The jobs of its suspended attempts. */
+  readonly jobs: readonly string[];
+  /** The rounds of packets since its last session, and the time of the last one in ms since 1970. */
+  readonly tries?: { readonly count: number; readonly at: number; readonly hasFailed: boolean } | undefined;
+  /** Why no packet may be sent. */
+  readonly bar?: string | undefined;
 }
 
 /** A device's reputation for one program. See reputation-rules.ts. */

@@ -147,6 +147,8 @@ export interface Store
   listDevices(ids?: readonly string[]): Promise<readonly DeviceRow[]>;
   /** Retires the temporary devices that were last seen before this time, or only this one, and fences their sessions. Returns their ids. */
   retireDevices(seenBefore: number, only?: string): Promise<readonly string[]>;
+  /** Returns false if the device has had a newer session. */
+  setSleepNote(device: string, sessionEpoch: number, note: DeviceRow['sleep']): Promise<boolean>;
   /** A new session fences the one before it. Null when the device is unknown, revoked or retired. */
   openSession(device: string, capabilities: Capabilities, at: number): Promise<Session | null>;
   /** Renews sessions in one statement. Returns the devices whose session epoch is still the given one. */

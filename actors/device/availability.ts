@@ -7,6 +7,7 @@ import { DeviceUpdate } from './device-update.ts';
 import { showsOtherVitals } from './device-view.ts';
 import { SUSPECT_MS } from './device.state.ts';
 import { ResourceSeries } from './resource-series.ts';
+import { SleepRecord } from './sleep-record.ts';
 
 /** How often long attempts are reported again. */
 const REPORT_AGAIN_MS = 30_000;
@@ -14,12 +15,14 @@ const REPORT_AGAIN_MS = 30_000;
 /** Applies what makes a device take more or less work: heartbeats, drains, updates of its agent, and the loss of its connection. */
 export class Availability {
   readonly update: DeviceUpdate;
+  readonly sleep: SleepRecord;
   readonly resources = new ResourceSeries();
   readonly #parts: DeviceParts;
   #reportedAt = 0;
 
   constructor(parts: DeviceParts) {
     this.#parts = parts;
+    this.sleep = new SleepRecord(parts);
     this.update = new DeviceUpdate({ command: parts.downlink.send, drainChanged: (graceSeconds) => this.#drainChanged(graceSeconds) });
   }
 
@@ -54,6 +57,7 @@ export class Availability {
     const isDue = context.clock.now() - this.#reportedAt >= REPORT_AGAIN_MS;
     if (isDue) this.#reportedAt = context.clock.now();
     if (isDue || vitals !== undefined) attempts.heldReports.sendSuspensions(isDue);
+    this.sleep.beat(message.running);
     inference.models.beat(message);
     args.placement().condition({ ...id, vitals: vitals ?? null, load, memoryFreeBytes });
     renewLease();

@@ -15,6 +15,7 @@ import type { Assignment, PoolWatch } from './pool-watch.ts';
 
 export interface DeviceArgs {
   readonly services: Omit<Services, 'store'>;
+  readonly sleepNotes: Pick<Services['store'], 'setSleepNote'>;
   readonly session: Session;
   readonly link: LinkSession<FromAgent, ToAgent>;
   readonly hello: AgentHello;

@@ -71,6 +71,15 @@ function installationOf(c: Capabilities | null, session: SessionView): Pick<Devi
   return { release, ...(releaseKey !== undefined && { releaseKey }), ...(update && { update }) };
 }
 
+const NO_ANSWER = 'wake packets had no effect; check the power and the cable, and enable wake-on-LAN in the firmware and the adapter';
+
+/** Undefined unless the device is taken to be asleep. */
+export function sleepOf({ state, sleep }: DeviceRow): Pick<DeviceSummary, 'sleep' | 'whyNotWoken'> | undefined {
+  if (state !== 'absent' || sleep?.maySleep !== true) return undefined;
+  if (sleep.tries?.hasFailed) return { sleep: 'does not wake', whyNotWoken: NO_ANSWER };
+  return { sleep: sleep.tries ? 'waking' : 'asleep', ...(sleep.bar && { whyNotWoken: sleep.bar }) };
+}
+
 /** Whether a summary would show different telemetry. Free disk space changes all the time, and only a full disk is shown. */
 export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
   const shown = (v: Vitals): string =>
@@ -139,6 +148,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(c?.sandbox === undefined ? {} : { sandbox: c.sandbox }),
     ...(c?.ownSandbox && { sandboxGrade: 'own', ownSandbox: c.ownSandbox }),
     ...(session.peerAddresses?.length ? { peerAddresses: [...session.peerAddresses] } : {}),
+    ...sleepOf(row),
     ...installationOf(c, session),
   };
 }

@@ -3,6 +3,7 @@ import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
+import { CLOSED_BY_PEER } from '#runtime/link/session.ts';
 import { isTemporary } from '#store/principal.ts';
 
 import { endForTenant } from './agent-features.ts';
@@ -92,6 +93,7 @@ export const deviceActor = defineActor({
       resumed: () => availability.resumed(),
       closed(reason) {
         services.log.info({ device: id.device, reason }, 'session ended');
+        availability.sleep.closed(reason === CLOSED_BY_PEER);
         context.stop();
       },
       leaseExpired() {
@@ -106,6 +108,7 @@ export const deviceActor = defineActor({
       drain: ({ on, graceSeconds }) => availability.drain(on, graceSeconds),
       assigned: (assignment) => context.answerLater<void>((reply) => reassign(parts, availability, assignment, () => reply.resolve())),
       update: (order) => availability.update.start(order),
+      wake: ({ mac, subnet }) => void (status.condition.vitals.wake && downlink.send({ type: 'wake', mac, subnet })),
       revoke() {
         status.setState('revoked');
         link.close('the device was revoked');

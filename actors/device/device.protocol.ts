@@ -6,6 +6,7 @@ import type { FromAgent, ModelDelivery, AttemptSpec } from '#contract/agent/agen
 import type { EraseOrder } from '#contract/agent/erasure-link.ts';
 import type { CallMessage } from '#contract/agent/lease-link.ts';
 import type { StageSpec } from '#contract/agent/stage-link.ts';
+import type { WakeOrder } from '#contract/agent/wake.ts';
 import type { ResourceUse } from '#contract/api/history.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import type { ExecAnswer, ExecOrder } from '#contract/exec/exec.ts';
@@ -165,6 +166,8 @@ export const DeviceProtocol = protocol('device', {
   assigned: ask<Assignment>(),
   /** False: another update is in progress. */
   update: ask<UpdateOrder, boolean>(),
+  /** Its agent sends a wake packet to another machine. */
+  wake: tell<WakeOrder>(),
   revoke: tell(),
   summary: ask<void, DeviceSummary>(),
   /** Of an attempt, or for null of the whole machine. Null if the attempt has no samples. */

@@ -31,7 +31,9 @@ const RETIRE_MS = 60_000;
 type ErasureMethods = 'openErasures' | 'confirmErasures' | 'orderScopeErasure';
 
 export interface DevicesArgs extends Pick<DeviceArgs, 'jobs' | 'placement' | 'models' | 'feed' | 'revive'> {
-  readonly services: Services<'openSession' | 'leasedAttempts' | 'poolSnapshot' | 'findJob' | RecordMethods | ErasureMethods> &
+  readonly services: Services<
+    'openSession' | 'leasedAttempts' | 'poolSnapshot' | 'findJob' | 'setSleepNote' | RecordMethods | ErasureMethods
+  > &
     AccessServices;
   readonly device: ActorDefinition<typeof DeviceProtocol, DeviceArgs>;
 }
@@ -55,6 +57,7 @@ export const devicesActor = defineActor({
     });
     const accessOf = objectAccess(services, (job) => pools.scopeOf(job), context.clock);
     const peers = { tracker: new PeerTracker(services.key, context.clock), accessOf };
+    const shared = { pools, peers, sleepNotes: services.store, devices: context.self };
 
     await services.retrying(() => pools.refresh());
     context.every(POOLS_MS, () => {
@@ -98,7 +101,7 @@ export const devicesActor = defineActor({
             id: `${device.id}.${sessionEpoch}`,
             actor: args.device,
             restart: 'temporary',
-            args: { ...args, session: result.value, link, hello, graceSeconds, assignment, pools, peers, devices: context.self },
+            args: { ...args, session: result.value, link, hello, graceSeconds, assignment, ...shared },
           });
           live.set(device.id, { ref, sessionEpoch, link, erases: hello.capabilities.features?.includes(ERASURE) === true });
           session.attach(listenerOf(ref, link));

@@ -1,4 +1,4 @@
-import { DEVICE_STATUSES, statusOf, type DeviceStatus } from '#contract/api/device-status.ts';
+import { DEVICE_STATUSES, statusOf, type DeviceStatus, withoutSleep } from '#contract/api/device-status.ts';
 import type { DeviceAvailability } from '#contract/api/history.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { HOUR_MS, MINUTE_MS, NO_RECORD, WHOLE_GRID, type GridHistoryMethods } from '#store/grid-history.ts';
@@ -27,7 +27,7 @@ export async function readAvailability(store: GridHistoryMethods, device: Device
     const code = codeAt(own, minute);
     if (code !== NO_RECORD) return DEVICE_STATUSES[Number.parseInt(code, 36)] ?? null;
     if (minute + MINUTE_MS <= device.enrolledAt) return null;
-    if (minute + MINUTE_MS + WRITTEN_WITHIN_MS > now) return statusOf(device);
+    if (minute + MINUTE_MS + WRITTEN_WITHIN_MS > now) return withoutSleep(statusOf(device));
     return codeAt(recorded, minute) === NO_RECORD ? null : 'absent';
   }
 

@@ -2,7 +2,7 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
-import { DEVICE_STATUSES, statusOf } from '#contract/api/device-status.ts';
+import { DEVICE_STATUSES, statusOf, withoutSleep } from '#contract/api/device-status.ts';
 import { HISTORY_SPANS, SAMPLE_MS } from '#contract/api/history.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
@@ -98,7 +98,7 @@ export const historyActor = defineActor({
 
     return {
       deviceStatus({ device, status }) {
-        seen.set(device, Math.max(DEVICE_STATUSES.indexOf(status), seen.get(device) ?? 0));
+        seen.set(device, Math.max(DEVICE_STATUSES.indexOf(withoutSleep(status)), seen.get(device) ?? 0));
       },
     };
   },

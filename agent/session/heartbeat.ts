@@ -71,7 +71,9 @@ export class Heartbeat {
     this.isTooHot = isTooHot(now, wasTooHot);
     const isSame = now.owner === before.owner && now.power === before.power && now.paused?.until === before.paused?.until;
     const hasSameLimits =
-      now.metered === before.metered && now.outsideHours === before.outsideHours && isDeepStrictEqual(now.limits, before.limits);
+      now.metered === before.metered &&
+      now.outsideHours === before.outsideHours &&
+      isDeepStrictEqual([now.limits, now.wake], [before.limits, before.wake]);
     const decides =
       !isSame || now.isDone !== before.isDone || !hasSameLimits || (this.isTooHot && !wasTooHot) || isDiskFull(now) !== isDiskFull(before);
     if (decides && this.#uplink.isConnected) this.#send();

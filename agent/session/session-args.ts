@@ -12,6 +12,7 @@ import type { PeerService } from '#agent/peers/peer-service.ts';
 import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
+import type { WakeOrder } from '#contract/agent/wake.ts';
 import type { SignedRequest } from '#contract/primitives.ts';
 import type { ActorDefinition } from '#runtime/actor/actor.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -57,6 +58,7 @@ export interface SessionArgs {
   readonly contribute?: Contribute;
   /** Called with the policies of the machine's pools, which then become part of the vitals. */
   readonly onPoolLimits?: (limits: readonly LimitSet[]) => void;
+  readonly sendWakePacket?: ((order: WakeOrder) => Promise<void>) | undefined;
   readonly openLink: (events: LinkEvents, hello: () => AgentHello) => LinkClient<FromAgent>;
   /** Called when the grid has refused this device permanently. */
   readonly onRefused: (reason: string) => void;

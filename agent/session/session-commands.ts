@@ -109,6 +109,9 @@ export class SessionCommands {
         return this.#args.peerService?.obey(message, uplink.send);
       case 'drain':
         return this.#drain(message);
+      case 'wake':
+        if (heartbeat.vitals.wake === undefined) return;
+        return this.#args.sendWakePacket?.(message).catch((error: unknown) => this.#args.log.warn({ error }, 'a wake packet was not sent'));
       case 'limits':
         return this.#args.onPoolLimits?.(message.limits);
       case 'update':

@@ -12,8 +12,11 @@ export function macIdleMs(text: string): number {
   return nanoseconds === undefined ? -1 : Number(nanoseconds) / 1e6;
 }
 
-export function watchMacUser(clock: Clock, root: string, ask: Ask): () => Promise<Owner> {
-  const readInput = (): Promise<number> => ask('ioreg', ['-c', 'IOHIDSystem', '-d', '4']).then(macIdleMs, () => -1);
+export function watchMacUser(clock: Clock, root: string, ask: Ask, sinceInput: (idleMs: number) => number): () => Promise<Owner> {
+  const readInput = (): Promise<number> =>
+    ask('ioreg', ['-c', 'IOHIDSystem', '-d', '4'])
+      .then(macIdleMs)
+      .then(sinceInput, () => -1);
   const idleMs = holdReading(clock, readInput, (ms) => (ms < 0 ? 0 : AWAY_AFTER_MS - ms));
   const outputOf = (program: string, ...args: string[]): Promise<string> => ask(program, args).catch(() => '');
   return async () => {

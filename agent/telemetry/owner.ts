@@ -1,7 +1,7 @@
 import type { Clock } from '#runtime/actor/host.ts';
 
 import { holdReading, inBackground } from './held-reading.ts';
-import { byIdleness, type Owner } from './idleness.ts';
+import { AWAY_AFTER_MS, byIdleness, type Owner } from './idleness.ts';
 import { isInUse, readSessions } from './logind.ts';
 import { watchMacUser } from './mac-user.ts';
 import { linuxTable, macTable, type ProcessTable, windowsTable } from './process-tables.ts';
@@ -36,16 +36,23 @@ export interface OwnerOptions {
 /** While a user is present, the sessions are read only this often, and half as often in a long visit. */
 const PRESENT_HOLDS_MS = 5_000;
 const LONG_VISIT_MS = 30_000;
+/** A machine has slept if two readings are this far apart. */
+const SLEPT_MS = 30_000;
+const RESUME_MS = 1_000;
 
 export function watchOwner(options: OwnerOptions): OwnerWatch {
   const { clock, windows, wsl } = options;
-  const poll = sessionReader(options);
+  let [readAt, resumedAt] = [clock.wall(), -Infinity];
+  // A system may reset its idle time when it resumes, so only later input counts.
+  const poll = sessionReader(options, (ms) => (ms >= 0 && clock.now() - ms <= resumedAt + RESUME_MS ? AWAY_AFTER_MS : ms));
   let session: Owner = 'unknown';
   let awayAt = clock.now();
   const holdsMs = (): number => PRESENT_HOLDS_MS * (clock.now() - awayAt < LONG_VISIT_MS ? 1 : 2);
   const hostCores = (): number => wsl?.read()?.cores ?? 0;
   const isBusy = inBackground(watchLoad(clock, tableOf(options), () => session !== 'away', hostCores));
   async function read(): Promise<Owner> {
+    if (session === 'away' && clock.wall() - readAt > SLEPT_MS) resumedAt = clock.now();
+    readAt = clock.wall();
     session = await poll().catch(() => 'unknown');
     if (session === 'away') awayAt = clock.now();
     return session !== 'unwatched' && (await isBusy()) ? 'present' : session;
@@ -55,12 +62,15 @@ export function watchOwner(options: OwnerOptions): OwnerWatch {
   return { read: held, isUnattended: () => session === 'away' };
 }
 
-function sessionReader({ clock, platform, root = '/', ask = run, windows, wsl }: OwnerOptions): () => Promise<Owner> {
-  if (platform === 'darwin') return watchMacUser(clock, root, ask);
+function sessionReader(
+  { clock, platform, root = '/', ask = run, windows, wsl }: OwnerOptions,
+  sinceInput: (idleMs: number) => number,
+): () => Promise<Owner> {
+  if (platform === 'darwin') return watchMacUser(clock, root, ask, sinceInput);
   return async () => {
     if (windows !== undefined) {
       const idleMs = windows.idleMs();
-      return typeof idleMs === 'number' ? byIdleness(idleMs) : 'unknown';
+      return typeof idleMs === 'number' ? byIdleness(sinceInput(idleMs)) : 'unknown';
     }
     if (wsl !== undefined) {
       await wsl.started;

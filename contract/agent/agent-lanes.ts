@@ -31,6 +31,7 @@ const COMMANDS: { readonly [T in ToAgent['type']]: Lane } = {
   cancelGeneration: 'control',
   drain: 'control',
   limits: 'control',
+  wake: 'control',
   update: 'control',
   restart: 'control',
   loadStage: 'control',

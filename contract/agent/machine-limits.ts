@@ -5,7 +5,7 @@ import { MAX_POOLS } from '../pools/pool-names.ts';
 import { Label } from '../primitives.ts';
 import { changeShape, NONE, ON_OFF, PERMISSION, type Setting, settingWords, storedShape } from '../setting.ts';
 import { describeHours, HOURS_EXAMPLE, hoursProblem } from './hours.ts';
-import { BULK_LIMITS, LONG_SUSPENSIONS, STAY_AWAKE } from './protocol-level.ts';
+import { BULK_LIMITS, LONG_SUSPENSIONS, STAY_AWAKE, WAKE } from './protocol-level.ts';
 
 /** The feature of an agent that enforces limits itself. It takes the message `limits`, and `about` in the command of an attempt. */
 export const MACHINE_LIMITS = 'machine-limits';
@@ -126,6 +126,16 @@ export const MACHINE_SETTINGS = {
     words: { on: 'stays awake during its hours', off: 'may sleep when it has no work' },
     variable: 'CORPGRID_STAY_AWAKE',
     feature: STAY_AWAKE,
+  },
+  /** Only a pool's `on` lets the grid wake a machine. Anyone's `off` overrides it. */
+  wake: {
+    ...ON_OFF,
+    flag: '--wake <choice>',
+    help: `on to take part in wake-on-LAN, which wakes a machine only if its pool has set it; off to forbid that${OR_NONE}`,
+    field: { label: 'Wake sleeping devices when work waits (wake-on-LAN)' },
+    words: { on: 'wake-on-LAN', off: 'no wake-on-LAN' },
+    variable: 'CORPGRID_WAKE',
+    feature: WAKE,
   },
   ownerAny: {
     ...PERMISSION,

@@ -22,6 +22,9 @@ export const PLAIN_RESULTS = 'plain-results';
 /** The agent knows the limit `stayAwake`. */
 export const STAY_AWAKE = 'stay-awake';
 
+/** The agent knows the limit `wake`. */
+export const WAKE = 'wake';
+
 /** The agent knows the limits `bandwidthMbit`, `metered` and `modelsInUse`. */
 export const BULK_LIMITS = 'bulk-limits';
 
@@ -30,7 +33,17 @@ export const PLACEMENT_REPORTS = 'placement-reports';
 
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
-  [REGULAR_INPUTS, LONG_SUSPENSIONS, SHARED_MEMORY_LIMIT, STAY_AWAKE, BULK_LIMITS, CONVERTED_IMAGES, PLAIN_RESULTS, PLACEMENT_REPORTS],
+  [
+    REGULAR_INPUTS,
+    LONG_SUSPENSIONS,
+    SHARED_MEMORY_LIMIT,
+    STAY_AWAKE,
+    WAKE,
+    BULK_LIMITS,
+    CONVERTED_IMAGES,
+    PLAIN_RESULTS,
+    PLACEMENT_REPORTS,
+  ],
 ];
 
 export const PROTOCOL_LEVEL = LEVELS.length;

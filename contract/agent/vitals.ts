@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { forbidsOwnerAny, LimitSets } from './machine-limits.ts';
+import { WakeInfo } from './wake.ts';
 
 /** The machine's owner has paused it: until this time (ms since 1970), or until the owner resumes it (null). */
 export const Pause = z.object({ until: z.number().int().nonnegative().nullable() });
@@ -48,6 +49,8 @@ export const Vitals = z.object({
   isDone: z.literal(true).optional(),
   /** The fence numbers of the suspended attempts whose commands had `longSuspensions`, and of delayed uploads of results. */
   suspended: z.array(z.number().int().nonnegative()).max(8192).optional(),
+  /** Reported by servers and by machines with `wake: on`, unless someone has set `off`. */
+  wake: WakeInfo.optional(),
   /** The limits in force; absent if there are none. */
   limits: LimitSets.optional(),
   /** The cache keys of the environments that the machine used last; absent if it has none. */

@@ -19,6 +19,9 @@ export const DEVICE_STATUSES = [
   'revoked',
   'outside hours',
   'metered',
+  'asleep',
+  'waking',
+  'does not wake',
 ] as const;
 export type DeviceStatus = (typeof DEVICE_STATUSES)[number];
 
@@ -26,11 +29,11 @@ type StatusFields = Pick<
   DeviceSummary,
   'state' | 'running' | 'completions' | 'drained' | 'paused' | 'outsideHours' | 'diskFull' | 'inUse' | 'power' | 'worksOnBattery' | 'tooHot'
 > &
-  Pick<DeviceSummary, 'metered'>;
+  Pick<DeviceSummary, 'metered' | 'sleep'>;
 
 export function statusOf(device: StatusFields): DeviceStatus {
   if (device.drained === true) return 'drained';
-  if (device.state !== 'present') return device.state;
+  if (device.state !== 'present') return device.sleep ?? device.state;
   if (device.paused !== undefined) return 'paused';
   if (device.outsideHours !== undefined) return 'outside hours';
   if (device.tooHot === true) return 'too hot';
@@ -41,8 +44,13 @@ export function statusOf(device: StatusFields): DeviceStatus {
   return device.running + (device.completions ?? 0) > 0 ? 'busy' : 'idle';
 }
 
+/** The history of availability does not record why a device was absent. */
+export function withoutSleep(status: DeviceStatus): DeviceStatus {
+  return status === 'asleep' || status === 'waking' || status === 'does not wake' ? 'absent' : status;
+}
+
 export function isConnected(status: DeviceStatus): boolean {
-  return status !== 'absent' && status !== 'enrolled' && status !== 'revoked';
+  return withoutSleep(status) !== 'absent' && status !== 'enrolled' && status !== 'revoked';
 }
 
 /** The load average per core; above 1 when processes wait for a core. Null if the device is not connected, or runs Windows, which has none. */

@@ -235,6 +235,10 @@ export const DeviceSummary = z.strictObject({
   diskFull: z.literal(true).optional(),
   /** It takes no new work, because its network is metered. */
   metered: z.literal(true).optional(),
+  /** For an absent device of a pool with wake-on-LAN, if it fell silent while no shard ran. */
+  sleep: z.enum(['asleep', 'waking', 'does not wake']).optional(),
+  /** Why the grid cannot wake it now. */
+  whyNotWoken: z.string().optional(),
   /** Why its limits let it load no model now, as text for users. */
   whyNoModels: z.string().optional(),
   /** The device's user is present, or its agent cannot tell. */

@@ -10,6 +10,7 @@ import type { DeviceRow } from '#store/rows.ts';
 
 import { machinesWanted, observe, type ScaledPool, whyUnserved } from './scaling-rules.ts';
 import { idleNodeOf, type Waiting, waitingShards, type WaitingSources, watchWaitingWork } from './waiting-work.ts';
+import { withSleepers } from './wake-rules.ts';
 
 /** An autoscaler or a temporary device that has been silent for this long is taken to have ended. */
 const SILENT_MS = 60_000;
@@ -84,9 +85,16 @@ export class PoolDemand implements DemandService {
     return { requested: tokens.length + rows.length - devices.length, devices };
   }
 
-  /** Adds to the reason of a job that lacks a machine what the autoscalers of its pools are doing about that. */
-  readonly explain = async (wait: JobWait, job: string, demand: Demand, rules: PoolRules): Promise<JobWait> => {
+  /** Adds to the reason of a job that lacks a machine what the waker and the autoscalers of its pools are doing about that. */
+  readonly explain = async (
+    plain: JobWait,
+    job: string,
+    demand: Demand,
+    rules: PoolRules,
+    devices: readonly DeviceRow[] = [],
+  ): Promise<JobWait> => {
     const [work, now] = [waitingShards(job, demand, 1), this.#sources.clock.wall()];
+    const wait = withSleepers(plain, work, devices, rules);
     const pools = (await this.#scaledPools(rules)).filter(({ name }) => work.mayRunIn({ pools: [name], rules }));
     const serving = pools.filter((pool) => whyUnserved(pool, work, now) === null);
     const pool = serving.find(({ autoscaler: { machines, max, isFailing } }) => machines < max && !isFailing) ?? serving[0] ?? pools[0];

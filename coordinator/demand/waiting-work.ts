@@ -7,6 +7,7 @@ import { type FleetNode, fleetNode } from '#actors/placement/fleet-node.ts';
 import { reputationBlock } from '#actors/placement/hard-filters.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { shared } from '#actors/quorum/roster.ts';
+import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { permits } from '#contract/inference/model-settings.ts';
 import { mayHave, type Membership, type PoolRules } from '#contract/pools/pool-rules.ts';
@@ -38,13 +39,19 @@ const VALID_MS = 500;
 const MAX_CHECKS = 20;
 const MAX_LOADS = 500;
 
-/** The device as placement would see it if it were connected and idle, so that only its hardware and software can exclude it. */
-export function idleNodeOf({ id, capabilities, trusted, builder, pools = [] }: DeviceRow, rules: PoolRules): FleetNode | undefined {
+/** The limits of a device that is not connected: its own, as far as they are stored, and the present ones of its pools. */
+export function limitsOf({ sleep, pools = [] }: DeviceRow, rules: PoolRules): LimitSet[] {
+  return [...(sleep?.limits ?? []), ...pools.map((pool) => ({ ...rules.limits?.get(pool), pool }))];
+}
+
+/** The device as placement would see it if it were connected and idle, so that only its hardware, software and limits can exclude it. */
+export function idleNodeOf(row: DeviceRow, rules: PoolRules): FleetNode | undefined {
+  const { id, capabilities, trusted, builder, pools = [], sleep } = row;
   if (capabilities === null) return undefined;
   return fleetNode({
     device: id,
     capabilities,
-    vitals: { ...UNKNOWN_VITALS, power: 'mains' },
+    vitals: { ...UNKNOWN_VITALS, power: 'mains', metered: sleep?.metered, limits: limitsOf(row, rules) },
     trusted,
     isBuilder: builder,
     membership: { pools, rules },
@@ -62,7 +69,8 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
     mayRunIn: (membership) => mayHave(membership, scope),
     capacityOf(node) {
       if (reputationBlock(node, demand, undefined, 0) !== null) return 0;
-      const times = Math.min(node.slots, node.cores / cores, node.memoryMiB / memoryMiB, gpus > 0 ? node.gpus.length / gpus : Infinity);
+      const [ownCores, ownMiB] = [Math.min(node.cores, node.ceilings.cores), Math.min(node.memoryMiB, node.ceilings.memoryMiB)];
+      const times = Math.min(node.slots, ownCores / cores, ownMiB / memoryMiB, gpus > 0 ? node.gpus.length / gpus : Infinity);
       return Math.max(1, Math.floor(times));
     },
   };

@@ -164,7 +164,9 @@ export class WaitMonitor {
     const ahead = await this.#jobAhead(outline.tenant, facts.blocks.holders);
     const why = withDiskHold(facts.why, await diskFull());
     const wait = describeWait({ ...facts, why, demand, devices, ahead });
-    return why.hold === 'none' && why.eligible === 0 ? (this.#args.explain?.(wait, outline.id, demand, facts.rules) ?? wait) : wait;
+    return why.hold === 'none' && why.eligible === 0
+      ? (this.#args.explain?.(wait, outline.id, demand, facts.rules, devices) ?? wait)
+      : wait;
   }
 
   async #jobAhead(tenant: string, holders: ReadonlyMap<string, number> = new Map()): Promise<JobWait['ahead']> {

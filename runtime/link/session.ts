@@ -193,3 +193,6 @@ class Session<In, Out> implements ServerSession<In, Out>, LinkSession<In, Out> {
     this.#suspended.emit();
   }
 }
+
+/** The reason of a session whose client has called `close()`. */
+export const CLOSED_BY_PEER = 'peer: closed';

@@ -48,5 +48,7 @@ export const Device = defineEntity({
     retired: p.boolean().default(false).index('devices_retired'),
     /** The names of its pools, which may have been deleted; null for none. */
     pools: p.json<string[]>().nullable(),
+    /** What is needed to wake it, or others through it. */
+    sleep: p.json<object>().columnType('json').nullable(),
   },
 });

@@ -16,7 +16,7 @@ import { commit } from './shards/commit.ts';
 import { createEnrolmentToken, findEnrolmentToken, listEnrolmentTokens, revokeEnrolmentToken } from './devices/enrolment-tokens.ts';
 import { createJob } from './jobs/create-job.ts';
 import { formerKeys, revokeDevice, rotateKey } from './devices/keys.ts';
-import { deviceFinder, listDevices, retireDevices, setDeviceState } from './devices/devices.ts';
+import { deviceFinder, listDevices, retireDevices, setDeviceState, setSleepNote } from './devices/devices.ts';
 import { enrol } from './devices/enrol.ts';
 import { deploymentMethods } from './deployments.ts';
 import { environmentMethods } from './environments.ts';
@@ -98,6 +98,7 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     findDevice: deviceFinder(db),
     listDevices: (ids) => listDevices(db, ids),
     retireDevices: (seenBefore, only) => retireDevices(db, seenBefore, only),
+    setSleepNote: (...args) => setSleepNote(db, ...args),
     openSession: sessionOpener(db),
     renewSessions: (sessions, at) => renewSessions(db, sessions, at),
     setDeviceState: (device, sessionEpoch, state, at) =>

@@ -142,7 +142,7 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
   };
 }
 
-export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted, d.builder, d.retired, d.pools`;
+export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep`;
 
 export interface DeviceRecord {
   id: string;
@@ -157,6 +157,7 @@ export interface DeviceRecord {
   trusted: boolean;
   builder: boolean;
   retired: boolean;
+  sleep: DeviceRow['sleep'] | null;
   pools: string[] | null;
 }
 
@@ -174,6 +175,7 @@ export function deviceRow(r: DeviceRecord): DeviceRow {
     trusted: r.trusted,
     ...(r.builder && { builder: true }),
     ...(r.retired && { retired: true }),
+    ...(r.sleep && { sleep: r.sleep }),
     ...poolsField(r.pools),
   };
 }

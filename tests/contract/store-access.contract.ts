@@ -77,6 +77,17 @@ export function storeAccessContract(open: OpenStore): void {
       expect((await store.listDevices()).map(({ id }) => id)).toEqual(['dev-2', 'dev-1']);
     });
 
+    it('keeps a device’s sleep note across sessions, and refuses that of an older session', async () => {
+      const { store } = await Scene.open(open);
+      await store.createEnrolmentToken(token);
+      await store.enrol('token', device(1), 1_000);
+      const note = { power: 'mains', maySleep: true, wasInUse: false, jobs: [] } as const;
+      expect(await store.setSleepNote('dev-1', 0, note)).toBe(true);
+      expect((await store.openSession('dev-1', CAPABILITIES, 3_000))?.device.sleep).toEqual(note);
+      expect([await store.setSleepNote('dev-1', 0, note), await store.setSleepNote('dev-1', 1, undefined)]).toEqual([false, true]);
+      expect(await store.findDevice('dev-1')).not.toHaveProperty('sleep');
+    });
+
     it('retires only temporary devices, which are then listed only by id and cannot connect', async () => {
       const { store } = await Scene.open(open);
       await store.createEnrolmentToken(token);

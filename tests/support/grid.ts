@@ -65,6 +65,8 @@ export interface Grid {
 }
 
 export interface AgentStart {
+  /** The command that starts the agent. */
+  readonly wrapper?: readonly string[];
   readonly slots?: number;
   readonly models?: readonly string[];
   /** The context size of each generation, and the number of concurrent generations. */
@@ -266,6 +268,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         sequences,
         dedicated,
         own = false,
+        wrapper = own ? WITHOUT_NAMESPACES : [],
         hasUser = false,
         threads,
         systemRoot,
@@ -302,7 +305,7 @@ export async function startGrid(options: GridOptions = {}): Promise<Grid> {
         ...environment,
         ...(systemRoot === undefined ? {} : { CORPGRID_SYSTEM_ROOT: systemRoot }),
       };
-      const started = await start({ program, args, wrapper: own ? WITHOUT_NAMESPACES : [] }, env, (out) => out.includes(' runs; '), keep);
+      const started = await start({ program, args, wrapper }, env, (out) => out.includes(' runs; '), keep);
       const device = /\((dev-[0-9a-z]+)\)/.exec(started.stdout())?.[1] ?? '';
       const agent: AgentProcess = { ...started, name, device };
       agents.push(agent);

@@ -5,6 +5,7 @@ import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import type { Epochs } from '#agent/session/epochs.ts';
 import type { Journal } from '#agent/session/journal.ts';
+import type { SessionArgs } from '#agent/session/session-args.ts';
 import { sessionActor } from '#agent/session/session.actor.ts';
 import type { SessionRef } from '#agent/session/session.protocol.ts';
 import { laneOfReport } from '#contract/agent/agent-lanes.ts';
@@ -116,6 +117,7 @@ export class SimulatedAgent {
   refusedForGood = false;
   /** Default: all of it. */
   memoryFreeBytes: number | undefined;
+  sendWakePacket: SessionArgs['sendWakePacket'];
   readonly programs: SimulatedProgram[] = [];
   readonly #asleep: SimulatedProgram[] = [];
   #vitals = VITALS;
@@ -179,6 +181,7 @@ export class SimulatedAgent {
           sequences: 1,
           log: silent,
         },
+        sendWakePacket: async (order) => this.sendWakePacket?.(order),
         onUpdate: ({ type, id }, report) => void (type === 'update' && report({ type: 'updateState', id, state: 'staged' })),
         openLink: (events, hello) =>
           this.#withLateReplies(

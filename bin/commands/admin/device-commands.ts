@@ -50,6 +50,13 @@ function printDevices(devices: readonly DeviceSummary[]): void {
     const subject = alike.length === 1 ? `${alike[0]?.name} has` : `${alike.length} devices have`;
     if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
   }
+  for (const [why, alike] of Map.groupBy(devices, (d) => d.whyNotWoken)) {
+    const names = alike
+      .slice(0, 5)
+      .map(({ name }) => name)
+      .join(', ');
+    if (why) print(onOneLine(`cannot wake ${names}${alike.length > 5 ? ` and ${alike.length - 5} more` : ''}: ${why}`));
+  }
 }
 
 function stateWords(device: DeviceSummary): string {

@@ -22,6 +22,7 @@ import { LimitSets } from '../machine-limits.ts';
 import { ListedObject, MAX_LISTED_OBJECTS, PEER_COMMANDS } from '../peer-link.ts';
 import { STAGE_COMMANDS } from '../stage-link.ts';
 import { Disturbance } from '../vitals.ts';
+import { WakeMessage } from '../wake.ts';
 import { GpuIndices } from './hello.ts';
 import { DataTerms, EraseMessage } from '../erasure-link.ts';
 
@@ -293,6 +294,7 @@ export const ToAgent = z.discriminatedUnion('type', [
   RestartMessage,
   EraseMessage,
   ExecMessage,
+  WakeMessage,
   ...STAGE_COMMANDS,
   ...PEER_COMMANDS,
   z.strictObject({ type: z.literal('cancelGeneration'), generation: GenerationId }),

@@ -54,6 +54,13 @@ export async function retireDevices(db: Database, seenBefore: number, only: stri
   return rows.map(({ id }) => id);
 }
 
+export async function setSleepNote(db: Database, device: string, sessionEpoch: number, note: DeviceRow['sleep']): Promise<boolean> {
+  const { rows } = await sql`
+    update devices set sleep = ${note ? JSON.stringify(note) : null}::json where id = ${device} and session_epoch = ${sessionEpoch} returning id
+  `.execute(db);
+  return rows.length === 1;
+}
+
 export interface DeviceStateChange {
   readonly device: string;
   /** The session that requests the change, or null for an administrator. */

@@ -9,7 +9,16 @@ import type { Connection } from './transaction.ts';
 
 type Devices = Pick<
   Store,
-  'enrol' | 'findDevice' | 'listDevices' | 'retireDevices' | 'openSession' | 'renewSessions' | 'setDeviceState' | 'rotateKey' | 'formerKeys'
+  | 'enrol'
+  | 'findDevice'
+  | 'listDevices'
+  | 'retireDevices'
+  | 'setSleepNote'
+  | 'openSession'
+  | 'renewSessions'
+  | 'setDeviceState'
+  | 'rotateKey'
+  | 'formerKeys'
 >;
 
 export function deviceMethods(connection: Connection, tables: Tables): Devices {
@@ -74,6 +83,7 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
           return device.row.id;
         });
       }),
+    setSleepNote: sleepNoteSetter(connection, tables),
     listDevices: (ids) =>
       connection.read('listDevices', () =>
         [...(ids ? new Set(ids.flatMap((id) => tables.devices.get(id) ?? [])) : tables.devices.values())]
@@ -156,6 +166,19 @@ export function deviceMethods(connection: Connection, tables: Tables): Devices {
       }),
     formerKeys: () => connection.read('formerKeys', () => tables.formerKeys.map((key) => ({ ...key }))),
   };
+}
+
+function sleepNoteSetter(connection: Connection, tables: Tables): Store['setSleepNote'] {
+  return (id, sessionEpoch, note) =>
+    connection.transaction('setSleepNote', async (tx) => {
+      await tx.statement();
+      await tx.lock('device', [id], 'no key update');
+      const device = tables.devices.get(id);
+      if (device?.row.sessionEpoch !== sessionEpoch) return false;
+      const { sleep: _sleep, ...row } = device.row;
+      tx.set<MemoryDevice>(device, { row: { ...row, ...(note && { sleep: structuredClone(note) }) } });
+      return true;
+    });
 }
 
 function isCurrent(device: MemoryDevice | undefined, sessionEpoch: number): device is MemoryDevice {

@@ -151,3 +151,24 @@ describe('the user on other systems', () => {
     expect(await watchOwner({ clock, platform: 'freebsd' }).read()).toBe('unwatched');
   });
 });
+
+it.each(['win32', 'darwin'] as const)(
+  'a woken desk is not in use until there is input, although %s resets its idle time',
+  async (platform) => {
+    let [now, inputAt] = [900_000, 0];
+    const windows = { idleMs: () => now - inputAt, power: () => 'mains' as const };
+    const ask = async (): Promise<string> => `"HIDIdleTime" = ${windows.idleMs() * 1e6}`;
+    const watch = watchOwner({ clock: { now: () => now, wall: () => now }, platform, root: await temporaryFolder('owner'), ask, windows });
+    const readings = [await watch.read()];
+    for (const [ms, isReset] of [
+      [3_600_000, true],
+      [2_000, false],
+      [750, true],
+    ] as const) {
+      now += ms;
+      if (isReset) inputAt = now;
+      readings.push(await watch.read());
+    }
+    expect(readings).toEqual(['away', 'away', 'away', 'present']);
+  },
+);
