@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { availableParallelism, tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -35,6 +35,12 @@ describe('a command under Seatbelt', () => {
     const layers = [writeLayer(folder, { 'bin/own.sh': '#!/bin/sh\ncat - data', empty: null }), writeLayer(folder, { data: '!' })];
     const argv = ['/bin/sh', '-c', 'bin/own.sh; printf "%s|%s" "$1" "$TEXT"; test "$PWD/../tmp" -ef "$TMPDIR"', 'sh', text];
     expect(await outputOf({ run: argv, input: 'in', process: { layers, env: { TEXT: text } } })).toBe(`in!${text}|${text}`);
+  });
+
+  it('may use all cores, at low priority', async () => {
+    // The priority is lowered just after the start.
+    const script = 'until [ "$(nice)" -ge 10 ]; do :; done; env -u OMP_NUM_THREADS -u OMP_THREAD_LIMIT nproc';
+    expect(Number(await outputOf({ run: script }))).toBeGreaterThanOrEqual(availableParallelism());
   });
 
   it('finds its environment and its own modules in their real folders', async () => {

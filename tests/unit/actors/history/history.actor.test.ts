@@ -110,3 +110,24 @@ it('keeps the most restrictive status of each minute, and tells an absent device
       'null 1435', 'idle 1', 'in use 1', 'absent 1', 'null 1', 'busy 1',
     ]); // prettier-ignore
   }));
+
+it('shows that a desk was in use for 24 hours, and deletes that an hour later', () =>
+  withSystem(async (stage) => {
+    const database = createMemoryDatabase();
+    const [{ store }, { host }] = [database.connect(), stage];
+    await nextHour(stage);
+    const hour = host.clock.wall() - 5_000;
+    const { connected } = coordinator(stage, database, 0);
+    connected.set(DEVICE.id, { summary: async () => ({ ...DEVICE, inUse: true }) });
+    await host.advance(MINUTE_MS);
+    connected.clear();
+    async function after(minutes: number): Promise<boolean[]> {
+      host.skewWall(hour + (minutes - 1) * MINUTE_MS + 5_000 - host.clock.wall());
+      await host.advance(MINUTE_MS);
+      const { spans } = await readAvailability(store, DEVICE, host.clock.wall());
+      return [spans.some(({ status }) => status === 'in use'), (await store.availabilityOf(DEVICE.id, [hour])).size > 0];
+    }
+    expect(await after(24 * 60 - 1)).toEqual([true, true]);
+    expect(await after(24 * 60)).toEqual([false, true]);
+    expect(await after(25 * 60 + 2)).toEqual([false, false]);
+  }));

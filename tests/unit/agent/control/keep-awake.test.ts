@@ -101,6 +101,8 @@ describe('the inhibitors', () => {
     [KDE, 'other', `${LID} LockedHint=yes`, ['idle']],
     [GNOME, 'own', 'IdleHint=yes', ['session 7']],
     [GNOME, 'other', '', []],
+    // The package's agent blocks Sleep until the user unlocks the screen.
+    [GNOME, 'other', 'LockedHint=yes', ['idle', 'sleep']],
     [GNOME, 'other', 'Class=greeter', ['idle', 'sleep']],
     [GNOME, 'other', `${LID} IdleHint=yes LidClosed=yes Docked=yes`, ['sleep']],
     [GNOME, 'other', 'IdleHint=yes LidClosed=yes Docked=no', []],
