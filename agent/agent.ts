@@ -114,8 +114,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       checkOnly: options.checkOnly,
     });
     printGpus(capabilities.gpus, found.problems, log);
-    const sensors = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log });
-    opened = sensors;
+    const sensors = (opened = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log }));
     const { caches } = control;
     const shared = { now: () => host.clock.wall(), admit: caches.admit };
     const { bundles, environments, jobData } = await openCaches(options, { folder, journal, compute, cool: () => runner.cool() }, shared);

@@ -16,8 +16,9 @@ it('an update skips a paused desk and goes on, and the desk follows when its pau
   const { join: line } = await createToken(grid, '--uses', '2', '--updates', publicKey);
   const [desk, next] = [createMachine(), createMachine()];
   for (const machine of [desk, next]) onTestFinished(() => machine.end());
-  const withLogind = 'mkdir -p root/run/systemd/sessions root/sys/class root/proc; export CORPGRID_SYSTEM_ROOT=$PWD/root';
-  const { id } = await untilJoined(grid, 'desk', desk.start(`${withLogind}; ${line} --no-service --name desk --slots 1`));
+  await desk.run('mkdir -p root/run/systemd/sessions root/sys/class root/proc');
+  const withLogind = 'env CORPGRID_SYSTEM_ROOT="$PWD/root"';
+  const { id } = await untilJoined(grid, 'desk', desk.start(`${withLogind} ${line} --no-service --name desk --slots 1`));
   await untilJoined(grid, 'next', next.start(`${line} --no-service --name next --while-in-use --slots 1`));
   await desk.run('.local/bin/corpgrid agent pause');
   await waitUntil('it is paused', async () => (await grid.client.device(id)).paused !== undefined);

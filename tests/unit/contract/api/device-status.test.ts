@@ -13,6 +13,7 @@ it('gives each status for its cause, in the stored order', () => {
     {}, { completions: 1 }, { state: 'draining', running: 1 }, { state: 'draining', drained: true }, { diskFull: true }, { inUse: true, running: 1 },
     { power: 'battery', inUse: true }, { tooHot: true }, { paused: { until: null }, inUse: true }, { state: 'absent' }, { state: 'enrolled' }, { state: 'revoked' },
     { outsideHours: { until: 1 } }, { metered: true },
+    { state: 'absent', sleep: 'asleep' }, { state: 'absent', sleep: 'waking' }, { state: 'absent', sleep: 'does not wake' },
   ];
   expect(causes.map((cause) => statusOf(device(cause)))).toEqual(DEVICE_STATUSES);
 });

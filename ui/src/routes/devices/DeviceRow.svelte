@@ -31,7 +31,7 @@
   }
   /** How long it has been absent, or when its pause ends. */
   const time = $derived.by(() => {
-    if (device.state === 'absent' && device.lastSeenAt !== null) return duration(now.current - device.lastSeenAt);
+    if ((status === 'absent' || status === 'asleep') && device.lastSeenAt !== null) return duration(now.current - device.lastSeenAt);
     const until = device.state === 'present' ? (device.paused ?? device.outsideHours)?.until : undefined;
     return typeof until === 'number' ? `until ${clock(until, now.current)}` : '';
   });
