@@ -26,6 +26,7 @@ import { PeerService } from '#agent/peers/peer-service.ts';
 import { obstacleOf } from '#agent/sandbox/sandbox-problem.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
 import { handBack } from '#agent/session/hand-back.ts';
+import { hostSignalWait } from '#agent/session/host-signal.ts';
 import { type Journal, openJournal } from '#agent/session/journal.ts';
 import { readPause } from '#agent/session/pause.ts';
 import { rotateKey } from '#agent/session/rotate-key.ts';
@@ -164,6 +165,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           options.updates?.receive(order, report, { ...grid.transfer(), pace: bulk.pace('an update', UPDATE_RULE) }),
         log,
         isLastRun: options.ending !== undefined,
+        awaitHostSignal: hostSignalWait(host),
         attempt: attemptActor,
         models: modelsActor,
         modelArgs: {

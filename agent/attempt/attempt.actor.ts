@@ -50,6 +50,10 @@ function refuseCheckpoint({ command, owner, log }: AttemptArgs, { sha256, size }
   owner.checkpoint({ type: 'checkpoint', fence, event: 'refused', checkpoint, steps: 1, reason: reason.slice(0, REASON_LIMIT) });
 }
 
+function confirmed<T>(outcome: Promise<T>, { confirmEnd }: AttemptArgs): Promise<T> {
+  return confirmEnd === undefined ? outcome : outcome.then(confirmEnd, confirmEnd).then(() => outcome);
+}
+
 /** `transfer` is for what the attempt needs, and `outgoing` for what it produces. */
 function transfersOf(
   context: Context<typeof AttemptProtocol>,
@@ -186,7 +190,7 @@ export const attemptActor = defineActor({
       return made.bytes === undefined ? { vote, report, output: files.outputPath } : { vote, report };
     }
 
-    const finishing = finish();
+    const finishing = confirmed(finish(), args);
     context.pipe(finishing, (result) => {
       if (!result.ok) return fail(result.error);
       owner.finished(result.value);

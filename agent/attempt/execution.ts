@@ -39,6 +39,8 @@ export interface ExecutionArgs {
   readonly calls?: LeasedCalls | undefined;
   /** The command has succeeded, and its output files are being packed. */
   readonly onCollect?: (() => void) | undefined;
+  /** Must resolve before the session is told how the program has ended (host-signal.ts). */
+  readonly confirmEnd?: (() => Promise<void>) | undefined;
 }
 
 /** What an execution gets from its actor. */
@@ -125,7 +127,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
 /** Runs a request with the checkpoints that its command asks for, and from the command's checkpoint if that is valid. */
 async function runWithCheckpoints(
   request: Parameters<JobRunner['run']>[0],
-  { command, runner }: ExecutionArgs,
+  { command, runner, confirmEnd }: ExecutionArgs,
   around: Surroundings,
 ): Promise<DriverResult> {
   const { files, transfer, refuse } = around;
@@ -145,6 +147,7 @@ async function runWithCheckpoints(
   if (checkpoint.from === undefined || from === null) return runner.run({ ...request, checkpoints });
   const result = await runner.run({ ...request, checkpoints: { ...checkpoints, from } });
   if (result.ok || result.machineFailed === true || transfer.signal.aborted) return result;
+  if (confirmEnd !== undefined) await confirmEnd();
   // The checkpoint may be the cause of the failure.
   refuse(checkpoint.from, result.reason);
   return result.checkpointRefused === true ? runner.run({ ...request, checkpoints }) : result;

@@ -10,7 +10,12 @@ export interface WorkerLeaseOptions {
   readonly now: () => number;
   readonly after: (ms: number, run: () => void) => Cancellable;
   readonly send: (message: LeaseReport) => void;
+  /** Resolves within `maxMs` to whether a reply counts (host-signal.ts). */
+  readonly confirm?: ((maxMs: number) => Promise<boolean>) | undefined;
 }
+
+/** The next call waits for the confirmation, which therefore takes only this much longer than its own call. */
+const MIN_CONFIRM_MS = 10;
 
 /** The lease of a worker, between the session and the driver. contract/agent/lease-link.ts describes its states. */
 export class WorkerLease implements LeasedCalls {
@@ -20,6 +25,7 @@ export class WorkerLease implements LeasedCalls {
   #openedAt: number | null = null;
   /** The number of the current call, or of the last one. */
   #call: number | null = null;
+  #confirming: Promise<void> | undefined;
   #isRecalled = false;
   #isClosed = false;
 
@@ -29,6 +35,7 @@ export class WorkerLease implements LeasedCalls {
 
   next(): Promise<Uint8Array | null> {
     const { fence, terms, now, after, send } = this.#options;
+    if (this.#confirming !== undefined) return this.#confirming.then(() => this.next());
     if (this.#isClosed) return Promise.resolve(null);
     if (this.#openedAt === null) send({ type: 'leaseOpened', fence });
     this.#openedAt ??= now();
@@ -41,6 +48,15 @@ export class WorkerLease implements LeasedCalls {
   }
 
   reply(output: Uint8Array, seconds: number): void {
+    const { confirm } = this.#options;
+    if (confirm === undefined) return this.#send(output, seconds);
+    this.#confirming = confirm(MIN_CONFIRM_MS + 1_000 * seconds).then((counts) => {
+      this.#confirming = undefined;
+      return counts ? this.#send(output, seconds) : this.close();
+    });
+  }
+
+  #send(output: Uint8Array, seconds: number): void {
     const { fence, send } = this.#options;
     if (!this.#isClosed && this.#call !== null) send({ type: 'reply', fence, call: this.#call, output, seconds });
   }

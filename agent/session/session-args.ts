@@ -20,6 +20,7 @@ import type { LinkClient, LinkClientOptions } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { Epochs } from './epochs.ts';
+import type { AwaitHostSignal } from './host-signal.ts';
 import type { Journal } from './journal.ts';
 
 /** The link events that the session handles. */
@@ -51,6 +52,7 @@ export interface SessionArgs {
   readonly bulk?: BulkWork | undefined;
   /** The agent may never run here again, so it delivers its results before it stops. */
   readonly isLastRun?: boolean;
+  readonly awaitHostSignal?: AwaitHostSignal | undefined;
   readonly log: Log;
   readonly attempt: ActorDefinition<typeof AttemptProtocol, AttemptArgs>;
   readonly models: ActorDefinition<typeof ModelsProtocol, ModelsArgs>;

@@ -35,7 +35,7 @@ interface Held extends MeasuredAttempt {
   ranMs?: number;
   suspendedAt?: number;
   hasCheckpoint?: true;
-  /** It was entered, and its job verifies results: no vote, failure or checkpoint of it may reach the grid. */
+  /** It was entered and its job verifies results, or the host may have ended it: no vote, failure or checkpoint of it may reach the grid. */
   runsAgain?: boolean;
 }
 
@@ -205,7 +205,7 @@ export class SessionAttempts {
   /** The attempt has a result or has failed. Returns false if that does not count: it was stopped before, or must run again. */
   ended(fence: Fence): boolean {
     const held = this.heldOf(fence);
-    if (held?.runsAgain === true) this.release(held.command, ENTERED);
+    if (held?.runsAgain === true) this.release(held.command, this.isStopping ? this.#pauseReason() : ENTERED);
     this.vacate(fence);
     return this.#held.delete(fenceText(fence));
   }
@@ -289,7 +289,16 @@ export class SessionAttempts {
 
   #leaseFor({ fence, process }: AttemptSpec): WorkerLease | undefined {
     const [context, terms, send] = [this.#context, process?.worker?.lease, this.#parts.uplink.report];
-    return terms && new WorkerLease({ fence, terms, send, now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) });
+    const confirm = this.#args.awaitHostSignal && ((maxMs: number) => this.#outlives(maxMs));
+    return (
+      terms && new WorkerLease({ fence, terms, send, confirm, now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) })
+    );
+  }
+
+  /** Whether the agent outlives what has just ended (host-signal.ts). */
+  async #outlives(maxMs?: number): Promise<boolean> {
+    await this.#args.awaitHostSignal?.(maxMs);
+    return !this.isStopping;
   }
 
   #free(held: Held): void {
@@ -355,13 +364,19 @@ export class SessionAttempts {
     const onMemory = (bytes: number): void => this.memory.measured(held, bytes);
     const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
     const isLeaving = (): boolean => held.preemption?.isLeaving === true || this.#parts.drain.closing;
-    const onCollect = (): void => void (held.isFinishing = true);
+    const confirm = (): Promise<void> => this.#outlives().then((counts) => void (held.runsAgain ||= !counts));
+    let collected: Promise<void> | undefined;
+    const confirmEnd = this.#args.awaitHostSignal && (() => collected ?? confirm());
+    const onCollect = (): void => {
+      held.isFinishing = true;
+      collected = confirmEnd?.();
+    };
     const own = { command, isQueued, isLeaving, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease };
     const ref = this.#context.spawn({
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,
       restart: 'temporary',
-      args: { ...this.#args, ...own, onCollect, owner: this.#owner, signer: this.#signer, seats: this.seats },
+      args: { ...this.#args, ...own, onCollect, confirmEnd, owner: this.#owner, signer: this.#signer, seats: this.seats },
     });
     // A crash of the attempt's actor is a failed attempt, never a silent one.
     this.#context.watch(ref, ({ reason }) => {

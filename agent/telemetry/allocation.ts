@@ -1,14 +1,18 @@
 import { availableParallelism } from 'node:os';
 
-/** What Slurm has allocated to the agent. A cluster need not enforce that; Node itself respects CPU affinity and cgroups. */
+import { readKernelFile } from '#runtime/os/processes.ts';
+
+/** What Slurm has allocated to the agent. A cluster need not enforce that; Node itself respects CPU affinity and cgroup v2. */
 
 function amount(environment: NodeJS.ProcessEnv, name: string): number {
   const value = Number(environment[name]);
   return Number.isInteger(value) && value > 0 ? value : Infinity;
 }
 
-export function allocatedCores(environment = process.env): number {
-  return Math.min(availableParallelism(), slurmCores(environment));
+export function allocatedCores(environment = process.env, read: (file: string) => string = readKernelFile): number {
+  // Node misses a container's quota under cgroup v1.
+  const [quota = 0, period = 0] = ['quota', 'period'].map((name) => Number(read(`/sys/fs/cgroup/cpu/cpu.cfs_${name}_us`)));
+  return Math.min(availableParallelism(), slurmCores(environment), quota > 0 ? Math.max(1, Math.floor(quota / period)) : Infinity);
 }
 
 function slurmCores(environment: NodeJS.ProcessEnv): number {

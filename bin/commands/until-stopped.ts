@@ -13,18 +13,19 @@ export interface Stopping {
 
 /**
  * Resolves at the first SIGINT, SIGTERM, SIGHUP or Ctrl-Break on Windows, or when `stop` or `fail` is called. A further signal a second or more later ends the
- * process immediately.
+ * process immediately, unless it is `repeatable`.
  */
 export function untilStopped(
   from: Pick<EventEmitter, 'on'> & { exit(code: number): void } = process,
   now: () => number = () => performance.now(),
   signals = STOP_SIGNALS,
+  repeatable?: NodeJS.Signals,
 ): Stopping {
   const { promise, resolve } = Promise.withResolvers<NodeJS.Signals | 'done' | 'failed'>();
   let askedAt: number | null = null;
   for (const signal of signals) {
     from.on(signal, () => {
-      if (askedAt !== null && now() - askedAt >= REPEAT_SIGNAL_MS) from.exit(130);
+      if (signal !== repeatable && askedAt !== null && now() - askedAt >= REPEAT_SIGNAL_MS) from.exit(130);
       askedAt ??= now();
       resolve(signal);
     });

@@ -67,6 +67,7 @@ it('an agent is idle only if no work has finished either, and stops before its l
 
 it('an agent offers only what Slurm has allocated', () => {
   const job = { SLURM_JOB_ID: '7', SLURM_CPUS_ON_NODE: '1' };
+  expect(allocatedCores({}, (file) => (file.includes('quota') ? '150000\n' : '100000\n'))).toBe(1);
   expect([allocatedCores(job), allocatedBytes({ ...job, SLURM_MEM_PER_NODE: '0' })]).toEqual([1, Infinity]);
   expect(allocatedBytes({ SLURM_CPUS_ON_NODE: '4', SLURM_MEM_PER_CPU: '512' })).toBe(2 ** 31);
   expect([{}, job, { ...job, SLURM_JOB_GPUS: '0' }].map((one) => isAllocatedNoGpu(one))).toEqual([false, true, false]);

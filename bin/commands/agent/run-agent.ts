@@ -131,7 +131,13 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
   const [url, ...more] = given.trim() === '' ? [] : checkGridUrls(given);
   const peers = peerPortOf(options.peers, options.peersAddress);
   let refused = false;
-  const stopping = untilStopped();
+  // Slurm repeats its SIGTERM, and no later run would deliver the results of an agent that ends by itself.
+  const stopping = untilStopped(
+    process,
+    undefined,
+    undefined,
+    (options.idleExit ?? options.lifetime) === undefined ? undefined : 'SIGTERM',
+  );
   if (options.tied === true) process.stdin.resume().once('end', () => stopping.stop());
   const stateFolder = path.resolve(options.state);
   const checkOnly = options.check === true;

@@ -35,6 +35,7 @@ export interface Scene {
   readonly window: { isFull: boolean; isIdle: boolean };
   /** The logs of completions, as the models actor gets them. */
   readonly logs: ModelsArgs['logs'];
+  readonly attempts: AttemptArgs[];
   readonly began: number[];
   /** Fences of attempts that fetched their files while they were queued. */
   readonly prepared: number[];
@@ -85,12 +86,20 @@ export async function openScene({
   maxVotes,
   disk = (journal) => journal,
   removed = Promise.resolve(),
-}: { state?: string; maxVotes?: number; disk?: (journal: Journal) => Journal; removed?: Promise<void> } = {}): Promise<Scene> {
+  more,
+}: {
+  more?: Partial<SessionArgs>;
+  state?: string;
+  maxVotes?: number;
+  disk?: (journal: Journal) => Journal;
+  removed?: Promise<void>;
+} = {}): Promise<Scene> {
   const folder = state ?? (await temporaryFolder('session'));
   const [began, prepared, asked, suspensions]: number[][] = [[], [], [], []];
   const [reported, heartbeats]: [FromAgent[], Scene['heartbeats']] = [[], []];
   const machine: Scene['machine'] = { vitals: UNKNOWN_VITALS, unloads: 0 };
   const vitals = (): Promise<Vitals> => Promise.resolve(machine.vitals);
+  const attempts: AttemptArgs[] = [];
   const logged: string[] = [];
   const note = (_fields: object, text: string): void => void logged.push(text);
   const log: Log = { debug: () => {}, info: note, warn: () => {}, error: () => {}, child: () => log };
@@ -133,7 +142,9 @@ export async function openScene({
       log,
       attempt: defineActor({
         protocol: AttemptProtocol,
-        start(context, { command, isQueued }: AttemptArgs) {
+        start(context, args: AttemptArgs) {
+          const { command, isQueued } = args;
+          attempts.push(args);
           (isQueued ? prepared : began).push(command.fence.seq);
           context.onStop(() => removed);
           const nothing = (): void => undefined;
@@ -184,6 +195,7 @@ export async function openScene({
       },
       onRefused: () => undefined,
       onState: () => undefined,
+      ...more,
     },
   });
   await session.report(undefined, { timeoutMs: 5_000 });
@@ -197,7 +209,23 @@ export async function openScene({
     await session.report(undefined, { timeoutMs: 5_000 });
   };
   const { logs } = await modelArgs.promise;
-  return { folder, session, machine, window, logs, ...link, began, prepared, asked, suspensions, reported, heartbeats, logged, pass };
+  return {
+    folder,
+    session,
+    machine,
+    window,
+    logs,
+    ...link,
+    attempts,
+    began,
+    prepared,
+    asked,
+    suspensions,
+    reported,
+    heartbeats,
+    logged,
+    pass,
+  };
 }
 
 export const fence = (seq: number): { epoch: number; seq: number } => ({ epoch: 1, seq });

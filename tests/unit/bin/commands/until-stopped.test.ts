@@ -4,11 +4,15 @@ import { expect, it } from 'vitest';
 
 import { untilStopped } from '#bin/commands/until-stopped.ts';
 
-function signalled(): { send: (signal: NodeJS.Signals, at: number) => void; exits: number[]; stopped: Promise<unknown> } {
+function signalled(repeatable?: NodeJS.Signals): {
+  send: (signal: NodeJS.Signals, at: number) => void;
+  exits: number[];
+  stopped: Promise<unknown>;
+} {
   const exits: number[] = [];
   const source = Object.assign(new EventEmitter(), { exit: (code: number) => void exits.push(code) });
   let now = 0;
-  const { stopped } = untilStopped(source, () => now);
+  const { stopped } = untilStopped(source, () => now, undefined, repeatable);
   const send = (signal: NodeJS.Signals, at: number): void => {
     now = at;
     source.emit(signal);
@@ -28,4 +32,10 @@ it('a second signal after one second forces the exit', () => {
   send('SIGTERM', 5_000);
   send('SIGINT', 6_000);
   expect(exits).toEqual([130]);
+});
+
+it('a signal that the host repeats does not force the exit', () => {
+  const { send, exits } = signalled('SIGTERM');
+  for (const at of [0, 5_000]) send('SIGTERM', at);
+  expect(exits).toEqual([]);
 });
