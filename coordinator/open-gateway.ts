@@ -65,6 +65,7 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
     serveObject,
     acceptPeer: (socket) => cluster.accept(socket),
     tls,
+    publicUrl: startup.publicUrl,
     oidc: startup.oidc,
     uiFolder: startup.uiFolder,
     packagesFolder: path.join(dataFolder, 'packages'),

@@ -39,7 +39,7 @@ export interface CoordinatorOptions {
   readonly bucketHosts?: readonly string[] | undefined;
   readonly smtp?: Services['smtp'];
   readonly localAgent?: Services['localAgent'];
-  /** The grid's URL in the links of notices; undefined: this coordinator's address. */
+  /** The grid's URL for its certificate, login and join lines, and notices; undefined: this coordinator's address. */
   readonly publicUrl?: string | undefined;
   /** How long the audit log keeps an entry; undefined: a year. */
   readonly keepEventsMs?: number | undefined;

@@ -21,16 +21,17 @@ interface TlsSettings {
   readonly dataFolder: string;
   readonly listen: string;
   readonly advertise?: string | undefined;
+  readonly publicUrl?: string | undefined;
   readonly log: Log;
 }
 
 /** Undefined: plain HTTP. `seed` is the secret of the grid key. */
 export async function openTls(settings: TlsSettings, seed: Uint8Array, now: number): Promise<OpenedTls | undefined> {
-  const { tls, dataFolder, listen, advertise, log } = settings;
+  const { tls, dataFolder, listen, advertise, publicUrl, log } = settings;
   if (tls === undefined) return undefined;
   if (tls !== 'auto') return readTlsFiles(tls, log, now);
   const { automaticCertificate } = await import('./automatic-certificate.ts');
-  const hosts = [listen, ...(advertise === undefined ? [] : [new URL(advertise).hostname])];
+  const hosts = [listen, ...[advertise, publicUrl].flatMap((url) => URL.parse(url ?? '')?.hostname ?? [])];
   return automaticCertificate({ seed, folder: path.join(dataFolder, 'tls'), hosts, now });
 }
 

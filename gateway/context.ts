@@ -76,6 +76,7 @@ export interface GatewayArgs {
   readonly diskFull: () => Promise<GridError | null>;
   /** Undefined: plain HTTP. */
   readonly tls?: ServerTls | undefined;
+  readonly publicUrl?: string | undefined;
   /** Undefined: no sign-in through OpenID Connect. */
   readonly oidc?: OidcSettings | undefined;
   readonly uiFolder: string;

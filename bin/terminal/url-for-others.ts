@@ -5,6 +5,8 @@ import { tlsProblem } from '#runtime/net/pin.ts';
 const HERE = new Set(['127.0.0.1', 'localhost', '[::1]']);
 const TIMEOUT_MS = 1_000;
 
+export const isLoopbackUrl = (url: string): boolean => HERE.has(URL.parse(url)?.hostname ?? '');
+
 /** This machine's IPv4 addresses, apart from loopback. */
 export function ownAddresses(): string[] {
   return Object.values(networkInterfaces()).flatMap((all = []) =>
@@ -23,8 +25,7 @@ export async function urlForOthers(
   addresses: readonly string[] = ownAddresses(),
   answers: (url: string) => Promise<boolean> = isAnswering,
 ): Promise<string | null> {
-  const known = new URL(url);
-  if (!HERE.has(known.hostname)) return url;
+  if (!isLoopbackUrl(url)) return url;
   for (const address of addresses) {
     const other = new URL(url);
     other.hostname = address;

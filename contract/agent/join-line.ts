@@ -26,6 +26,8 @@ export interface GridPins {
   readonly pin: string | null;
   /** The pin of a certificate from an authority. No line should contain it, because the key may change at each renewal. */
   readonly issuedPin?: string;
+  /** The coordinator's CORPGRID_PUBLIC_URL. */
+  readonly publicUrl?: string | undefined;
 }
 
 export interface CliSource extends GridPins {

@@ -58,7 +58,7 @@ async function sendBytes(reply: FastifyReply, source: Buffer | string | null): P
 export function joinRoutes(
   app: FastifyInstance,
   serve: Serve,
-  { tenants, services, host, version, packagesFolder, tls, oidc }: GatewayArgs,
+  { tenants, services, host, version, packagesFolder, tls, publicUrl, oidc }: GatewayArgs,
 ): void {
   const { store, key, log } = services;
   const files = lazy(describeJoinFiles);
@@ -98,6 +98,7 @@ export function joinRoutes(
       scripts: await scripts(),
       gridKey: key.publicKey,
       ...pinsOf(tls),
+      publicUrl,
       hasSso: oidc !== undefined,
       downloadToken: makeDownloadToken(await store.clusterSecret(), host.clock.wall()),
     };

@@ -9,7 +9,7 @@ import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 
 /** Keys and enrolment tokens, for admins only. A secret is returned once. */
-export function adminRoutes(serve: Serve, { tenants, services, host, tls }: GatewayArgs): void {
+export function adminRoutes(serve: Serve, { tenants, services, host, tls, publicUrl }: GatewayArgs): void {
   const loginOf = (keyId: string): Promise<Login | undefined> =>
     refuseWhileUnavailable(() => loginBehind(services.store, keyId, host.clock.wall()));
 
@@ -52,7 +52,7 @@ export function adminRoutes(serve: Serve, { tenants, services, host, tls }: Gate
     const ttlSeconds = Math.min(token.ttlSeconds, (await loginOf(by.keyId))?.secondsLeft ?? Infinity);
     const made = await tenants.createToken({ ...token, ttlSeconds, ...(owner === undefined ? {} : { owner }) }, ASK);
     const shortened = ttlSeconds < token.ttlSeconds && { shortened: true as const };
-    return { ...made, ...shortened, gridKey: services.key.publicKey, ...pinsOf(tls) };
+    return { ...made, ...shortened, gridKey: services.key.publicKey, ...pinsOf(tls), publicUrl };
   });
 
   serve('GET /api/tokens', () => tenants.listTokens(undefined, ASK));

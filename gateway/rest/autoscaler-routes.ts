@@ -10,7 +10,7 @@ import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 
 /** What `corpgrid pools autoscale` calls. The coordinator itself starts no machine. */
-export function autoscalerRoutes(serve: Serve, { demand, tenants, services: { store }, host, tls }: GatewayArgs): void {
+export function autoscalerRoutes(serve: Serve, { demand, tenants, services: { store }, host, tls, publicUrl }: GatewayArgs): void {
   async function requireOwn(by: Principal, pool: string): Promise<void> {
     if (by.role !== 'admin' && by.pool !== pool)
       throw new GridError('FORBIDDEN', `this key is not for the pool ${pool}`, {
@@ -34,7 +34,7 @@ export function autoscalerRoutes(serve: Serve, { demand, tenants, services: { st
     );
     // Counting afterwards keeps the bound even if two autoscalers ask at once.
     const { requested, devices } = await demand.machinesOf(name);
-    if (requested + devices.length <= body.max) return { ...made, ...pinsOf(tls) };
+    if (requested + devices.length <= body.max) return { ...made, ...pinsOf(tls), publicUrl };
     await tenants.revokeToken(made.id, ASK);
     throw new GridError('CONFLICT', `the pool ${name} has reached its bound of ${body.max}`, { fix: 'try again when a machine has ended' });
   });

@@ -112,7 +112,8 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     },
     CORPGRID_SMTP_FROM: { meaning: 'The sender of that mail' },
     CORPGRID_PUBLIC_URL: {
-      meaning: 'The grid’s URL in the links of notices',
+      meaning:
+        'The grid’s URL for the automatic certificate, the links of notices, and login and join lines that are created over loopback',
       default: '`--advertise`, or else where the coordinator listens',
     },
     CORPGRID_SECRETS_KEY: {

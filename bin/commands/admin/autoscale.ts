@@ -7,7 +7,6 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { EXIT, note, printJson } from '#bin/terminal/print.ts';
-import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { MAX_MACHINES, type PoolScale } from '#contract/api/pools.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
@@ -16,7 +15,7 @@ import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 import { untilStopped } from '../until-stopped.ts';
-import { pinForOthers } from './pin-for-others.ts';
+import { addressForOthers } from './address-for-others.ts';
 
 export interface AutoscaleOptions extends GridOptions {
   readonly max: string;
@@ -25,6 +24,8 @@ export interface AutoscaleOptions extends GridOptions {
 
 const POLL_MS = 1_000;
 const BACKOFF = { minMs: 5_000, maxMs: 900_000 };
+/** A machine that has used its token, and fails after this time, was cancelled or has expired. */
+const STARTED_MS = 60_000;
 const OUTPUT_BYTES = 4_096;
 /** Trying again does not help with these. */
 const FINAL_CODES = new Set(['UNAUTHENTICATED', 'FORBIDDEN', 'NOT_FOUND', 'BAD_REQUEST']);
@@ -63,35 +64,38 @@ export async function autoscale(pool: string, command: readonly string[], option
   const ttlSeconds = parseSeconds(options.startTimeout, '--start-timeout', 30);
   const [client, { url, key }, run] = [clientOf(options), connectionOf(options), randomUUID()];
   let scale = await client.autoscalePool(pool, { run, max, isFailing: false });
-  const reachable = url.includes(',') ? url : await urlForOthers(url);
-  if (reachable === null) note('only this machine can reach the grid; for other machines, start it with --listen 0.0.0.0 --tls auto');
   const inherited = Object.fromEntries(Object.entries(process.env).filter(([, value]) => key === undefined || !value?.includes(key)));
-  /** The tokens of failed commands, which count against the bound until the grid has revoked them. */
-  const failed = new Set<string>();
-  let [failures, retryAt, shown] = [0, 0, ''];
+  /** The tokens of failed commands, with the times of their requests. They count against the bound until the grid has revoked them. */
+  const failed = new Map<string, number>();
+  let [failures, failedAt, retryAt, shown] = [0, 0, 0, ''];
   const show = (text: string): void => void (text !== shown && say((shown = text)));
 
   async function request(): Promise<void> {
     const { id, token, ...pins } = await client.createPoolToken(pool, { max, ttlSeconds });
-    const grid = { CORPGRID_URL: reachable ?? url, CORPGRID_PIN: (await pinForOthers(options, pins)) ?? '', CORPGRID_TOKEN: token };
+    const { reachable, pin } = await addressForOthers(options, url, pins);
+    if (reachable === null) say('only this machine can reach the grid; for other machines, start it with --listen 0.0.0.0 --tls auto');
+    const requestedAt = performance.now();
+    const grid = { CORPGRID_URL: reachable ?? url, CORPGRID_PIN: pin ?? '', CORPGRID_TOKEN: token };
     say(`requesting a machine with the token ${id}`);
     const ended = runCommand(command, { ...inherited, ...grid, CORPGRID_CREDENTIALS: 'none' })
       .catch((error: unknown) => ({ failure: messageOf(error), output: '' }))
       .then(({ failure, output }) => {
         if (failure === undefined) failures = 0;
         else say(`the command for the token ${id} failed: ${failure}`);
-        if (failure !== undefined) failed.add(id);
+        if (failure !== undefined) failed.set(id, requestedAt);
         if (output !== '') note(output.replaceAll(token, '(the token)'));
       });
     await Promise.race([ended, sleep(POLL_MS)]);
   }
 
   async function withdrawFailed(): Promise<void> {
-    for (const id of failed) {
-      // A token that was used belongs to a machine that did start, and was cancelled or has expired since.
-      if ((await client.revokePoolToken(pool, id)).revoked) {
+    for (const [id, requestedAt] of failed) {
+      const isBroken = (await client.revokePoolToken(pool, id)).revoked || performance.now() - requestedAt < STARTED_MS;
+      // Machines that fail together, as when their queue is cancelled, count once.
+      if (isBroken && requestedAt > failedAt) {
+        failedAt = performance.now();
         const waitMs = backoffMs(++failures, BACKOFF);
-        retryAt = performance.now() + waitMs;
+        retryAt = failedAt + waitMs;
         say(`the next machine is requested in ${waitMs / 1_000} s at the earliest`);
       }
       failed.delete(id);

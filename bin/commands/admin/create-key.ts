@@ -1,12 +1,11 @@
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
-import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { loginCommand, loginLines } from '#contract/agent/join-line.ts';
 import type { Role } from '#contract/api/access.ts';
 import { GridError } from '#runtime/errors.ts';
 import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
-import { pinForOthers } from './pin-for-others.ts';
+import { addressForOthers } from './address-for-others.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
 export interface CreateKeyOptions extends GridOptions {
@@ -39,9 +38,8 @@ export async function createKey(given: string | undefined, options: CreateKeyOpt
   }
   // An older coordinator serves no CLI. The key is shown only once, so no other failure may keep it from being printed either.
   const source = await client.cliSource().catch(() => null);
-  const reachable = await urlForOthers(client.url);
+  const { reachable, pin } = await addressForOthers(options, client.url, source ?? {});
   const url = reachable ?? client.url;
-  const pin = await pinForOthers(options, source ?? {});
   const lines = source && loginLines({ ...source, url, key, pin });
   const installed = loginCommand(url, pin, key);
   if (options.json === true)

@@ -1,11 +1,10 @@
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
-import { urlForOthers } from '#bin/terminal/url-for-others.ts';
 import { joinLines } from '#contract/agent/join-line.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { parseNames } from '../name-lists.ts';
-import { pinForOthers } from './pin-for-others.ts';
+import { addressForOthers } from './address-for-others.ts';
 import { checkReleaseKey } from '../agent/release-key.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 
@@ -36,17 +35,15 @@ export async function createToken(options: TokenOptions): Promise<void> {
   const made = await client.createToken({ name, uses, ttlSeconds, owner, temporary, trusted: options.trusted === true, pools });
   const { token, gridKey, shortened, expiresAt } = made;
   if (shortened) note(`this token expires at ${new Date(expiresAt).toISOString()}, with your login from \`login --sso\``);
-  const pin = (await pinForOthers(options, made)) ?? undefined;
-  const reachable = await urlForOthers(client.url);
+  const { reachable, pin } = await addressForOthers(options, client.url, made);
   const url = reachable ?? client.url;
   // A join line installs a service, which starts again with the same device.
-  const lines = temporary !== undefined ? null : scripts && joinLines({ scripts, url, gridKey, token, pin, updates });
-  if (options.json === true)
-    return printJson({ ...made, pin: pin ?? null, join: lines?.sh ?? null, joinPowerShell: lines?.powershell ?? null });
+  const lines = temporary !== undefined ? null : scripts && joinLines({ scripts, url, gridKey, token, pin: pin ?? undefined, updates });
+  if (options.json === true) return printJson({ ...made, pin, join: lines?.sh ?? null, joinPowerShell: lines?.powershell ?? null });
   print(token);
   if (lines !== null) print(`\nOn Linux or macOS, run:\n${lines.sh}\n\nOn Windows, run in PowerShell:\n${lines.powershell}\n`);
   print(
-    `Where CorpGrid is installed:\n${CLI} agent --url ${url}${pin === undefined ? '' : ` --pin ${pin.includes(';') ? `"${pin}"` : pin}`} --token ${token}`,
+    `Where CorpGrid is installed:\n${CLI} agent --url ${url}${pin === null ? '' : ` --pin ${pin.includes(';') ? `"${pin}"` : pin}`} --token ${token}`,
   );
   if (reachable === null) print('\nother machines cannot reach this grid yet: start it with --listen 0.0.0.0 --tls auto');
   else if (url.startsWith('http:')) note('\nthis grid has no TLS, so others on the network can read the token: start it with --tls auto');

@@ -127,7 +127,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   } else {
     // The sign-in link is printed only to a terminal, because other output ends up in logs.
     const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
-    announce(coordinator, { url, dataFolder, stored, firstKey, link: link?.path });
+    announce(coordinator, { url, publicUrl: publicUrl ?? url, dataFolder, stored, firstKey, link: link?.path });
   }
   const agent = sandbox && startLocalAgent({ coordinator, url, dataFolder, level: options.log, args: [...access, ...sandbox.args] });
 
@@ -189,6 +189,7 @@ function auditShareOf(text: string | undefined): number | undefined {
 
 interface Announcement {
   readonly url: string;
+  readonly publicUrl: string;
   readonly dataFolder: string;
   /** Null: no key was stored. */
   readonly stored: { readonly file: string; readonly isDefault: boolean } | null;
@@ -209,7 +210,7 @@ async function storeKey(coordinator: Coordinator, url: string, dataFolder: strin
   }
 }
 
-function announce({ database, gridKey, tls }: Coordinator, { url, dataFolder, stored, firstKey, link }: Announcement): void {
+function announce({ database, gridKey, tls }: Coordinator, { url, publicUrl, dataFolder, stored, firstKey, link }: Announcement): void {
   const lines: [what: string, text: string][] = [
     ['submit a job', IS_CLONE ? `${CLI} submit examples/render/job.yaml` : `${CLI} run --no-workdir -- echo hello`],
     ['join a machine', `${CLI} tokens create`],
@@ -218,7 +219,7 @@ function announce({ database, gridKey, tls }: Coordinator, { url, dataFolder, st
   ];
   if (firstKey !== null) lines.unshift(['admin key', `${firstKey} (shown this once)`]);
   if (link !== undefined) lines.unshift(['open it', `${url}${link} (works once, within 10 minutes)`]);
-  else if (firstKey !== null) lines.unshift(['open it', `${url}/#key=${firstKey}`]);
+  else if (firstKey !== null) lines.unshift(['open it', `${publicUrl}/#key=${firstKey}`]);
   if (tls !== undefined) lines.push(['certificate', tls.certFile], ['certificate pin', tls.pin]);
   print(`CorpGrid runs at ${url}`);
   for (const [what, text] of lines) print(`  ${`${what}:`.padEnd(17)}${text}`);
@@ -227,7 +228,7 @@ function announce({ database, gridKey, tls }: Coordinator, { url, dataFolder, st
     `${stored === null ? 'Commands' : 'Elsewhere, commands'} take the admin key from CORPGRID_KEY${firstKey === null ? '' : `: export CORPGRID_KEY=${firstKey}`}`,
   );
   // Without the variable, commands use the default URL, where another grid may be running.
-  if (url !== DEFAULT_URL) print(`and the address from CORPGRID_URL: export CORPGRID_URL=${url}`);
+  if (publicUrl !== DEFAULT_URL) print(`and the address from CORPGRID_URL: export CORPGRID_URL=${publicUrl}`);
   if (tls?.isSelfSigned === true) print(`and the pin from CORPGRID_PIN: export CORPGRID_PIN=${tls.pin}`);
   print('Ctrl-C stops it.');
 }
