@@ -9,6 +9,7 @@ services:
     ports: ['7070:7070']
     volumes: ['coordinator:/data']
     environment:
+      CORPGRID_PUBLIC_URL: https://${GRID_HOST:?}:7070
       DATABASE_URL: postgres://corpgrid:${POSTGRES_PASSWORD:?}@postgres/corpgrid
       REDIS_URL: redis://redis
       # Signed URLs contain this address, so agents and clients must reach it too.

@@ -5,6 +5,7 @@ import type { Tool } from './testing/tool.ts';
 const EVERY_FILE = '**/*';
 const GIVEN_SERVERS = 'integration/given-servers.slow';
 const NETWORK = 'faults/network.slow';
+const CONTAINERS = 'integration/deploy/containers.slow';
 const MANUAL = 'integration/manual.slow';
 const OLLAMA_CLIENTS = 'conformance/ollama-clients.slow';
 const CODING_AGENTS = 'conformance/coding-agents.slow';
@@ -422,4 +423,48 @@ const PLATFORMS: readonly Tool[] = [
   { name: 'msibuild', check: onPath('msibuild'), files: ['integration/platforms/msi.slow'], recipe: { apt: 'msitools' } },
 ];
 
-export const TOOLS: readonly Tool[] = [...SYSTEM, ...WORKLOADS, ...SERVERS, ...GPUS, ...MODELS, ...PLATFORMS];
+const DEPLOYMENT: readonly Tool[] = [
+  {
+    name: 'slurm',
+    check: 'ip -V && unshare --net "$CORPGRID_SLURM/usr/sbin/slurmd-wlm" -V',
+    files: ['integration/deploy/slurm.slow'],
+    needs: ['namespaces', 'micromamba'],
+    variable: ['CORPGRID_SLURM', '.'],
+    recipe: { apt: 'slurm-wlm-basic-plugins libreadline8', unpack: 'slurmctld slurmd slurm-client munge' },
+  },
+  {
+    name: 'podman',
+    check: `${onPath('runc catatonit iptables debootstrap')}; unshare --net "\${CORPGRID_PODMAN:-/usr/bin/podman}" --version`,
+    files: [CONTAINERS],
+    needs: ['namespaces', 'debootstrap', 'garage'],
+    variable: ['CORPGRID_PODMAN', 'usr/bin/podman'],
+    recipe: {
+      apt: 'conmon golang-github-containers-common libdevmapper1.02.1 libgpgme11 libsubid4 runc catatonit netavark aardvark-dns iptables',
+      unpack: 'podman',
+    },
+  },
+  {
+    name: 'compose',
+    check: '"${CORPGRID_COMPOSE:-docker-compose}" version',
+    files: [CONTAINERS],
+    variable: ['CORPGRID_COMPOSE', 'bin/docker-compose'],
+    recipe: { conda: 'docker-compose=5.5.1' },
+  },
+  {
+    name: 'kubernetes',
+    check: 'cd "${CORPGRID_KUBERNETES:?}" && ls etcd kube-apiserver kube-controller-manager kubectl helm',
+    files: [/CORPGRID_KUBERNETES/],
+    needs: ['jq', 'curl'],
+    variable: ['CORPGRID_KUBERNETES', 'bin'],
+    recipe: { conda: 'kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16' },
+  },
+  {
+    name: 'prometheus',
+    check: '"${CORPGRID_PROMETHEUS:-prometheus}" --version',
+    files: [/CORPGRID_PROMETHEUS/],
+    variable: ['CORPGRID_PROMETHEUS', 'usr/bin/prometheus'],
+    recipe: { unpack: 'prometheus' },
+  },
+];
+
+export const TOOLS: readonly Tool[] = [...SYSTEM, ...WORKLOADS, ...SERVERS, ...GPUS, ...MODELS, ...PLATFORMS, ...DEPLOYMENT];

@@ -38,9 +38,14 @@ function buildBase(): void {
   writeFileSync(`${BASE}.complete`, '');
 }
 
-export function createPlainMachine() {
+/** The folder of the unchanged system, which is made at the first call. */
+export function plainDebian(): string {
   if (!existsSync(`${BASE}.complete`)) buildBase();
-  const root = mkdtempSync(`${BASE}-`);
+  return BASE;
+}
+
+export function createPlainMachine() {
+  const root = mkdtempSync(`${plainDebian()}-`);
   run('cp', '-a', `${BASE}/.`, root);
   for (const file of FILES) copyFileSync(file, path.join(root, file));
   const clone = path.join(root, HOMES.user, 'corpgrid');

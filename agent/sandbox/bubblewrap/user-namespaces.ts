@@ -18,14 +18,16 @@ const APPARMOR_SWITCH = 'kernel.apparmor_restrict_unprivileged_userns';
 const CONTAINER_OPTIONS = {
   Docker: '--init --security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined',
   Podman: "--init --security-opt seccomp=unconfined --security-opt 'unmask=/proc/*'",
+  Kubernetes: 'hostUsers: false, procMount: Unmasked, seccompProfile: {type: Unconfined}, appArmorProfile: {type: Unconfined}',
 };
 type Engine = keyof typeof CONTAINER_OPTIONS;
 
-/** The engines whose options to name: both in a container of another kind, and none outside a container. */
+/** The engines whose options to name: Docker and Podman in a container of another kind, and none outside a container. */
 export function containerEngines(exists: (file: string) => boolean = existsSync, env = process.env): Engine[] {
+  if (env['KUBERNETES_SERVICE_HOST'] !== undefined) return ['Kubernetes'];
   if (exists('/run/.containerenv')) return ['Podman'];
   if (exists('/.dockerenv')) return ['Docker'];
-  return (env['container'] ?? env['KUBERNETES_SERVICE_HOST']) === undefined ? [] : ['Docker', 'Podman'];
+  return env['container'] === undefined ? [] : ['Docker', 'Podman'];
 }
 
 /**

@@ -5,7 +5,7 @@ import { containerEngines, userNamespaceFix } from '#agent/sandbox/bubblewrap/us
 it.each([
   ['/.dockerenv', {}, ['Docker']],
   ['/run/.containerenv', { container: 'podman' }, ['Podman']],
-  ['', { KUBERNETES_SERVICE_HOST: 'cluster' }, ['Docker', 'Podman']],
+  ['', { KUBERNETES_SERVICE_HOST: 'cluster' }, ['Kubernetes']],
   ['', {}, []],
 ])('the file %j and the variables %j mean a container of %j', (marker, env, engines) => {
   expect(containerEngines((file) => file === marker, env)).toEqual(engines);

@@ -1,0 +1,40 @@
+# docs/operate/kubernetes.md has the steps.
+
+# The coordinator's image of deploy/Dockerfile. The autoscaler runs it too.
+image: ''
+imagePullSecrets: []
+# The URL under which users and agents reach the grid.
+url: ''
+
+# A release has coordinators if `secret` is set.
+coordinators:
+  # A Secret with DATABASE_URL, REDIS_URL, S3_ENDPOINT, S3_BUCKET, CORPGRID_SECRETS_KEY and any other variables.
+  secret: ''
+  replicas: 2
+  # Further options of `corpgrid up`.
+  args: []
+  resources:
+    requests: { cpu: 500m, memory: 1536Mi }
+  service: { type: ClusterIP, port: 7070, annotations: {} }
+
+# A release has an autoscaler if `pool` is set.
+agents:
+  pool: ''
+  # A Secret with CORPGRID_KEY, the key of the pool's autoscaler, and CORPGRID_PIN.
+  secret: ''
+  image: ''
+  max: 10
+  # `full` needs user namespaces and the Pod Security level `privileged`. `own` meets `restricted`, and serves a pool of one tenant.
+  sandbox: full
+  idleExit: 5m
+  lifetimeSeconds: 86400
+  # A Job whose pod has not started by then is deleted.
+  startTimeoutSeconds: 900
+  # Further options of `corpgrid agent`, and further entries of its `env`.
+  args: []
+  env: []
+  # An agent offers its limits.
+  resources:
+    limits: { cpu: 4, memory: 8Gi }
+  # Further fields of the pod's spec, such as nodeSelector, tolerations and priorityClassName.
+  pod: {}
