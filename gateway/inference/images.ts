@@ -1,13 +1,6 @@
 import { imageDimensionsFromData } from 'image-dimensions';
 
-import {
-  type ChatImage,
-  type ImageInput,
-  ImageType,
-  MAX_IMAGE_BYTES,
-  MAX_IMAGE_PIXELS,
-  MAX_IMAGES,
-} from '#contract/inference/chat-image.ts';
+import { type ChatImage, ImageType, MAX_IMAGE_BYTES, MAX_IMAGE_PIXELS, MAX_IMAGES } from '#contract/inference/chat-image.ts';
 import type { ChatMessage } from '#contract/inference/generation.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -25,8 +18,6 @@ export class BadImage extends GridError {
 }
 
 const DATA_URL = /^data:[^,]{0,200};base64,/i;
-const TEXT_ONLY =
-  'the model does not accept images; use a vision model, or ask an admin to add its projector with `corpgrid models pull SOURCE --projector SOURCE`';
 const SEND_INLINE = 'send the file itself in base64, as in data:image/png;base64,…';
 
 /** One reader per request: it enforces the limits over all images that it has accepted. Every method throws `BadImage`. */
@@ -34,11 +25,6 @@ export class ImageReader {
   #count = 0;
   #bytes = 0;
   #pixels = 0;
-  readonly #isTextOnly: boolean;
-
-  constructor(input: ImageInput) {
-    this.#isTextOnly = input === 'text only';
-  }
 
   /** Reads a data URL. Its declared media type is ignored, because clients often declare the wrong one. */
   fromUrl(url: string, path: string): Image {
@@ -50,7 +36,6 @@ export class ImageReader {
 
   /** Reads base64, with or without padding and line breaks. */
   fromBase64(text: string, path: string): Image {
-    if (this.#isTextOnly) throw new BadImage(path, TEXT_ONLY);
     if (this.#count >= MAX_IMAGES) throw new BadImage(path, `a request may have ${MAX_IMAGES} images; remove earlier ones`);
     // Node's decoder skips invalid characters.
     if (/[^\w+/=\s-]/.test(text)) throw new BadImage(path, 'its data is not base64');

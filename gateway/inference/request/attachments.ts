@@ -38,14 +38,16 @@ export interface Reading {
  * @throws BadImage only for an image in a last message of the user, who can still correct it
  */
 export function withAttachments(drafts: readonly DraftMessage[], { images, ignored }: Reading): ChatMessage[] {
-  const reader = new ImageReader(images);
+  const reader = new ImageReader();
   const leftOut = new Set<string>();
 
   function read(part: Part, isInLast: boolean): string | Image {
     if (typeof part === 'string') return part;
     const isNew = isInLast && part.isEarlier !== true;
+    // A new image that only another device could read gets the error of the pool or the engine, which names the fix.
+    const isRead = images !== 'text only' && (images !== 'no device' || isNew);
     try {
-      if (part.read !== undefined) return part.read(reader);
+      if (isRead && part.read !== undefined) return part.read(reader);
     } catch (error) {
       if (isNew || !(error instanceof BadImage)) throw error;
     }

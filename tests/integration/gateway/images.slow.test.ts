@@ -53,9 +53,9 @@ describe.skipIf(LLAMA_SERVER === undefined)('images in a chat', () => {
     return AnswerReceipt.parse((await call(grid.url, 'GET', `/api/receipts/${receipt}`, { key })).body);
   }
 
-  it('are refused with the fix while the model has no projector, and while no engine can load it', async () => {
+  it('become notes while the model has no projector, and are refused with the fix while no engine can load it', async () => {
     const plain = JSON.parse((await grid.corpgrid('models', 'pull', file('tiny.gguf'), '--json')).stdout) as ModelReport;
-    await expect(ask(RED)).rejects.toMatchObject({ status: 400, message: expect.stringContaining('--projector') });
+    expect(await ask(RED)).toMatchObject({ device: devices.builtIn, ignored: 'messages[].content[].type=image_url' });
     const pulled = await grid.corpgrid('models', 'pull', file('tiny.gguf'), '--projector', file('eyes.gguf'), '--json');
     const report = JSON.parse(pulled.stdout) as ModelReport;
     expect(report).toMatchObject({ sha256: plain.sha256, projector: { sha256: sha256Hex(readFileSync(file('eyes.gguf'))) } });

@@ -97,11 +97,10 @@ const messagesOf = ({ request }: Parsed): readonly ChatMessage[] => request.mess
 describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (api) => {
   const { fields } = api;
 
-  it('is refused for a new image to a text model, and has notes in place of other images', () => {
+  it('has notes in place of images for a text model', () => {
     const image = [api.image(PICTURE)];
-    expect(() => api.parse([user(image)], 'text only')).toThrow('does not accept images');
-    const { request, ignored } = api.parse([user(image), api.call('c'), api.result('c', image)], 'text only');
-    expect(request.messages).toEqual([note('user'), expect.anything(), { ...note('tool'), toolCallId: 'c' }]);
+    const { request, ignored } = api.parse([user(image), api.call('c'), api.result('c', image), REPLY, user(image)], 'text only');
+    expect(request.messages).toEqual([note('user'), expect.anything(), { ...note('tool'), toolCallId: 'c' }, REPLY, note('user')]);
     expect(ignored).toEqual([fields.image]);
   });
 
@@ -119,12 +118,12 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
     });
   });
 
-  it('loses its oldest images beyond the limit, and no others while no device can read them', () => {
+  it('loses its oldest images beyond the limit, and all earlier ones while no device can read them', () => {
     const turns = Array.from({ length: MAX_IMAGES + 2 }, () => [REPLY, user([api.image(PICTURE)])]).flat();
     const kept = (input: ImageInput): boolean[] =>
       messagesOf(api.parse(turns, input)).flatMap(({ role, images }) => (role === 'user' ? [images !== undefined] : []));
     expect([kept('accepted').indexOf(true), kept('accepted').lastIndexOf(false)]).toEqual([2, 1]);
-    expect(kept('no device')).toEqual(kept('accepted'));
+    expect(kept('no device').indexOf(true)).toBe(MAX_IMAGES + 1);
   });
 
   it.each([
