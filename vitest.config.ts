@@ -1,3 +1,4 @@
+import { globSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import path from 'node:path';
 
@@ -31,6 +32,11 @@ const computing = { ...shared, maxWorkers: availableParallelism(), sequence: { g
 const setUp = { setupFiles: ['tests/support/property-seed.ts', 'tests/support/signal-guard.ts'] };
 const withGrids = { ...setUp, testTimeout: 600_000, hookTimeout: 600_000 };
 const GRID_SUITES = 'tests/{integration,conformance,faults,e2e,architecture}';
+// In a shared worker, a module's mock would reach later files, and would miss the modules that earlier files have imported.
+const MOCKING = globSync('tests/**/*.test.ts', { cwd: import.meta.dirname })
+  .filter((file) => readFileSync(path.join(import.meta.dirname, file), 'utf8').includes('vi.mock('))
+  .map((file) => file.replaceAll(path.sep, '/'));
+const withoutMocking = (...globs: string[]): string[] => [...globs, ...MOCKING.map((file) => `!${file}`)];
 
 /** Starts the longest files of each project first, so that no core idles at the end. Vitest knows no durations in a fresh clone. */
 class LongestFirst extends BaseSequencer {
@@ -51,25 +57,41 @@ export default defineConfig({
           ...setUp,
           name: 'unit',
           // A project with its own `exclude` would ignore the --exclude flags of scripts/test.ts.
-          include: ['tests/unit/**/*.test.ts', 'tests/simulation/**/*.test.ts', '!tests/unit/ui/**'],
+          include: withoutMocking('tests/unit/**/*.test.ts', 'tests/simulation/**/*.test.ts', '!tests/unit/ui/**'),
           testTimeout: 60_000,
           hookTimeout: 60_000,
         },
       },
-      { test: { ...computing, ...setUp, name: 'ui', include: ['tests/unit/ui/**/*.test.ts'], testTimeout: 60_000 } },
+      { test: { ...computing, ...setUp, name: 'ui', include: withoutMocking('tests/unit/ui/**/*.test.ts'), testTimeout: 60_000 } },
       {
         test: {
           ...waiting,
           ...setUp,
           name: 'contract',
-          include: ['tests/contract/**/*.test.ts'],
+          include: withoutMocking('tests/contract/**/*.test.ts'),
           testTimeout: 180_000,
           hookTimeout: 180_000,
         },
       },
-      { test: { ...waiting, ...withGrids, name: 'integration', include: [`${GRID_SUITES}/**/*.test.ts`, '!**/*.slow.test.ts'] } },
+      {
+        test: {
+          ...waiting,
+          ...withGrids,
+          name: 'integration',
+          include: withoutMocking(`${GRID_SUITES}/**/*.test.ts`, '!**/*.slow.test.ts'),
+        },
+      },
+      { test: { ...computing, ...withGrids, name: 'mocking', include: MOCKING, isolate: true } },
       // These measure or inject faults under load, and their links and leases time out when another grid takes the cores.
-      { test: { ...common, ...withGrids, name: 'serial', include: [`${GRID_SUITES}/**/*.slow.test.ts`], fileParallelism: false } },
+      {
+        test: {
+          ...common,
+          ...withGrids,
+          name: 'serial',
+          include: withoutMocking(`${GRID_SUITES}/**/*.slow.test.ts`),
+          fileParallelism: false,
+        },
+      },
     ],
   },
 });
