@@ -155,6 +155,8 @@ function candidates(schema: z.core.$ZodType, known: KnownValues): fc.Arbitrary<u
 
 /** One text for each format that the contract has. */
 const WELL_FORMED_TEXTS = [
+  '02:00:00:00:00:01',
+  '192.0.2.0/24',
   'Sat-Sun 19:00-07:00',
   'a',
   '1',

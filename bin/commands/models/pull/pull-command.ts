@@ -62,7 +62,7 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
     .action(cancel);
 }
 
-/** A path below an existing folder is local, so that a mistyped one does not pull a stranger's repository. */
+/** A path below an existing folder is local, so that a mistyped one does not pull an unrelated repository. */
 function sourceOf(given: string): string {
   return existsSync(given.split('/', 1).join()) ? given : withHubScheme(given);
 }

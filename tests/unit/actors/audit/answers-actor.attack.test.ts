@@ -55,7 +55,7 @@ async function scene(
     const store = {
       clusterSecret: async () => 'secret',
       findDevice: async () => ({ publicKey: device.publicKey }),
-      listDevices: async () => fleet,
+      listDevices: async (ids?: string[]) => fleet.filter(({ id }) => ids?.includes(id) ?? true),
       recordFinding: async (row: FindingRow) => void database.findings.push(row),
       async recordAnswers(rows: readonly AnswerRow[]) {
         if (database.away) throw Object.assign(new Error('the database system is starting up'), { code: '57P03' });

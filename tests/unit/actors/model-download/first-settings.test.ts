@@ -39,7 +39,7 @@ function setUp(store = createMemoryStore()) {
     add: (name: string, bytes: Uint8Array, more = {}) => registry.add({ name, file: services.objects.keep(bytes), ...more }, 'here'),
     set: (name: string, change: ConfigureModel) => configureModel({ store, models }, name, change),
     /** The sites in which the adapter's pool may use an untrusted device. */
-    async sites(): Promise<string> {
+    sites: async (): Promise<string> => {
       const { settings } = await report('adapted');
       return ['a', 'b', 'c'].filter((site) => permits(settings, { site })).join('');
     },

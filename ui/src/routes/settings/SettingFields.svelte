@@ -28,7 +28,9 @@
   }
 
   function valueOf({ kind, schema, checked, options }: Setting, name: string): unknown {
-    const [{ isChecked, number, text }, unit] = [drafts[name]!, UNITS[kind]];
+    const [draft, unit] = [drafts[name], UNITS[kind]];
+    if (draft === undefined) return undefined;
+    const { isChecked, number, text } = draft;
     if (schema.type === 'boolean') return isChecked;
     if (schema.type === 'number') return number === null || unit === undefined ? number : (kind === 'mib' ? Math.ceil : Math.round)(number * unit);
     if (schema.type === 'array') return text === first[name]?.text ? undefined : namesOf(text);
