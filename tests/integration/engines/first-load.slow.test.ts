@@ -1,11 +1,13 @@
 import { execFileSync } from 'node:child_process';
 import { globSync } from 'node:fs';
-import { readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 import type { ModelReplica } from '#contract/inference/models.ts';
+import { MIB } from '#contract/primitives.ts';
+import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { startEngineMirror } from '#tests/support/engine-mirror.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
@@ -16,6 +18,7 @@ import { simulatedDesk } from '#tests/support/laptop.ts';
 import { newInstallation } from '#tests/support/new-installation.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
+const VULKAN = process.env['CORPGRID_VULKAN'] ?? '';
 const ALPHABET = 'abcdefghijklmnopqrstuvwxyz';
 
 /** A grid, and a machine without any engine. */
@@ -80,6 +83,47 @@ describe('a new agent', () => {
     expect(installed()).toEqual(['llama-server']);
     const server = execFileSync('pgrep', ['-P', String(pid), 'llama-server'], { encoding: 'utf8' }).trim();
     expect(await readFile(`/proc/${server}/maps`, 'utf8')).toMatch(/libggml-cpu-(?!x64|sse42)/);
+  });
+
+  it.skipIf(VULKAN === '')('installs Vulkan, steps down until the model fits, and remembers that plan', async () => {
+    const { grid, file, start, load, ask, replica, installed } = await scene();
+    writeTinyLlama(file('tiny.gguf'), { recite: ALPHABET, ends: true, layers: 16 });
+    const card = file('machine/sys/bus/pci/devices/0000:03:00.0');
+    await mkdir(card, { recursive: true });
+    const facts = { class: '0x030000', vendor: '0x1002', device: '0x744c', mem_info_vram_total: 8_192 * MIB, mem_info_vram_used: 0 };
+    for (const [name, text] of Object.entries(facts)) await writeFile(path.join(card, name), `${text}\n`);
+    const icd = JSON.parse(await readFile(VULKAN, 'utf8')) as { ICD: { library_path: string } };
+    // The cache of all layers is one allocation, and larger than this.
+    const defines = [`-DDRIVER="${icd.ICD.library_path}"`, `-DLIMIT=${30 * MIB}`];
+    execFileSync('gcc', [
+      '-shared',
+      '-fPIC',
+      ...defines,
+      '-o',
+      file('small.so'),
+      path.join(ROOT, 'tests/support/gpu-doubles/small-vulkan.c'),
+    ]);
+    await writeFile(file('small.json'), JSON.stringify({ ...icd, ICD: { ...icd.ICD, library_path: file('small.so') } }));
+    const environment = {
+      VK_DRIVER_FILES: file('small.json'),
+      GGML_VK_VISIBLE_DEVICES: '0',
+      XDG_CACHE_HOME: path.join(CACHE_FOLDER, 'shaders'),
+    };
+    const agent = await start({ systemRoot: file('machine'), sequences: 32, dedicated: true, environment });
+    expect(installed()).toEqual([]);
+
+    expect(await load()).toContain('installing the vulkan engine');
+    expect(await ask('Recite')).toBe(ALPHABET);
+    expect((await grid.corpgrid('models')).stdout).toMatch(
+      /\(vulkan\): (?!17)\d+ of 17 layers on the GPU; a load with more on the GPU failed/,
+    );
+    const { placement } = (await replica()) ?? {};
+    const failures = (): number => agent.output().split('Failed to create context').length - 1;
+    const before = failures();
+    expect(before).toBeGreaterThan(0);
+    await grid.corpgrid('models', 'unload', 'tiny');
+    await load();
+    expect([(await replica())?.placement, failures()]).toEqual([placement, before]);
   });
 
   it.each([
