@@ -154,10 +154,12 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
 
   it('has the right estimate of a stored model, keeps its context, and serves it with settings from the released agent', async () => {
     const report = (url = grid.url): Promise<ModelReport> => json(CORPGRID, 'models', 'set', 'windowed', '--url', url);
+    // Released versions did not count checkpoints. Each of four sequences keeps four, of 2.75 MiB.
+    const withCheckpoints = (oldModel.needsBytes ?? 0) + 44 * 1024 ** 2;
     // Five of its six layers cache 1,536 instead of 4,096 tokens: 25 MiB less, and 5.4 MiB more to compute.
-    const isCorrected = async () => ((await report()).needsBytes ?? 0) < (oldModel.needsBytes ?? 0) - 19 * 1024 ** 2;
+    const isCorrected = async () => Math.floor((withCheckpoints - ((await report()).needsBytes ?? 0)) / 1024 ** 2) === 19;
     if (format === 1) await waitUntil('its header is read again', isCorrected);
-    else expect((await report()).needsBytes).toBe(oldModel.needsBytes);
+    else expect((await report()).needsBytes).toBe(withCheckpoints);
     const context = format === 1 ? 4_096 : 65_536;
     expect([oldModel.contextSize, (await report()).contextSize]).toEqual([context, context]);
     const { settings } = await json<ModelReport>(
