@@ -3,6 +3,7 @@ import { pipeline } from 'node:stream/promises';
 
 import type { Dispatcher, Response } from 'undici';
 
+import { limited } from '#agent/bulk/paced.ts';
 import type { Handler } from '#agent/network/proxy.ts';
 import { MIB } from '#contract/primitives.ts';
 import { proxyFor, type ProxySettings } from '#runtime/net/proxy.ts';
@@ -21,6 +22,8 @@ const MAX_PAGE_BYTES = 128 * MIB;
 const REQUEST_HEADERS = ['accept', 'user-agent'];
 const RESPONSE_HEADERS = ['content-type', 'content-range', 'accept-ranges', 'docker-content-digest'];
 const PACKAGE_FILE = /\.(whl|whl\.metadata|tar\.gz|tar\.bz2|tgz|zip|conda)$/;
+
+type Body = AsyncIterable<Uint8Array>;
 
 export interface RelayOptions {
   readonly source: Source;
@@ -54,7 +57,7 @@ export function createRelay(options: RelayOptions): Handler {
   const { source, alias, hasLinks } = options;
   const { url: base, token = '', tokenAt = 0 } = source;
   const linked = new Set<string>();
-  return async (request, response, { path, note }) => {
+  return async (request, response, { path, note, paced }) => {
     const [pathname = ''] = path.split('?');
     if ((request.method !== 'GET' && request.method !== 'HEAD') || !mayRelay(source, pathname, linked)) {
       note(`a request to ${base.host} was refused: a build may only download the packages of its source there`);
@@ -67,8 +70,9 @@ export function createRelay(options: RelayOptions): Handler {
       const url = new URL(base.origin + path.slice(0, tokenAt) + token + path.slice(tokenAt));
       const reply = await fetchSource(url, request, options, { signal: left.signal, dispatchers });
       if (reply.status === 401) note(`${base.host} refused the builder’s credentials`);
-      if (!hasLinks || !isPage(reply, request)) return await sendFile(reply, response, source);
-      const [page, type] = [await readPage(reply, base.origin, alias), reply.headers.get('content-type') ?? ''];
+      const body = limited(paced, 'download', reply.body ?? []);
+      if (!hasLinks || !isPage(reply, request)) return await sendFile(reply, body, response, source);
+      const [page, type] = [await readPage(body, base.origin, alias), reply.headers.get('content-type') ?? ''];
       for (const link of pageLinks(page, type)) {
         const target = URL.parse(link, alias + pathname);
         if (target?.origin === alias) linked.add(decodedPath(target.pathname));
@@ -123,10 +127,10 @@ function isPage({ status, headers, url }: Response, { method }: IncomingMessage)
 }
 
 /** Makes the page's links to the source lead through the relay. Some indexes repeat the credentials in their links. */
-async function readPage(reply: Response, origin: string, alias: string): Promise<string> {
+async function readPage(body: Body, origin: string, alias: string): Promise<string> {
   const chunks: Uint8Array[] = [];
   let size = 0;
-  for await (const chunk of (reply.body ?? []) as AsyncIterable<Uint8Array>) {
+  for await (const chunk of body) {
     if ((size += chunk.length) > MAX_PAGE_BYTES) throw new RangeError('the page is too large');
     chunks.push(chunk);
   }
@@ -138,12 +142,11 @@ async function readPage(reply: Response, origin: string, alias: string): Promise
   return Buffer.concat(chunks).toString().replaceAll(links, alias);
 }
 
-async function sendFile({ status, ok, headers, body }: Response, response: ServerResponse, source: Source): Promise<void> {
+async function sendFile({ status, ok, headers }: Response, body: Body, response: ServerResponse, source: Source): Promise<void> {
   // An error page may quote the request with its credentials.
   if (!ok && hasCredentials(source)) return void response.writeHead(status).end();
   // `fetch` has decompressed an encoded body.
   const names = headers.has('content-encoding') ? RESPONSE_HEADERS : [...RESPONSE_HEADERS, 'content-length'];
   response.writeHead(status, Object.fromEntries(names.flatMap((name) => (headers.has(name) ? [[name, headers.get(name) ?? '']] : []))));
-  if (body === null) response.end();
-  else await pipeline(body, response);
+  await pipeline(body, response);
 }

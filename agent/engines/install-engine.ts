@@ -92,6 +92,8 @@ async function newDraft(folder: string): Promise<string> {
 
 /** npm cannot be slowed down, so it is ended when it has to wait. Its cache keeps the finished packages. */
 async function runNpm(manifests: string, cwd: string, paced: Paced): Promise<void> {
+  if (Number.isFinite(paced.pace?.bulk.bandwidth))
+    throw new Error('npm was not used, because it cannot keep to this machine’s --bandwidth');
   for (const file of ['package.json', 'package-lock.json']) await copyFile(path.join(manifests, file), path.join(cwd, file));
   const shell = process.platform === 'win32';
   const options = { cwd, shell, timeout: NPM_MS, windowsHide: true };

@@ -27,11 +27,11 @@ const LINGER_MS = 60_000;
 export const OWN_ADDRESS = `127.0.0.1:${NETWORK_PORT}`;
 export const PROXY_URL = `http://${OWN_ADDRESS}`;
 
-/** `path` includes the query. `note` adds a line to the command's log. */
+/** `path` includes the query. `note` adds a line to the command's log. `paced` has the machine's limit on bandwidth. */
 export type Handler = (
   request: IncomingMessage,
   response: ServerResponse,
-  context: { path: string; note: (text: string) => void },
+  context: { path: string; note: (text: string) => void; paced: Paced },
 ) => Promise<void>;
 
 export interface ProxyOptions extends NetworkPolicy {
@@ -42,7 +42,7 @@ export interface ProxyOptions extends NetworkPolicy {
   /** Plain HTTP that the agent serves itself, by `host:port`. `OWN_ADDRESS` is also reached by programs that ignore the proxy's variables. */
   readonly handlers?: ReadonlyMap<string, Handler> | undefined;
   readonly network?: Network | undefined;
-  /** Limits the bandwidth, except that of `handlers`. */
+  /** Limits the bandwidth. Each of `handlers` decides for itself whether it obeys the limit. */
   readonly bulk?: BulkWork | undefined;
 }
 
@@ -141,14 +141,14 @@ export function createProxy(options: ProxyOptions): SandboxProxy {
     const rejection = await handle(incoming.socket, target === OWN_ADDRESS ? 'the grid' : (target ?? ''), async (signal) => {
       if (url === null || target === null)
         throw new Rejection(400, 'a request was refused: the proxy forwards only http:// URLs; use CONNECT for HTTPS and other protocols');
-      const handler = handlers?.get(target);
-      if (handler !== undefined) return handler(incoming, response, { path: url.pathname + url.search, note });
+      const [handler, paced] = [handlers?.get(target), { pace, signal }];
+      if (handler !== undefined) return handler(incoming, response, { path: url.pathname + url.search, note, paced });
       const { socket, route } = await open(target, 'http', signal);
       const proxy = route.kind === 'upstream' ? route.proxy : null;
       // The checked host replaces the client's header, which could select another site at the same address.
       const headers = { ...endToEndHeaders(incoming), ...framingHeaders(incoming), host: url.host, ...(proxy && upstreamHeaders(proxy)) };
       const path = `${proxy === null ? '' : url.origin}${url.pathname}${url.search}`;
-      const [paced, outgoing] = [{ pace, signal }, httpRequest({ method, path, headers, createConnection: () => socket })];
+      const outgoing = httpRequest({ method, path, headers, createConnection: () => socket });
       await relayRequest(limitedStream(paced, 'upload', incoming), outgoing, response, undefined, (body) =>
         limited(paced, 'download', body),
       );

@@ -41,7 +41,10 @@ async function attemptsWhenDone(id: string): Promise<number> {
 describe.runIf(process.platform === 'linux')('the agent’s own work on a desktop', { timeout: 180_000 }, () => {
   beforeAll(async () => {
     grid = await startGrid();
-    desk = await startDesktop(grid, 'desk', { slots: 2 });
+    const shared = path.join(grid.folder, 'shared');
+    await mkdir(shared);
+    await writeFile(path.join(shared, 'text'), '~'.repeat(200_000));
+    desk = await startDesktop(grid, 'desk', { slots: 2, more: ['--share', `shared=${shared}:default`] });
     await untilPresent(grid, [desk.agent.device]);
   });
   beforeEach(async () => {
@@ -91,6 +94,19 @@ describe.runIf(process.platform === 'linux')('the agent’s own work on a deskto
     await desk.user('away');
     await desk.command('resume');
     for (const id of jobs) expect(await attemptsWhenDone(id)).toBe(1);
+  });
+
+  it('logs and shared folders overtake a smaller result that keeps to the bandwidth', async () => {
+    await desk.command('set', '--bandwidth', '0.1Mbit');
+    const limited = await submit('--no-workdir', '--', 'head', '-c', '3M', '/dev/urandom');
+    await transfers('upload full');
+    const id = await submit('--no-workdir', '--mount', 'shared', '--array', '1-20', '--', 'sh', '-c', 'cat /data/shared/text >&2');
+    await attemptsWhenDone(id);
+    const { stdout, stderr } = await grid.corpgrid('logs', id, '--stderr');
+    expect((stdout + stderr).replaceAll(/[^~]/g, '').length).toBe(20 * 200_000);
+    await transfers('upload full');
+    await desk.command('set', '--bandwidth', 'none');
+    expect(await attemptsWhenDone(limited)).toBe(1);
   });
 
   it('another machine finishes a shard whose result waits behind a pause', async () => {

@@ -1,14 +1,16 @@
 import { randomBytes } from 'node:crypto';
-import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { copyFile, mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { create } from 'tar';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { BulkWork } from '#agent/bulk/bulk-work.ts';
+import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import { Caches } from '#agent/bundle/caches.ts';
 import { EngineInstalls } from '#agent/engines/engine-installs.ts';
 import { engineFiles, engineFolder, pinsOf } from '#agent/engines/engines.ts';
+import { installEngine } from '#agent/engines/install-engine.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';
@@ -68,6 +70,16 @@ it('an archive that differs from its pinned hash is not installed', async () => 
   server.spoil = (bytes) => bytes.map((byte) => byte ^ 1);
   await expect(need()).rejects.toThrow('does not match its pinned hash');
   expect([await readdir(engineFolder('cuda-13')), caches.engineBytes]).toEqual([[], 0]);
+});
+
+it('npm does not install an engine on a machine with a limit on its bandwidth', async () => {
+  const { bulk } = await scene();
+  bulk.update({ ...UNKNOWN_VITALS, limits: [{ bandwidthMbit: 4 }] });
+  const release = path.resolve(import.meta.dirname, '../../..');
+  await mkdir(path.dirname(pinsOf('webgpu')));
+  await copyFile(pinsOf('webgpu', release), pinsOf('webgpu'));
+  const paced = { pace: bulk.pace('an engine', FULL_SPEED), signal: new AbortController().signal };
+  await expect(installEngine('webgpu', paced)).rejects.toThrow('cannot keep to this machine’s --bandwidth');
 });
 
 it('an engine that exceeds the disk limit is not downloaded', async () => {

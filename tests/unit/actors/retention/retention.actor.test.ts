@@ -7,6 +7,7 @@ import type { Objects } from '#runtime/objects/objects.ts';
 import { createMemoryDatabase, type MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 import { logRecord } from '#tests/support/log-record.ts';
+import { USED } from '#tests/contract/store-scene.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
 function subject({ system }: Stage, id: string, database: MemoryDatabase, objects: Objects): RetentionRef {
@@ -61,6 +62,23 @@ describe('the retention actor', () => {
       const again = two.sweep({ dryRun: false }, ASK);
       await host.settle();
       expect(await again).toMatchObject({ objects: 0 });
+    }));
+
+  it('keeps the history of a device’s work for months', () =>
+    withSystem(async (stage) => {
+      const database = createMemoryDatabase();
+      const [{ store }, { host }] = [database.connect(), stage];
+
+      await store.recordUsage([{ ...USED, id: 'u', device: 'desk', at: host.clock.wall() }]);
+      await store.sumUsage();
+      subject(stage, 'one', database, memoryObjects());
+      const rows = [];
+      for (const days of [60, 600]) {
+        host.skewWall(days * 86_400_000);
+        await host.advance(CHECK_INTERVAL_MS);
+        rows.push((await store.deviceWork('desk', { offset: 0, limit: 9 })).length);
+      }
+      expect(rows).toEqual([1, 0]);
     }));
 
   it('stays due while the object store is unavailable', () =>

@@ -57,6 +57,8 @@ async function serve(listener: RequestListener): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
+const UNPACED = { signal: new AbortController().signal };
+
 test('a request for a range of a page does not reveal the credentials in its links', async () => {
   const origin = await serve(({ headers }, response) => {
     const status = headers.authorization === 'Basic dTpw' ? (headers.range === undefined ? 200 : 206) : 401;
@@ -64,7 +66,7 @@ test('a request for a range of a page does not reveal the credentials in its lin
   });
   const source = { url: new URL(`${origin}/simple`), authorization: 'Basic dTpw' };
   const handler = createRelay({ source, alias: 'http://source-1.invalid', hasLinks: true, proxy: undefined, authorities: [] });
-  const relay = await serve((request, response) => void handler(request, response, { path: request.url ?? '', note: () => undefined }));
+  const relay = await serve((request, response) => void handler(request, response, { path: request.url ?? '', note() {}, paced: UNPACED }));
   const getRange = (path: string) => fetch(relay + path, { headers: { range: 'bytes=0-' } });
   expect(await (await getRange('/simple/a/')).text()).toBe('<a href="http://source-1.invalid/a.whl">');
   expect((await getRange('/a.whl')).status).toBe(206);
@@ -78,7 +80,7 @@ test.each([
   const origin = await serve((_request, response) => response.writeHead(200, { 'content-type': type }).end(page.replace('ORIGIN', origin)));
   const source = { url: new URL(`${origin}/simple`), authorization: 'Basic dTpw' };
   const handler = createRelay({ source, alias: 'http://source-1.invalid', hasLinks: true, proxy: undefined, authorities: [] });
-  const relay = await serve((request, response) => void handler(request, response, { path: request.url ?? '', note: () => undefined }));
+  const relay = await serve((request, response) => void handler(request, response, { path: request.url ?? '', note() {}, paced: UNPACED }));
   const statuses = [];
   for (const path of [
     '/files/a%2B1.whl',

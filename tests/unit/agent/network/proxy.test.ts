@@ -5,6 +5,8 @@ import { buffer, text } from 'node:stream/consumers';
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
+import { serveGridModels } from '#agent/access/grid-models.ts';
+import { createRelay } from '#agent/builds/source-relay.ts';
 import { BulkWork } from '#agent/bulk/bulk-work.ts';
 import { createProxy, type Handler, MAX_CONNECTIONS, OWN_ADDRESS, type ProxyOptions, proxyVariables } from '#agent/network/proxy.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
@@ -81,6 +83,28 @@ describe('the proxy of a sandbox', () => {
     const received = await buffer(proxy.open().end(`CONNECT API.test.:443 HTTP/1.1\r\n\r\n${payload}`));
     expect(received.equals(Buffer.from(ESTABLISHED + payload))).toBe(true);
     expect(proxy).toMatchObject({ resolved: ['api.test'], connected: ['1.2.3.4:443'], notes: [] });
+  });
+
+  it.each([
+    ['covers a source’s page', 'source.invalid/a/', 20_000],
+    ['covers a source’s package', 'source.invalid/a.whl', 20_000],
+    ['leaves out a request to the models', `${OWN_ADDRESS}/v1/models`, 0],
+  ])('the limit of the bandwidth %s', async (_name, address, expected) => {
+    const bulk = new BulkWork(realHost(), false);
+    bulk.update({ ...UNKNOWN_VITALS, limits: [{ bandwidthMbit: 4 }] });
+    const [take, payload] = [vi.spyOn(bulk, 'take'), '~'.repeat(20_000)];
+    const server = createHttpServer((_request, response) => response.setHeader('content-type', 'text/html').end(payload));
+    const url = new URL(`http://127.0.0.1:${await listen(server)}`);
+    const handlers = new Map([
+      [
+        'source.invalid:80',
+        createRelay({ source: { url }, alias: 'http://source.invalid', hasLinks: true, proxy: undefined, authorities: [] }),
+      ],
+      [OWN_ADDRESS, serveGridModels(() => url.href, 'key')],
+    ]);
+    const proxy = await startProxy(echo(), {}, { bulk, handlers });
+    expect((await proxy.ask(`GET http://${address}`)).replaceAll(/[^~]/g, '')).toBe(payload);
+    expect(take.mock.settledResults.reduce((sum, { value }) => sum + value, 0)).toBe(expected);
   });
 
   it.each(['tunnel', 'request', 'last words'])('passes each byte through the limit of the bandwidth: %s', async (kind) => {
