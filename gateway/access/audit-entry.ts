@@ -1,4 +1,6 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
+import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';
 
 /** A request or socket event that was answered. */
@@ -22,12 +24,11 @@ export interface Answered {
 /** The only fields of a request body that are recorded. A field that may hold a secret, a URL or user content must not be added. */
 // prettier-ignore
 const RECORDED_FIELDS = [
-  'name', 'tenant', 'role', 'models', 'ttlSeconds', 'uses', 'owner', 'temporary', 'pool', 'temporaryBuilders', 'trusted', 'weight', 'maxRunning', 'maxGpus',
-  'storageBytes', 'cacheSeconds', 'eraseAfterJob', 'forbidExec', 'restore', 'priority',
-  'requestsPerMinute', 'tokensPerMinute', 'monthlyTokens', 'device', 'app', 'graceSeconds', 'dryRun', 'quarantine', 'size',
-  'aliases', 'contextSize', 'sequences', 'kvCache', 'keepLoaded', 'minReplicas', 'fallback', 'drafts', 'trustedOnly', 'sites', 'split', 'allowHosts',
-  'pools', 'tenants', 'devices', 'peers', 'cron', 'timeZone', 'missed', 'overlap',
-  'currency', 'coreHour', 'gpuHour', 'millionPromptTokens', 'millionCompletionTokens',
+  'name', 'tenant', 'role', 'models', 'ttlSeconds', 'uses', 'owner', 'temporary', 'pool', 'trusted', 'restore', 'priority',
+  'requestsPerMinute', 'tokensPerMinute', 'monthlyTokens', 'device', 'app', 'graceSeconds', 'dryRun', 'quarantine', 'size', 'aliases',
+  'contextSize', 'sequences', 'kvCache', 'keepLoaded', 'minReplicas', 'fallback', 'drafts', 'trustedOnly', 'sites', 'split', 'pools',
+  'tenants', 'devices', 'cron', 'timeZone', 'missed', 'overlap', 'keep', 'currency', 'coreHour', 'gpuHour', 'millionPromptTokens',
+  'millionCompletionTokens', ...Object.keys(TENANT_SETTINGS), ...Object.keys(POOL_SETTINGS),
 ];
 const MAX_TEXT_LENGTH = 200;
 /** A user may paste a key, token or code where its id belongs. */

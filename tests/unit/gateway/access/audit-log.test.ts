@@ -1,5 +1,8 @@
 import { expect, it } from 'vitest';
 
+import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
+import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
+import { mapSettings } from '#contract/setting.ts';
 import { type Answered, auditEntry } from '#gateway/access/audit-entry.ts';
 import { AuditLog, MAX_FAILURES_PER_MINUTE, MAX_PENDING } from '#gateway/access/audit-log.ts';
 import { changesState, denial, takesKey } from '#gateway/access/permissions.ts';
@@ -32,6 +35,11 @@ it('records listed settings only, and no key or token that was given as an id or
   const entry = auditEntry({ ...ANSWERED, parameter: key, body, response: { id: 'new', key } });
   expect([entry.target, entry.details]).toEqual([`cg_${'i'.repeat(16)}_…`, { name: 'cgt_…', role: 'viewer', created: 'new' }]);
   expect(auditEntry({ ...ANSWERED, body, status: 400 }).details).toEqual({});
+});
+
+it('records every setting of a tenant or pool, and how many runs a schedule keeps', () => {
+  const body = { ...mapSettings({ ...TENANT_SETTINGS, ...POOL_SETTINGS }, () => 1), keep: 7 };
+  expect(auditEntry({ ...ANSWERED, body }).details).toEqual(body);
 });
 
 it('keeps entries in order through an outage, and logs those beyond its limit', async () => {
