@@ -6,7 +6,7 @@ import { MODEL, type Role, type Scene, TENANT } from './scene.ts';
 
 /**
  * Who may use each HTTP route and socket.io event. The tests fail for one that has no row, send each row's request in every role, and
- * derive bad input from it. To add a route, add one line here and one in gateway/openapi.
+ * derive bad input from it. docs/internals/extending.md shows how to add a route.
  */
 
 /** The status that a role is refused with. A role that is not listed is allowed. */
