@@ -123,7 +123,7 @@ skipped += pytest.skipped;
 printSkipped(missing, leftOut, skipped);
 if (isOwnGrade)
   process.stdout.write(
-    'Commands ran in the grade own, because this machine lacks the full sandbox. Skipped: bubblewrap’s isolation, warm sandboxes, overlays, exec, images, networks and GPUs of commands.\n',
+    'Commands ran in the grade "own", because this machine lacks the full sandbox. Skipped: bubblewrap’s isolation, warm sandboxes, overlays, exec, images, networks and GPUs of commands.\n',
   );
 skipped += leftOut.size;
 if (!isFull)

@@ -28,7 +28,7 @@ export async function checkModules(spec: JobSpec, objects: Stored): Promise<JobS
     if (arch === null) continue;
     const allowed: readonly ProgramArch[] = only === undefined ? (spec.constraints?.arch ?? [arch]) : [only];
     if (!allowed.includes(arch)) {
-      throw new GridError('BAD_SPEC', `${path}: the program is for ${arch}, and the job for machines of ${allowed.join(', ')}`, {
+      throw new GridError('BAD_SPEC', `${path}: the program is for ${arch}, but the job runs only on ${allowed.join(', ')}`, {
         path: only === undefined ? 'constraints.arch' : path,
         fix: 'all programs of a job run on the same machines: build them for one architecture, and omit constraints.arch',
       });

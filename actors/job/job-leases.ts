@@ -48,7 +48,7 @@ export class JobLeases {
       if (job.shards.get(lease.index) === 'pending') job.shards.set(lease.index, 'leased');
     }
     if (job.row.spec.kind === 'process' && !job.hasWarning('sandbox') && placed.some(({ hasOwnSandbox }) => hasOwnSandbox))
-      job.warn('sandbox', `${NOTE}it was given to a machine with the sandbox grade own; ${FULL_SANDBOX_HINT}`);
+      job.warn('sandbox', `${NOTE}it was given to a machine with the sandbox grade "own"; ${FULL_SANDBOX_HINT}`);
     shards.leased(placed);
     job.interruptions.changed(placed.some(({ lease }) => lease.copyOf !== undefined));
     // Other votes may have decided these shards while their leases were in transit.

@@ -46,7 +46,7 @@ export async function withDefaultSystem(grid: Grid, spec: JobSpec): Promise<JobS
 /** In any other grid such a job waits for a device with the full sandbox. @throws GridError BAD_SPEC */
 export async function checkLocalSandbox(grid: Grid, spec: JobSpec): Promise<void> {
   if (!needsFullSandbox(spec) || (await grid.localAgent?.hasOwnSandbox) !== true || !(await isAlone(grid))) return;
-  throw new GridError('BAD_SPEC', `the only machine of this grid has the sandbox grade own, which ${OWN_SANDBOX_BARS.needs}`, {
+  throw new GridError('BAD_SPEC', `the only machine of this grid has the sandbox grade "own", which ${OWN_SANDBOX_BARS.needs}`, {
     // A deployment gives up only on an error that has a path.
     path: 'sandbox',
     fix: FULL_SANDBOX_HINT,

@@ -105,7 +105,7 @@ async function counted(store: Services['store'], spec: JobSpec, tenant: string):
       });
     }
     if (count > MAX_INLINE_SHARDS || (spec.shards.count ?? count) !== count) {
-      const limitText = count > MAX_INLINE_SHARDS ? `; the limit is ${MAX_INLINE_SHARDS}` : '';
+      const limitText = count > MAX_INLINE_SHARDS ? `; the limit is ${MAX_INLINE_SHARDS}` : `, but shards.count is ${spec.shards.count}`;
       throw new GridError('BAD_SPEC', `shards.outputsOf: job ${id} has ${count} outputs${limitText}`, {
         path: 'shards.outputsOf',
         fix: count > MAX_INLINE_SHARDS ? 'give that job a merge step, or fewer shards' : 'omit shards.count',

@@ -44,5 +44,5 @@ export const OWN_SANDBOX_BARS: Readonly<Record<OwnSandboxBar, string>> = {
 };
 
 export function ownSandboxText({ serves, protectsFiles }: OwnSandbox): string {
-  return `own, which ${OWN_SANDBOX_BARS[serves]}${protectsFiles ? '' : ', and does not protect the machine’s files'}`;
+  return `"own", which ${OWN_SANDBOX_BARS[serves]}${protectsFiles ? '' : ', and does not protect the machine’s files'}`;
 }

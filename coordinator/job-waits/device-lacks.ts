@@ -57,7 +57,7 @@ export interface UnsuitableDevice {
 /** One entry for the devices that lack the same; most first. */
 export function lacksOf(devices: readonly UnsuitableDevice[], kind: JobKind): DeviceLack[] {
   const groups = Map.groupBy(devices, ({ reason, capabilities, ownBar }) => {
-    if (ownBar) return `have the sandbox grade own, which ${OWN_SANDBOX_BARS[ownBar]}: ${OWN_SANDBOX_FIXES[ownBar]}. ${FULL_SANDBOX_HINT}`;
+    if (ownBar) return `have sandbox grade "own", which ${OWN_SANDBOX_BARS[ownBar]}: ${OWN_SANDBOX_FIXES[ownBar]}. ${FULL_SANDBOX_HINT}`;
     if (reason === 'kind') return withoutKind(capabilities, kind);
     return FIXES[reason] === undefined ? REASON_TEXT[reason] : `${REASON_TEXT[reason]}: ${FIXES[reason]}`;
   });

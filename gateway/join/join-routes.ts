@@ -136,7 +136,7 @@ export function joinRoutes(
     const missing = [...new Set(wanted.packages)].filter((sha512) => cache.find(sha512) === null);
     const packages = missing.flatMap((sha512) => known.get(sha512) ?? []);
     if (packages.length < missing.length) {
-      throw new GridError('NOT_FOUND', `the agent needs another version of the engine than that of this coordinator (${version})`, {
+      throw new GridError('NOT_FOUND', `the agent needs an engine version that this coordinator (${version}) does not serve`, {
         fix: 'upgrade the coordinators first, and then the agents to the same version',
       });
     }

@@ -20,7 +20,7 @@ const LOCALLY = '`corpgrid run --local --shell` runs the shard on your machine, 
 const REFUSALS: Readonly<Record<ExecRefusal | 'offline', readonly [ErrorCode, message: string, fix: string]>> = {
   forbidden: ['FORBIDDEN', 'the owner or an admin of the shard’s machine forbids exec', LOCALLY],
   'not-linux': ['CONFLICT', 'exec needs Linux, and the shard’s machine runs another system', '`corpgrid logs ID -f` follows its output'],
-  'own-sandbox': ['FORBIDDEN', 'the shard’s machine has the sandbox grade own, which allows no exec', FULL_SANDBOX_HINT],
+  'own-sandbox': ['FORBIDDEN', 'the shard’s machine has the sandbox grade "own", which allows no exec', FULL_SANDBOX_HINT],
   'too-old': ['CONFLICT', 'the agent of the shard’s machine is too old for exec', 'ask an admin to update it'],
   'not-running': ['CONFLICT', 'the shard’s program is not running: it waits for a machine or its files, or has ended', 'see `corpgrid logs ID`'],
   suspended: ['CONFLICT', 'the shard is suspended: its machine is in use, on battery or too hot', 'try again when it has resumed or moved'],

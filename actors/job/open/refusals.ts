@@ -16,7 +16,7 @@ export function requireOpenJob(id: string, job: JobRow | null, tenant: string | 
 /** The input of a shard may be code. `tenant` is null for an admin's key. @throws GridError FORBIDDEN */
 export function checkAuthor({ id, spec }: JobRow, tenant: string | null): void {
   if (spec.byAdmin !== true || tenant === null) return;
-  throw new GridError('FORBIDDEN', `only an admin’s key may add work to job ${id}, because it may run in the sandbox grade own`, {
+  throw new GridError('FORBIDDEN', `only an admin’s key may add work to job ${id}, because it may run in the sandbox grade "own"`, {
     fix: 'submit an open job with your own key',
   });
 }

@@ -14,7 +14,7 @@ export type Surroundings = Partial<Pick<PreparedProcess, 'layers' | 'network' | 
 const SHELL_ONLY = "it is a command of the shell, so write the job's command as bash -c '…'";
 const NO_SCHEDULER = 'the grid has no Slurm: start the program directly, and reserve cores with --cpus';
 const NO_ACTIVATION = 'name the packages with --conda or --pip instead; the job starts with its environment active';
-const NO_MOUNTS = 'the sandbox grade own has no /work and no /corpgrid: use relative paths, and $CONDA_PREFIX for the environment';
+const NO_MOUNTS = 'the sandbox grade "own" has no /work and no /corpgrid: use relative paths, and $CONDA_PREFIX for the environment';
 /** Programs whose installation on the machines would not help. */
 const INSTEAD: ReadonlyMap<string, string> = new Map([
   ['source', 'sh has no such command: write . instead, or use bash -c'],
@@ -83,18 +83,18 @@ const OWN_LIMITS = [
   [
     /Permission denied|EACCES/i,
     /(^|['"‘ ])\/etc\/|\b(tmpfile|openpty|pseudo-terminal)\b/,
-    'the sandbox grade own closes most of /etc, terminals, and /tmp, which tmpfile() uses: `corpgrid doctor` says how to get the full sandbox',
+    'the sandbox grade "own" closes most of /etc, terminals, and /tmp, which tmpfile() uses: `corpgrid doctor` says how to get the full sandbox',
   ],
   [
     /Permission denied|EACCES/i,
     /(^|['"‘ ])(\/var)?\/tmp\b(?!\S*sandbox-|\/\w{4}\/env)/,
-    'the sandbox grade own closes /tmp: write to $TMPDIR instead',
+    'the sandbox grade "own" closes /tmp: write to $TMPDIR instead',
   ],
   [/Permission denied|No such file|nonexistent|can't cd|not found/i, /(^|['"‘ ])\/(work|corpgrid)\b(?!\S*sandbox-)/, NO_MOUNTS],
   [
     /(Address|Protocol) family (not supported|unavailable)|EAFNOSUPPORT|creation of server socket failed/i,
     /^/,
-    'the sandbox grade own has no TCP or UDP, not even on localhost: use pipes or unix sockets',
+    'the sandbox grade "own" has no TCP or UDP, not even on localhost: use pipes or unix sockets',
   ],
 ] as const;
 
@@ -124,13 +124,13 @@ export function causeOf(code: number | null, stderr: string, surroundings: Surro
     return 'AppArmor on this machine may keep /usr/bin/gs from opening files in the working directory: give the job its own with --conda ghostscript';
   if (NO_PACKAGE.test(last)) return 'the job lacks a package: name it with --pip or --conda, or with --pip . if it is your own project';
   if (surroundings.own?.protectsFiles === true && /^(?=.*Permission denied).*['"‘ ]\/etc\//im.test(last))
-    return 'the sandbox grade own closes most of /etc: tell the program to skip that file, or send a copy with --input';
+    return 'the sandbox grade "own" closes most of /etc: tell the program to skip that file, or send a copy with --input';
   const folder = /No such file|Permission denied/i.test(last) ? PRIVATE_PATH.exec(last)?.[1] : undefined;
   return folder === undefined ? null : `the sandbox does not have your ${folder}: send files with --input, and use relative paths`;
 }
 
 function networkCause(stderr: string, { network, own }: Surroundings): string {
-  if (own !== undefined) return 'the job has no network in the sandbox grade own: send the data with --input';
+  if (own !== undefined) return 'the job has no network in the sandbox grade "own": send the data with --input';
   const host = HOST.exec(stderr)?.[1] ?? 'HOST';
   if (network?.hosts?.length) return `the job reaches only ${network.hosts.join(', ')}: allow another host with --allow-host ${host}:PORT`;
   if (network !== undefined) return 'the job reaches hosts only through the proxy in HTTPS_PROXY, which this program did not use';

@@ -56,7 +56,7 @@ async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): 
   const unsupported = unsupportedIn(options);
   if (unsupported !== undefined)
     throw new Error(
-      `a command with ${unsupported} needs the full sandbox, and this machine has the grade own: run \`corpgrid doctor\` there`,
+      `a command with ${unsupported} needs the full sandbox, and this machine has the grade "own": run \`corpgrid doctor\` there`,
     );
   const prefix = options.environment?.folder;
   const system: TreeSystem = {
@@ -92,7 +92,7 @@ export async function withOwnGrade(found: FoundSandbox, arch: FilteredArch, mach
   if (tools.abi === 0 && machine.own === 'fallback') return found;
   await killOrphans();
   const sandbox = createOwnSandbox(found.sandbox, tools);
-  const failure = await problemOf(testOwnTree(sandbox, perl, tools.abi), { name: 'the grade own', subject: 'command' });
+  const failure = await problemOf(testOwnTree(sandbox, perl, tools.abi), { name: 'the grade "own"', subject: 'command' });
   if (failure === null) return { ...found, sandbox };
   return { ...found, problem: { ...found.problem, reason: `${found.problem?.reason}; ${failure.reason}` } };
 }

@@ -87,7 +87,7 @@ if ($main == 0) {
     call('prctl', $PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
     apply_landlock(@$landlock) if @$landlock;
     call('capset', pack('L2', $CAPABILITY_VERSION_3, 0), "\0" x 24);
-    chdir $work or die "cannot enter $work: $!. In the grade own, root cannot enter the private folders of other users: start CorpGrid without sudo\n";
+    chdir $work or die "cannot enter $work: $!. In the grade \"own\", root cannot enter the private folders of other users: start CorpGrid without sudo\n";
     call('dup3', fileno(($stdin, $stdout, $stderr)[$_]), 0 + $_, 0) for 0 .. 2;
     call('sigprocmask', $SIG_UNBLOCK, $BLOCKED, 0, 8);
     set_limit(splice @$limits, 0, 2) while @$limits;

@@ -59,7 +59,7 @@ export function agentCommand(program: Command): void {
     .option('--check', 'enrol if necessary, connect once without accepting work, and exit')
     .option('--tied', 'stop when standard input closes, that is, when the parent process exits')
     .addOption(new Option('--local-agent', '`up` has started this agent').hideHelp())
-    .addOption(new Option('--sandbox-fallback', '`up` allows the grade own if Landlock works').hideHelp())
+    .addOption(new Option('--sandbox-fallback', '`up` allows the grade "own" if Landlock works').hideHelp())
     .addOption(new Option('--sandbox-reported', '`up` has told the user about the sandbox').hideHelp())
     .option('--log <level>', 'debug, info, warn, error or silent', 'info')
     // Imported on demand, so that other commands do not load an inference engine.

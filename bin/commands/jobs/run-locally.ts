@@ -101,7 +101,7 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
 async function findSandboxFor({ spec }: PackedJob, { shell }: LocalRun): Promise<FoundSandbox> {
   const found = await findSandbox({ installForSandbox, own: 'fallback' });
   if (found.sandbox.own === undefined) return found;
-  const [grade, fix] = ['this machine has the sandbox grade own', '`corpgrid doctor` says how to get the full sandbox'];
+  const [grade, fix] = ['this machine has the sandbox grade "own"', '`corpgrid doctor` says how to get the full sandbox'];
   if (needsFullSandbox(spec))
     throw new GridError('BAD_CONFIGURATION', `${grade}, which ${OWN_SANDBOX_BARS.needs}`, { path: '--local', fix });
   if ((spec.resources?.sandbox ?? 'weak') !== 'weak')

@@ -20,8 +20,8 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 /** Whose work runs in the sandbox grade `own`, with real agents under a filter that forbids namespaces. */
 
 const JOB = { version: 1, name: 'job', run: ['true'], shards: { count: 1 } };
-const ONLY_ADMINS = /grade own, which runs only what an admin’s key submits.*corpgrid doctor/;
-const FORBIDDEN = { code: 'FORBIDDEN', message: expect.stringContaining('grade own') };
+const ONLY_ADMINS = /grade "own", which runs only what an admin’s key submits.*corpgrid doctor/;
+const FORBIDDEN = { code: 'FORBIDDEN', message: expect.stringContaining('grade "own"') };
 
 const ENTITY = `import { ask, defineActor, protocol } from 'corpgrid/actors';
 export const echo = defineActor({ protocol: protocol('echo', { say: ask() }), start: () => ({ say: (word) => word }) });`;
@@ -54,10 +54,10 @@ describe('the local agent', () => {
   afterAll(() => grid.end());
 
   it('runs an admin’s command, and the banner, the summary and the devices name the grade', async () => {
-    const NAMED = /sandbox grade own.*corpgrid doctor/;
+    const NAMED = /sandbox grade "own".*corpgrid doctor/;
     const ran = await grid.corpgrid('run', '--no-workdir', '--', 'echo', 'ran');
     expect(ran).toEqual({ code: 0, stdout: 'ran\n', stderr: expect.stringMatching(NAMED) });
-    expect(grid.coordinator.output()).toMatch(/sandbox grade own.*\n.*full sandbox does not work.*\n +To get it, /);
+    expect(grid.coordinator.output()).toMatch(/sandbox grade "own".*\n.*full sandbox does not work.*\n +To get it, /);
     expect((await grid.corpgrid('devices')).stdout).toMatch(NAMED);
     expect(await grid.client.devices()).toMatchObject([{ sandbox: 'weak', sandboxGrade: 'own' }]);
   });
@@ -158,7 +158,7 @@ describe('the local agent', () => {
 
   it('refuses an image with the reason', async () => {
     const refused = await grid.corpgrid('run', '--no-workdir', '--image', 'debian:12', '--', 'true');
-    expect(refused).toMatchObject({ code: 2, stderr: expect.stringMatching(/grade own, which cannot .* image[^]*corpgrid doctor/) });
+    expect(refused).toMatchObject({ code: 2, stderr: expect.stringMatching(/grade "own", which cannot .* image[^]*corpgrid doctor/) });
   });
 
   it.each(['89efb181', 'ea80240e'])('is listed by the client of %s, which also shows why a job waits', async (commit) => {
