@@ -62,11 +62,11 @@ export function settingsAfter<V extends object>(before: V, change: { readonly [K
   return Object.fromEntries(Object.entries({ ...before, ...Object.fromEntries(given) }).filter(([, value]) => isSet(value))) as Partial<V>;
 }
 
-/** The words of each value that has any. */
+/** The words of each value that has any, with the name of its flag. */
 export function settingWords(settings: Settings, values: Readonly<Record<string, unknown>>): [name: string, words: string][] {
-  return Object.entries(settings).flatMap(([name, { words }]) => {
+  return Object.entries(settings).flatMap(([name, { words, flag }]) => {
     const value = values[name] as never;
     const text = value === undefined ? undefined : typeof words === 'function' ? words(value) : words?.[value];
-    return text === undefined ? [] : [[name, text]];
+    return text === undefined ? [] : [[flag.replaceAll(/^--| .*/g, ''), text]];
   });
 }

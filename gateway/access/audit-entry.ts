@@ -39,8 +39,7 @@ export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {
   const { action, requestId, by, parameter, status, identity } = answered;
   // The body of a refused request was not validated.
   const [body, response] = status < 400 ? [fieldsOf(answered.body), fieldsOf(answered.response)] : [{}, {}];
-  const created = [response['id'], response['device'], response['name'], body['sha256']].find((value) => typeof value === 'string');
-  const target = parameter ?? created;
+  const target = [parameter, response['id'], response['device'], response['name'], body['sha256']].find((id) => typeof id === 'string');
   const settings: (readonly [string, unknown])[] = RECORDED_FIELDS.flatMap((field) =>
     isSetting(body[field]) ? [[field, cleaned(body[field])] as const] : [],
   );
