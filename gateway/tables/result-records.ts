@@ -3,6 +3,8 @@ import { isUtf8 } from 'node:buffer';
 import { parse } from 'csv-parse/sync';
 
 import { isNumber } from '#contract/csv.ts';
+import { isRecord } from '#contract/json-value.ts';
+import { parseSpelled, spelledText } from '#contract/spelled-json.ts';
 
 /** Reads the text of a result as records. Values keep the text that the program wrote, so no number is rounded. */
 
@@ -25,22 +27,11 @@ export type Report = (loss: string) => void;
 /** The result has no place in a table. The message says why. */
 export class UnreadResult extends Error {}
 
-/** The parts of JavaScript 2026 that keep the text of a JSON number. */
-const Json = JSON as unknown as {
-  parse(text: string, reviver: (key: string, value: unknown, context: { source?: string }) => unknown): unknown;
-  rawJSON(text: string): object;
-  isRawJSON(value: unknown): boolean;
-};
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null && !Array.isArray(value) && !Json.isRawJSON(value);
-}
-
 /** Undefined if the text is not JSON. Python's `json` writes NaN and Infinity without quotes. */
 function parseJson(text: string): unknown {
   try {
     const strict = text.replaceAll(/"[^"\\]*(?:\\.[^"\\]*)*"?|(NaN|-?Infinity)/gs, (token, word?: string) => (word ? `"${word}"` : token));
-    return Json.parse(strict, (_key, value, { source = '' }) => (typeof value === 'number' ? Json.rawJSON(source) : value));
+    return parseSpelled(strict);
   } catch {
     return undefined;
   }
@@ -50,16 +41,16 @@ function parseJson(text: string): unknown {
 function flatten(object: object, prefix = '', record = new Map<string, string>()): ResultRecord {
   for (const [key, value] of Object.entries(object) as [string, unknown][]) {
     if (prefix.length + key.length > MAX_NAME_LENGTH) throw new UnreadResult(`a field's name has more than ${MAX_NAME_LENGTH} characters`);
-    if (isObject(value)) flatten(value, `${prefix}${key}.`, record);
+    if (isRecord(value)) flatten(value, `${prefix}${key}.`, record);
     else if (record.has(prefix + key)) throw new UnreadResult(`two fields of a record have the name ${prefix}${key}`);
-    else record.set(prefix + key, typeof value === 'string' ? value : value === null ? '' : JSON.stringify(value));
+    else record.set(prefix + key, value === null ? '' : spelledText(value));
   }
   return record;
 }
 
 function objectsOf(value: unknown): object[] | null {
-  if (isObject(value)) return [value];
-  return Array.isArray(value) && value.every(isObject) ? value : null;
+  if (isRecord(value)) return [value];
+  return Array.isArray(value) && value.every(isRecord) ? value : null;
 }
 
 /** For each line that opens brackets, the later line that closes them. */

@@ -4,6 +4,8 @@ import fs from 'node:fs';
 import nodePath from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 
+import { withoutWarnings } from '../os/without-warnings.ts';
+
 /**
  * Everything that packing a job and reading a file set need from Node. The web UI's build replaces this module with one over the files that
  * a user dropped on the page (ui/vite.config.ts), so both produce the same objects from the same code. Errors have Node's `code` and `syscall`.
@@ -86,7 +88,7 @@ const USER = process.getuid?.();
 const node: FilePlatform = {
   system: process.platform,
   path: nodePath,
-  matchesGlob: (file, pattern) => nodePath.posix.matchesGlob(file, pattern),
+  matchesGlob: (file, pattern) => withoutWarnings(() => nodePath.posix.matchesGlob(file, pattern)),
   existsSync: (location) => fs.existsSync(location),
   statSync: (location) => fs.statSync(location),
   lstatSync: (location) => fs.lstatSync(location),

@@ -1,5 +1,7 @@
 import { stripTypeScriptTypes } from 'node:module';
 
+import { withoutWarnings } from '../os/without-warnings.ts';
+
 /** A quoted path of a TypeScript file: an import, or the file of a child process, a worker or a sandbox's read list. */
 const SOURCE_PATH = /(['"])([\w#./-]*\w)\.ts\1/g;
 
@@ -10,13 +12,5 @@ export function withCompiledPaths(code: string): string {
 
 /** Compiles one source file for the npm package or an agent package. Types become blanks, so stack traces keep their positions. */
 export function compileSource(source: string): string {
-  // oxlint-disable-next-line typescript/unbound-method -- it is only put back
-  const { emitWarning } = process;
-  // Node's warning that this function is experimental would end up in a coordinator's JSON log.
-  process.emitWarning = () => {};
-  try {
-    return withCompiledPaths(stripTypeScriptTypes(source));
-  } finally {
-    process.emitWarning = emitWarning;
-  }
+  return withCompiledPaths(withoutWarnings(() => stripTypeScriptTypes(source)));
 }

@@ -2,6 +2,7 @@ import { sliceFile } from '#contract/gguf/gguf-writer.ts';
 import { resolverOf } from '#contract/jobs/placeholders.ts';
 import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { INLINE_LIMIT, MIB } from '#contract/primitives.ts';
+import { parseSpelled, spelledText } from '#contract/spelled-json.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 
@@ -14,12 +15,6 @@ import { TableWriter } from './table-writer.ts';
 const PACK_BYTES = 4 * MIB;
 /** Once the table is this large, short lines go into packs too, which keeps the table within its limit. */
 const MAX_INLINE_TABLE_BYTES = 64 * MIB;
-
-/** Source text access and raw JSON are in Node 21 and newer, but not in the ES2024 types. */
-const SourceJson = JSON as unknown as {
-  parse(text: string, reviver?: (key: string, value: unknown, context: { source: string }) => unknown): unknown;
-  rawJSON(text: string): unknown;
-};
 
 export interface PackedLines {
   readonly table: ShardTable;
@@ -56,7 +51,7 @@ export async function packJsonl(packing: Packing, source: TextSource, wanted: re
           'give every line the fields that the job uses',
         );
       }
-      const values = columns.map((column) => textOf(record[found[expected.indexOf(column)] ?? '']));
+      const values = columns.map((column) => spelledText(record[found[expected.indexOf(column)] ?? '']));
       const isInline = Buffer.byteLength(text) <= INLINE_LIMIT && table.size < MAX_INLINE_TABLE_BYTES;
       table.add({ ...(values.length > 0 && { values }), line, ...(isInline ? { text } : { data: packs.add(Buffer.from(text)) }) });
     }
@@ -71,9 +66,7 @@ export async function packJsonl(packing: Packing, source: TextSource, wanted: re
 function parseLine(text: string, keepsNumbers: boolean, name: string, line: number): Record<string, unknown> {
   let value: unknown;
   try {
-    value = keepsNumbers
-      ? SourceJson.parse(text, (_key, each, { source }) => (typeof each === 'number' ? SourceJson.rawJSON(source) : each))
-      : JSON.parse(text);
+    value = keepsNumbers ? parseSpelled(text) : JSON.parse(text);
   } catch (error) {
     if (error instanceof RangeError) throw lineError(name, line, 'is nested too deeply', 'flatten it');
     const isDocument = /^\s*(\[|\{\s*$)/.test(text) || /\},\s*$/.test(text);
@@ -84,10 +77,6 @@ function parseLine(text: string, keepsNumbers: boolean, name: string, line: numb
     throw lineError(name, line, `is not JSON: ${reason}`, fix);
   }
   return text.trimStart().startsWith('{') ? (value as Record<string, unknown>) : {};
-}
-
-function textOf(value: unknown): string {
-  return typeof value === 'string' ? value : JSON.stringify(value);
 }
 
 /** The lines that are not in the table itself, end to end in packs. */
