@@ -42,6 +42,7 @@ export interface ProgressOptions {
   readonly signal?: AbortSignal;
   /** Shows only why the job waits, because something else writes to the terminal while it runs. */
   readonly onlyWaiting?: boolean;
+  readonly logs?: JobListener['logs'];
   /** The progress line is erased before each call. */
   readonly onReports?: JobListener['onReports'];
   /** Whether the progress line would overwrite an unfinished line of output. */
@@ -52,7 +53,7 @@ export interface ProgressOptions {
 export function showJobProgress(
   client: GridClient,
   id: string,
-  { signal, onlyWaiting = false, onReports, isMidLine }: ProgressOptions = {},
+  { signal, onlyWaiting = false, logs, onReports, isMidLine }: ProgressOptions = {},
 ): Promise<JobSummary> {
   return withHeartbeat(null, async (progress) => {
     let before: JobSummary | undefined;
@@ -60,6 +61,7 @@ export function showJobProgress(
     let reuseNote: Promise<void> | undefined;
     const buildLog = createBuildLog(client, () => progress.end());
     const listener: JobListener = {
+      logs,
       onReports:
         onReports &&
         ((reports, job) => {

@@ -1,5 +1,6 @@
+import type { LogStream } from '../agent/attempt-report.ts';
 import type { JobSummary } from './live.ts';
-import type { ShardReport } from './shard-reports.ts';
+import type { LogPage, ShardReport } from './shard-reports.ts';
 
 /** The request and the response of `GET /api/jobs/ID/updates`, a long poll. */
 
@@ -11,6 +12,9 @@ export interface UpdateQuery {
   readonly waitMs?: number | undefined;
   /** The first shard whose report is wanted. Without it, `reports` is empty. */
   readonly from?: number | undefined;
+  /** Asks for a page of these logs, in the order of their arrival. `logsAfter` is the `next` of the previous page. */
+  readonly logs?: LogStream | 'all' | undefined;
+  readonly logsAfter?: string | undefined;
 }
 
 export interface JobUpdate {
@@ -22,6 +26,8 @@ export interface JobUpdate {
   readonly reports: readonly ShardReport[];
   /** With the last reports of a sealed job: the SHA-256 of the `outputLine` of all its shards, in order. */
   readonly outputsDigest?: string;
+  /** Read after `job`. Older coordinators leave it out. */
+  readonly logs?: LogPage;
 }
 
 /** What a shard adds to `outputsDigest`. */

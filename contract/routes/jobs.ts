@@ -49,6 +49,8 @@ const Updates = z.object({
   seen: z.string().max(100).optional(),
   waitMs: z.coerce.number().int().min(0).max(MAX_UPDATE_WAIT_MS).default(MAX_UPDATE_WAIT_MS),
   from: ShardPage.shape.from.unwrap().optional(),
+  logs: z.enum([...LogStream.options, 'all']).optional(),
+  logsAfter: z.string().max(100).optional(),
 });
 const Logs = z.object({
   shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),

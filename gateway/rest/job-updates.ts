@@ -2,6 +2,7 @@ import { createHash, hash } from 'node:crypto';
 
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import { isFinal } from '#actors/job/job.state.ts';
+import { LogStream } from '#contract/agent/attempt-report.ts';
 import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
@@ -46,11 +47,14 @@ export class JobUpdates {
   /** `left` is aborted when the client has gone. @throws GridError NOT_FOUND */
   async next(id: string, tenant: string | null, query: UpdateQuery, left: AbortSignal): Promise<JobUpdate> {
     const job = await this.#changed(id, tenant, query, left);
-    const { from } = query;
+    const { from, logs, logsAfter: after = '' } = query;
     const sealed = job.state === 'done' || (job.state === 'failed' && (await this.#args.services.store.findManifest(id)) !== null);
     const reports = from === undefined || left.aborted ? [] : await this.#reports(job, tenant, from);
     const isLast = sealed && from !== undefined && from + reports.length >= job.shards;
-    return { job, version: versionOf(job), sealed, reports, ...(isLast && { outputsDigest: await this.#digest(job) }) };
+    const update = { job, version: versionOf(job), sealed, reports, ...(isLast && { outputsDigest: await this.#digest(job) }) };
+    if (logs === undefined || left.aborted) return update;
+    const streams = logs === 'all' ? LogStream.options : [logs];
+    return { ...update, logs: await this.#args.jobs.logs(id, { index: null, streams, order: 'arrival', after }, tenant) };
   }
 
   async #changed(id: string, tenant: string | null, { seen, waitMs = 0 }: UpdateQuery, left: AbortSignal): Promise<JobSummary> {

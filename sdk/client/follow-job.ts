@@ -5,7 +5,7 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 
 import { type FollowListener, retrying } from './follow.ts';
 import type { GridClient } from './grid-client.ts';
-import { jobUpdates } from './job-updates.ts';
+import { jobUpdates, type UpdateOptions } from './job-updates.ts';
 
 export { isOver };
 
@@ -21,7 +21,7 @@ export interface JobProgress {
   readonly lacks: readonly string[];
 }
 
-export interface JobListener extends FollowListener<JobProgress> {
+export interface JobListener extends FollowListener<JobProgress>, Pick<UpdateOptions, 'logs'> {
   /** Receives the reports of all shards in order, in batches, while the job runs and after its end. */
   readonly onReports?: ((reports: readonly ShardReport[], job: JobSummary) => Promise<void>) | undefined;
 }
@@ -52,13 +52,13 @@ async function explainWait(client: Pick<GridClient, 'why'>, job: JobSummary): Pr
 
 /** Waits until a job is done, failed or cancelled, and returns its last summary. Errors are those of `jobUpdates`. */
 export async function followJob(client: GridClient, id: string, listener: JobListener = {}, signal?: AbortSignal): Promise<JobSummary> {
-  const { onProgress, onReports, onUnreachable } = listener;
+  const { onProgress, onReports, onUnreachable, logs } = listener;
   const explains = (job: JobSummary): boolean => onProgress !== undefined && isWaiting(job);
   const waitMs = (job: JobSummary): number | undefined => (explains(job) ? EXPLAIN_EVERY_MS : undefined);
   let waitingSince = Number.POSITIVE_INFINITY;
   let explained: { readonly explanation: Explanation; readonly at: number } | undefined;
   let last: JobSummary | undefined;
-  for await (const { job, reports } of jobUpdates(client, id, { reports: onReports !== undefined, waitMs, onUnreachable, signal })) {
+  for await (const { job, reports } of jobUpdates(client, id, { reports: onReports !== undefined, logs, waitMs, onUnreachable, signal })) {
     waitingSince = explains(job) ? Math.min(waitingSince, Date.now()) : Number.POSITIVE_INFINITY;
     if (Date.now() - waitingSince < EXPLAIN_AFTER_MS) explained = undefined;
     else if (explained === undefined || Date.now() - explained.at >= EXPLAIN_EVERY_MS)

@@ -1,7 +1,9 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+
 import { isOver } from '#contract/api/job-status.ts';
 import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
+import { type LogPage, MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { retrying } from './follow.ts';
@@ -10,10 +12,24 @@ import { nullIfNotFound, pollJob } from './legacy/poll-job.ts';
 
 /** Also the longest delay if the coordinator misses a notification from another. */
 const WAIT_MS = 5_000;
+/** The feed does not announce log entries, so they are read this often. */
+const LOG_POLL_MS = 200;
+/** Attempts that the end of a job stops send their last report after that end. */
+const LAST_REPORTS_MS = 1_000;
+
+/** Passes each entry of a job's logs on once. */
+export interface LogReader {
+  /** Makes an update carry the next page. */
+  query(): UpdateQuery;
+  /** Passes on that page, if there is one, and requests the remaining ones through `send`. */
+  readOn(first?: LogPage, send?: (request: () => Promise<LogPage>) => Promise<LogPage>): Promise<void>;
+}
 
 export interface UpdateOptions {
   /** Also yields the report of every shard, in order and as early as the coordinator has it. */
   readonly reports?: boolean;
+  /** Also reads the logs, after each update. Reports then come only when the job has ended, and are therefore final. */
+  readonly logs?: LogReader | undefined;
   /** The longest time until the update after this one, if nothing changes. */
   readonly waitMs?: (job: JobSummary) => number | undefined;
   readonly onUnreachable?: (() => void) | undefined;
@@ -43,27 +59,37 @@ export async function currentUpdate(client: GridApi, id: string): Promise<JobUpd
  * @throws the errors of `follow`; ResultsChanged after the last report
  */
 export async function* jobUpdates(client: GridApi, id: string, options: UpdateOptions = {}): AsyncGenerator<JobUpdate> {
-  const { signal, onUnreachable } = options;
+  const { logs, signal, onUnreachable } = options;
   // Not an import: short commands that follow no job would take twice as long.
   const reported = process.getBuiltinModule('node:crypto').createHash('sha256');
   let query: UpdateQuery = { from: options.reports === true ? 0 : undefined };
   let hasRoute = true;
 
   async function next(): Promise<JobUpdate> {
-    const update = hasRoute ? await client.jobUpdate(id, query, signal).catch(nullIfNotFound) : null;
+    const update = hasRoute ? await client.jobUpdate(id, { ...query, ...logs?.query() }, signal).catch(nullIfNotFound) : null;
     hasRoute = update !== null;
     return update ?? pollJob(client, id, query);
   }
 
   for (;;) {
     const update = await retrying(next, signal, onUnreachable);
-    const { job, version, reports, outputsDigest } = update;
-    yield update;
+    const { job, version, outputsDigest } = update;
+    const reports = logs === undefined || isOver(job) ? update.reports : [];
+    yield { ...update, reports };
+    if (logs !== undefined) await passLogs(logs, update, options);
     reported.update(reports.map(({ shard, output }) => outputLine(shard, output)).join(''));
     if (outputsDigest !== undefined && outputsDigest !== reported.digest('hex')) throw new ResultsChanged(job);
     const from = query.from === undefined ? undefined : query.from + reports.length;
     if (isOver(job) && (reports.length === 0 || from === job.shards)) return;
     const isBehind = isOver(job) || reports.length === MAX_SHARD_REPORTS;
-    query = isBehind ? { from } : { from, seen: version, waitMs: options.waitMs?.(job) ?? WAIT_MS };
+    query = isBehind ? { from } : { from, seen: version, waitMs: logs ? LOG_POLL_MS : (options.waitMs?.(job) ?? WAIT_MS) };
   }
+}
+
+async function passLogs(reader: LogReader, { job, logs }: JobUpdate, { signal, onUnreachable }: UpdateOptions): Promise<void> {
+  const readOn = (first?: LogPage): Promise<void> => reader.readOn(first, (request) => retrying(request, signal, onUnreachable));
+  await readOn(logs);
+  if (!isOver(job) || job.state === 'done' || job.counts.leased + job.counts.voting === 0) return;
+  await sleep(LAST_REPORTS_MS);
+  await readOn();
 }

@@ -15,8 +15,8 @@ import { shortId } from '#contract/jobs/short-id.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { ResultsChanged } from '#sdk/client/job-updates.ts';
-import { followLogs } from '#sdk/client/read-logs.ts';
-import { type FetchedResults, fetchResults, outputOpener, shardReportsOf } from '#sdk/client/results/fetch-results.ts';
+import { logReader } from '#sdk/client/read-logs.ts';
+import { type FetchedResults, fetchResults, outputOpener } from '#sdk/client/results/fetch-results.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
 import { type Destinations, type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
@@ -146,12 +146,11 @@ async function followToEnd(client: GridClient, job: JobSummary, options: Progres
 /** A single shard shows its messages as a local program would. Its stdout is among them unless that is the result. */
 async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports }: Progress): Promise<JobSummary> {
   const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
-  const selection = { stream: job.hasOutputs === true ? undefined : ('stderr' as const), signal };
-  const [summary] = await Promise.all([
-    showJobProgress(client, job.id, { signal, onlyWaiting: true }),
-    followLogs(client, job.id, selection, (entry) => printer.print(entry)),
-  ]);
+  const logs = logReader(client, job.id, { stream: job.hasOutputs === true ? undefined : 'stderr' }, (entry) => printer.print(entry));
+  const reports: ShardReport[] = [];
+  const keep = async (page: readonly ShardReport[]): Promise<void> => void reports.push(...page);
+  const summary = await showJobProgress(client, job.id, { signal, onlyWaiting: true, logs, onReports: keep });
   // After its messages, so that the two do not mix on a terminal.
-  for await (const page of shardReportsOf(client, summary)) await onReports?.(page, summary);
+  await onReports?.(reports, summary);
   return summary;
 }

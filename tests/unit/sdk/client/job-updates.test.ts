@@ -4,6 +4,7 @@ import { outputLine } from '#contract/api/job-update.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { jobUpdates, ResultsChanged } from '#sdk/client/job-updates.ts';
+import { followLogs } from '#sdk/client/read-logs.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 
 const job = (state: string) => ({ id: 'j', state, shards: 2, counts: {} });
@@ -27,6 +28,19 @@ function sealedWith(first: string): Record<string, Reply> {
 it('notices that a result was replaced after it had been delivered', async () => {
   expect(await shardsFrom(sealedWith('a'))).toEqual([0, 1]);
   await expect(shardsFrom(sealedWith('other'))).rejects.toBeInstanceOf(ResultsChanged);
+});
+
+it.each([true, false])('follows all pages of the logs, each once (the coordinator puts one into the update: %s)', async (isInUpdate) => {
+  const page = (offset: number) => ({ entries: [{ offset }], next: String(offset) });
+  const { url } = await scriptedHttp({
+    '/api/jobs/j/updates?logs=all': json({ job: job('done'), reports: [], ...(isInUpdate && { logs: page(1) }) }),
+    ...(!isInUpdate && { '/api/jobs/j/logs?order=arrival': json(page(1)) }),
+    '/api/jobs/j/logs?order=arrival&after=1': json(page(2)),
+    '/api/jobs/j/logs?order=arrival&after=2': json({ entries: [], next: '2' }),
+  });
+  const offsets: number[] = [];
+  await followLogs(createGridClient({ url, key: 'cg_test' }), 'j', {}, ({ offset }) => void offsets.push(offset));
+  expect(offsets).toEqual([1, 2]);
 });
 
 it('gets the reports from a released coordinator, which has no updates', async () => {
