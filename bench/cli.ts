@@ -1,44 +1,61 @@
 import { execFile } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
-import { ROOT } from '#runtime/programs/locations.js';
 import { startGrid } from '#tests/support/grid.ts';
+import { LAUNCHER, SYSTEM_NODE } from '#tests/support/run-corpgrid.ts';
 
 import { type Benchmark, median, rounded } from './benchmark.ts';
 
-const BARE_REQUEST =
-  "fetch(process.env.CORPGRID_URL + '/api/jobs', { headers: { authorization: 'Bearer ' + process.env.CORPGRID_KEY } }).then((r) => r.json())";
+const PROGRAMS = { emptyNode: ['--eval', '0'], jobs: [LAUNCHER, 'jobs'], run: [LAUNCHER, 'run', '--', 'true'] };
+const TARGETS = { jobs: 2.5, run: 5 };
+/** These build the bundle, fill the compile cache and warm the grid. */
+const UNCOUNTED_ROUNDS = 2;
+
+const execute = promisify(execFile);
+
+/** The median milliseconds of each program. They take turns, so that other load affects all alike. */
+async function measure(node: string, rounds: number, options: { cwd: string; env: NodeJS.ProcessEnv }): Promise<(name: string) => number> {
+  const times: { name: string; ms: number }[] = [];
+  for (let round = -UNCOUNTED_ROUNDS; round < rounds; round++) {
+    for (const [name, args] of Object.entries(PROGRAMS)) {
+      const started = performance.now();
+      await execute(node, args, options);
+      if (round >= 0) times.push({ name, ms: performance.now() - started });
+    }
+  }
+  return (name) => median(times.filter((time) => time.name === name).map(({ ms }) => ms));
+}
 
 export const cli: Benchmark = {
-  about: 'the wall time of `corpgrid jobs` with its launcher, beside a Node program that only sends the same request',
-  async run({ quick }) {
+  about: '`bin/corpgrid jobs` and a job of one trivial command, over an empty Node program, which loads no file and sends no request',
+  async run({ quick, note }) {
     const grid = await startGrid();
-    const env = { ...process.env, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
-    const time = async (...args: string[]): Promise<number> => {
-      const started = performance.now();
-      await promisify(execFile)(process.execPath, args, { env });
-      return performance.now() - started;
-    };
-    const rounds: { jobs: number; bare: number; empty: number }[] = [];
+    const cwd = mkdtempSync(path.join(tmpdir(), 'corpgrid-cli-'));
+    // As from a shell: under npm the CLI takes a second process. Node 20 reads extra authorities at its start, which would triple the baseline.
+    const unset = { npm_lifecycle_script: undefined, NODE_COMPILE_CACHE: undefined, NODE_EXTRA_CA_CERTS: undefined };
+    const env = { ...process.env, ...unset, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+    const figures: Record<string, number> = {};
+    const ratios: Record<string, number> = {};
+    const targets: Record<string, { atMost: number }> = {};
     try {
-      for (let n = 0; n <= (quick ? 11 : 41); n++) {
-        rounds.push({
-          jobs: await time(path.join(ROOT, 'bin', 'corpgrid'), 'jobs'),
-          bare: await time('--eval', BARE_REQUEST),
-          empty: await time('--eval', '0'),
-        });
+      await grid.startAgent('desk', { slots: 2 });
+      for (const node of new Set([process.execPath, SYSTEM_NODE])) {
+        const suffix = node === process.execPath ? '' : 'OfSystem';
+        note(`Node ${(await execute(node, ['--version'])).stdout.trim()}${suffix && ', that of the system'}`);
+        const msOf = await measure(node, quick ? 11 : 41, { cwd, env });
+        for (const name of Object.keys(PROGRAMS)) figures[`${name}${suffix}Ms`] = rounded(msOf(name));
+        for (const [name, atMost] of Object.entries(TARGETS)) {
+          ratios[`${name}ToEmptyNode${suffix}`] = rounded(msOf(name) / msOf('emptyNode'));
+          targets[`${name}ToEmptyNode${suffix}`] = { atMost };
+        }
       }
     } finally {
       await grid.end();
+      rmSync(cwd, { recursive: true });
     }
-    // The first round fills the compile cache.
-    const over = (name: 'jobs' | 'bare' | 'empty'): number => median(rounds.slice(1).map((round) => round[name]));
-    return {
-      figures: { jobsMs: rounded(over('jobs')), bareRequestMs: rounded(over('bare')), emptyNodeMs: rounded(over('empty')) },
-      ratios: { jobsToBareRequest: rounded(over('jobs') / over('bare')) },
-      targets: { jobsMs: { atMost: 300 } },
-      absent: {},
-    };
+    return { figures, ratios, targets, absent: {} };
   },
 };

@@ -52,6 +52,7 @@ const CHECKS: readonly Check[] = [
   { name: 'lint', run: () => tool('oxlint', ['--type-aware', '--quiet'], /on [1-9]\d* files/) },
   { name: 'types', run: () => execute(TSC, ['--noEmit', '-p', 'tsconfig.json']) },
   { name: 'SDK under Node 20', run: () => execute(TSC, ['-p', 'scripts/package/tsconfig.sdk.json']) },
+  { name: 'CLI under Node 20', run: () => script('check-cli.ts') },
   {
     name: 'types of the UI',
     run: () =>

@@ -1,4 +1,4 @@
-import { existsSync, globSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 
 import { shellWord } from '#runtime/os/shell-word.ts';
@@ -30,7 +30,8 @@ export function pathFix(message: string, typed: readonly string[]): string | und
   const given = words.find((word) => message.includes(word) && respelled(word) !== word && !existsSync(word));
   if (given === undefined) return undefined;
   const meant = respelled(given);
-  const isAbsent = WINDOWS_ROOT.test(given) && !existsSync(meant) && globSync(meant).length === 0;
+  // A pattern is judged by the folder before its first wildcard.
+  const isAbsent = WINDOWS_ROOT.test(given) && !existsSync(meant.replace(/[^/]*[*?[{].*/s, ''));
   return isAbsent
     ? 'that is a Windows path: give the path that the file has on this machine'
     : `on this machine, write ${shellWord(meant)}`;

@@ -21,7 +21,8 @@ export function untilStopped(
   signals = STOP_SIGNALS,
   repeatable?: NodeJS.Signals,
 ): Stopping {
-  const { promise, resolve } = Promise.withResolvers<NodeJS.Signals | 'done' | 'failed'>();
+  let resolve: (why: Awaited<Stopping['stopped']>) => void;
+  const promise: Stopping['stopped'] = new Promise((settle) => void (resolve = settle));
   let askedAt: number | null = null;
   for (const signal of signals) {
     from.on(signal, () => {

@@ -1,4 +1,5 @@
-// Runs before the CLI and every npm script. Plain JavaScript for Node 20 and newer: it must run before anything is installed.
+// Runs before every npm script, and before the commands that bin/corpgrid cannot run from the bundle. Plain JavaScript for Node 20 and
+// newer: it must run before anything is installed.
 //
 // In a clone it installs the packages of package-lock.json if node_modules differs from it. The installed package never installs or
 // writes to itself. Then it runs the given file under Node 24: the system's, or one that it downloads. If this process is that Node, a

@@ -166,7 +166,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
         "Where the installed package keeps Node, PostgreSQL, engines and the hashes of uploaded folders. Unset: the user's [cache](../start/install.md#folders). A clone ignores it",
     },
     NODE_COMPILE_CACHE: {
-      meaning: 'Where Node keeps compiled code between commands. Unset: in the cache, or in `node_modules` of a clone',
+      meaning: 'Where Node keeps the compiled code of commands that are not bundled. Unset: in the cache, or in `node_modules` of a clone',
     },
     MAMBA_EXE: {
       meaning:

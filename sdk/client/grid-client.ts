@@ -30,6 +30,8 @@ const TIMEOUT_MS = 60_000;
 const LONG_TIMEOUT_MS = 3_600_000;
 /** The pause of an upload while the grid has too many others. */
 const BUSY_MS = 1_000;
+/** A client that avoids loading `fetch` sends objects up to this size from memory. */
+const SMALL_BYTES = 256 * 1024;
 
 /** Whether `fetch` failed because it received nothing for five minutes. */
 function isSilence(error: unknown): boolean {
@@ -263,7 +265,12 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
       send(pinnedFetch, given.url, await streamedInit(given, headers, signal), { isSlow: given.body !== undefined, isText: true });
     const transport: UploadTransport = {
       offer: () => api.offerObject(ref, signal),
-      sendWhole: ({ method, url, headers }, bytes) => request({ method, url, body: { size: ref.size, bytes } }, headers),
+      async sendWhole({ method, url, headers }, bytes) {
+        if (jsonWith !== nodeRequest || ref.size > SMALL_BYTES) return request({ method, url, body: { size: ref.size, bytes } }, headers);
+        const body = await (await import('node:stream/consumers')).buffer(bytes);
+        const init = { method, headers: { ...headers, 'content-length': String(body.length) }, body, signal: signal ?? null };
+        return send(nodeRequest, url, init, { isSlow: true, isText: true });
+      },
       send: async (given) => (await jsonOf(await request(given, { 'content-type': 'application/octet-stream' }))) as UploadState,
       async recover(error, failures) {
         if (error instanceof GridError && error.code === 'BUSY') await sleep(BUSY_MS, undefined, { signal });

@@ -12,7 +12,7 @@ const BODY_TIMEOUT_MS = 300_000;
 
 /**
  * Sends a request with `node:http`, for two cases that `fetch` does not suit: it gives up after five minutes without a response, and
- * loading it takes longer than all the rest of a short command. This waits until the signal of `init` aborts. A body must be a string.
+ * loading it takes longer than all the rest of a short command. This waits until the signal of `init` aborts. A body cannot be a stream.
  */
 export async function nodeRequest(url: URL, { method, headers, body, signal }: RequestInit): Promise<Reply> {
   // An `import` of node:http would load `fetch` too, for the module's WebSocket export.

@@ -10,7 +10,8 @@ import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { runInside, startWaitingJob } from '#tests/support/entered-jobs.ts';
 import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
-import { CORPGRID } from '#tests/support/run-corpgrid.ts';
+import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { START_PROBE, startOf } from '#tests/support/start-probe.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
@@ -76,6 +77,41 @@ it('runs a script on each file, delivers the good shards of a failed job with re
     code: 0,
     stdout: expect.stringContaining('no receipt covers 2 of the files in this folder: "shard-000001.failed/top/empty", "top/added"'),
   });
+});
+
+it('runs one command with few modules and requests, and without `fetch`', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { note: 'new to the grid\n' });
+  // This builds the bundle if it is stale.
+  await corpgrid('--version');
+  const ended = await runCorpgrid(
+    ['run', '--', 'cat', 'note'],
+    { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, ...START_PROBE },
+    folder,
+  );
+  expect(ended).toMatchObject({ code: 0, stdout: 'new to the grid\n' });
+  const { files, builtins, bundledBytes, processes, requests } = startOf(ended);
+  expect(files).toEqual(['corpgrid.ts', 'run-bundle.js', 'locations.js', 'rename-sync.js']);
+  expect(bundledBytes).toBeGreaterThan(0);
+  expect(bundledBytes).toBeLessThan(1_200_000);
+  expect([processes, builtins.filter((name) => /undici|^tls$/.test(name))]).toEqual([0, []]);
+  // How often the long poll is renewed depends on time. The two objects are the folder and the times of its files.
+  const others = requests.filter((request) => !request.includes('seen=')).map((request) => request.replaceAll(/\?.*|[\da-f-]{36,}/g, ''));
+  expect(others.sort()).toEqual([
+    'GET /api/jobs//updates',
+    'POST /api/jobs',
+    'POST /api/objects',
+    'POST /api/objects',
+    'PUT /objects/sha256/',
+    'PUT /objects/sha256/',
+  ]);
+});
+
+it('keeps the spelling of numbers and the characters of Windows-1252 under the machine’s own Node', async () => {
+  const { folder, corpgrid } = await userFolder(grid, { 'rows.jsonl': '{"n":[1.50,12345678901234567890]}\n' });
+  await writeFile(path.join(folder, 'rows.csv'), 'price\n5 \x80\n', 'latin1');
+  expect((await corpgrid('run', '--csv', 'rows.csv', '--', 'echo', '{price}')).stdout).toBe('5 €\n');
+  const table = await corpgrid('run', '--jsonl', 'rows.jsonl', '--table', '-', '--', 'printf', '\\173"got":%s,"rate":0.10\\175', '{n}');
+  expect(table.stdout, table.stderr).toContain('"[1.50,12345678901234567890]",0.10');
 });
 
 it('runs only the new row of a CSV file with --cache', async () => {

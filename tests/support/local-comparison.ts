@@ -31,7 +31,7 @@ function look(folder: string, prefix = ''): [string, Seen][] {
   });
 }
 
-/** Runs a program through `corpgrid run` and then locally in the same folder, and compares what the two leave. `cli`: more variables for the CLI. */
+/** Runs a program through `corpgrid run` and then locally in the same folder, and compares what the two leave. `cli`: more variables; CLI names its file. */
 export async function compareWithLocalRun(grid: Grid, program: Everyday, cli: Record<string, string> = {}): Promise<void> {
   const { files = {}, before = '', run, flags = [], env = {}, told } = program;
   const [folder, out, home] = [await temporaryFolder('everyday'), await temporaryFolder('results'), await temporaryFolder('home')];
@@ -43,7 +43,7 @@ export async function compareWithLocalRun(grid: Grid, program: Everyday, cli: Re
 
   const access = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
   const args = ['run', ...flags, '--output', '.', '--out', out, '--', 'sh', '-c', script];
-  const { code, stderr } = await runCorpgrid(args, { ...shell, ...access, ...cli }, folder);
+  const { code, stderr } = await runCorpgrid(args, { ...shell, ...access, ...cli }, folder, cli['CLI']);
   const remote = { code, files: Object.fromEntries(look(out).map(([name, { what }]) => [name, what])) };
 
   const earlier = new Map(look(folder));

@@ -14,6 +14,7 @@ import { gpusInSum } from '#contract/api/words/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
 import { gib } from '#contract/gib.ts';
 import { FULL_SANDBOX_HINT, ownSandboxText } from '#contract/pools/own-sandbox.ts';
+import { groupBy } from '#contract/group-by.ts';
 import { GridError } from '#runtime/errors.ts';
 import { listCoordinators } from '#sdk/client/list-coordinators.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
@@ -46,11 +47,11 @@ function printDevices(devices: readonly DeviceSummary[]): void {
       d.trusted === undefined ? null : d.trusted ? 'yes' : 'no',
     ]),
   );
-  for (const [text, alike] of Map.groupBy(devices, (d) => d.state !== 'revoked' && d.ownSandbox && ownSandboxText(d.ownSandbox))) {
+  for (const [text, alike] of groupBy(devices, (d) => d.state !== 'revoked' && d.ownSandbox && ownSandboxText(d.ownSandbox))) {
     const subject = alike.length === 1 ? `${alike[0]?.name} has` : `${alike.length} devices have`;
     if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
   }
-  for (const [why, alike] of Map.groupBy(devices, (d) => d.whyNotWoken)) {
+  for (const [why, alike] of groupBy(devices, (d) => d.whyNotWoken)) {
     const names = alike
       .slice(0, 5)
       .map(({ name }) => name)

@@ -1,5 +1,3 @@
-import { setFlagsFromString } from 'node:v8';
-
 import { EXIT, note, onOneLine } from '#bin/terminal/print.ts';
 import { createProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -15,6 +13,7 @@ import { submitPacked, type Uploaded, uploadJobs } from '#sdk/client/submit-job.
 
 /** Work that ends sooner shows no progress line. */
 const QUIET_MS = 300;
+const SHORT_PACKING_MS = 100;
 
 /** Runs one step with a progress line. Ctrl-C ends the process at once: temporary files have no names, so none is left behind. */
 export async function step<T>(work: (update: (text: string) => void, end: () => void) => Promise<T>): Promise<T> {
@@ -35,13 +34,22 @@ export async function step<T>(work: (update: (text: string) => void, end: () => 
   }
 }
 
+/**
+ * A long list of files makes V8 grow its young generation to 64 MiB, which does not make packing faster. V8 refuses compiled code from under
+ * other flags, so a short packing does without this, and the default returns before the launcher saves its compile cache.
+ */
+function limitYoungGeneration(): void {
+  const { setFlagsFromString } = process.getBuiltinModule('node:v8');
+  setFlagsFromString('--semi-space-growth-factor=1');
+  process.prependOnceListener('exit', () => setFlagsFromString('--semi-space-growth-factor=2'));
+}
+
 /** Packs with a progress line, then reports what was left out and the warnings. */
 export async function showPacking<Jobs extends readonly PackedJob[]>(
   pack: (onProgress: (text: string) => void) => Promise<Jobs>,
 ): Promise<Jobs> {
-  // A long list of files makes V8 grow its young generation to 64 MiB, which does not make packing faster.
-  setFlagsFromString('--semi-space-growth-factor=1');
-  const jobs = await step(pack);
+  const timer = setTimeout(limitYoungGeneration, SHORT_PACKING_MS);
+  const jobs = await step(pack).finally(() => clearTimeout(timer));
   const lines = jobs.flatMap((job) => [...leftOutLines(job.leftOut), ...job.warnings.map((text) => `warning: ${text}`)]);
   for (const line of new Set(lines)) note(onOneLine(line));
   return jobs;

@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { expect, it, onTestFinished } from 'vitest';
@@ -67,7 +68,7 @@ const PIPELINE = JSON.stringify({
 
 /** Declares the comparisons with local runs, below all thresholds and beyond each. */
 export function compareAroundThresholds(gridOf: () => Grid, isLowered: boolean): void {
-  const cli = isLowered ? LOWERED : {};
+  const cli = isLowered ? { ...LOWERED, CLI: path.join(import.meta.dirname, 'cli-process.ts') } : {};
   const near = (comparison: Comparison): number[] => around(comparison, isLowered);
   const beyond = (comparison: Comparison): number => Math.max(...near(comparison));
   const same = (files: Files, remote: string, local: string): Promise<void> => expectSameOutput(gridOf(), files, remote, local, cli);

@@ -26,6 +26,7 @@ export const COMPARED: readonly Compared[] = [
   ['actors/job/sources/receive-sources.ts', 'MAX_WRITABLE_BYTES', 'the outputs of a step are marked `readOnly`', 'total', 768 * KIB],
   ['runtime/files/file-set-disk.ts', 'CHUNK_BYTES', 'a file is read in pieces', 'sizes', 64 * KIB],
   ['runtime/objects/verified-reads.ts', 'MAX_BUFFERED_BYTES', 'an object is checked while it is sent', 'sizes', 256 * KIB],
+  ['sdk/client/grid-client.ts', 'SMALL_BYTES', 'the CLI streams an upload', 'sizes'],
   ['sdk/client/pack/file-shards.ts', 'LARGE_FILE_BYTES', 'the file of a shard is not packed with others', 'sizes'],
   ['sdk/client/pack/joined-files.ts', 'PIECE_BYTES', 'a bundle is read in pieces', 'sizes', 64 * KIB],
   ['sdk/client/pack/scan.ts', 'MIN_BYTES', 'the client caches the hashes of a folder', 'sizes', 256 * KIB],

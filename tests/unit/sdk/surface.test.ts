@@ -72,6 +72,8 @@ describe('the exports of the package', () => {
   });
 });
 
+const FROM_SOURCES = "await (await import('./bin/main.ts')).runProgram()";
+
 describe('what is loaded', () => {
   it('by the SDK has no database, S3 or inference code', () => {
     const program = "import 'corpgrid'; import 'corpgrid/actors';";
@@ -86,7 +88,13 @@ describe('what is loaded', () => {
   });
 
   it('by `corpgrid jobs` has no package but commander', () => {
-    expect(loadedBy('bin/corpgrid.ts', 'jobs', '--help')).toEqual(['bin', 'commander', 'contract', 'runtime', 'sdk']);
+    expect(loadedBy('--input-type=module', '--eval', FROM_SOURCES, 'corpgrid', 'jobs', '--help')).toEqual([
+      'bin',
+      'commander',
+      'contract',
+      'runtime',
+      'sdk',
+    ]);
   });
 
   it('by `corpgrid jobs` has neither `fetch`, TLS nor crypto, which would double its time', async () => {

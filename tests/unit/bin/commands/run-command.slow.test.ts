@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { ShardTable } from '#contract/jobs/shard-table.ts';
 import { folderWith, sha256Of } from '#tests/support/packed-jobs.ts';
-import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { CORPGRID, LAUNCHER, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { type UploadSink, uploadSink } from '#tests/support/upload-sink.ts';
 
@@ -20,7 +20,7 @@ const REPORT_PEAK = "data:text/javascript,process.on('exit',()=>console.error('p
 async function submit(folder: string, ...flags: string[]): Promise<UploadSink> {
   const sink = await uploadSink();
   const env = { ...sink.env, NODE_OPTIONS: `--max-old-space-size=128 --import=${REPORT_PEAK}` };
-  const ended = await runCorpgrid(['run', '--no-wait', '--json', ...flags, '--', 'echo', '{id}'], env, folder);
+  const ended = await runCorpgrid(['run', '--no-wait', '--json', ...flags, '--', 'echo', '{id}'], env, folder, LAUNCHER);
   expect(ended).toMatchObject({ code: 0 });
   // `fetch` once kept each upload in memory, outside the heap.
   expect(1024 * Number(/^peak=(\d+)$/m.exec(ended.stderr)?.[1])).toBeLessThan(GIB / 2);

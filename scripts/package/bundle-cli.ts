@@ -1,0 +1,104 @@
+import { hash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
+import path from 'node:path';
+
+import { build, type Plugin } from 'vite';
+
+import { BUNDLED_COMMANDS, stampOf } from '#bin/launcher/run-bundle.js';
+import { ROOT } from '#runtime/programs/locations.js';
+
+/**
+ * Bundles the CLI's client commands for bin/launcher/run-bundle.js. The first line of a bundle is a comment with its header in JSON. The
+ * rest is an ASCII expression: an object with one function for each CommonJS chunk, so that a command evaluates only what it imports.
+ */
+
+/** The files that a bundle was made from, by their paths below the root. */
+export type Inputs = Map<string, ReturnType<typeof stampOf>>;
+
+/** These decide what the bundle contains, without being in it. */
+const SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', 'bin/launcher/run-bundle.js', 'scripts/package/bundle-cli.ts'];
+
+/** Only `completion`, `run --local` and `deploy` import these. */
+const NEVER_REACHED = ['./commands/completion-command.ts', '#bin/commands/jobs/run-locally.ts', './pack-deployment.ts'];
+
+const read = (name: string): string => readFileSync(path.join(ROOT, name), 'utf8');
+
+/** The import specifiers of the commands that run from the sources. */
+function otherCommands(): string[] {
+  const rows = Array.from(read('bin/program.ts').matchAll(/^ +\['([a-z ]+)', async \(\) => \(await import\('([^']+)'\)/gm));
+  const others = rows.filter(([, names = '']) => !names.split(' ').some((name) => BUNDLED_COMMANDS.includes(name)));
+  return [...others.map(([, , specifier = '']) => specifier), ...NEVER_REACHED];
+}
+
+function selectInputs(inputs: Inputs): Plugin {
+  const leftOut = otherCommands();
+  return {
+    name: 'select-inputs',
+    enforce: 'pre',
+    resolveId: {
+      filter: { id: /commands\/|pack-deployment/ },
+      handler: (specifier) => (leftOut.includes(specifier) ? { id: 'not-in-the-bundle', external: true } : null),
+    },
+    load(file) {
+      if (!path.isAbsolute(file)) return null;
+      const name = path.relative(ROOT, file).replaceAll(path.sep, '/');
+      // Before the file is read, so that a change during the build makes the bundle stale.
+      inputs.set(name, stampOf(file));
+      return read(name).replaceAll('import.meta.url', `new URL(${JSON.stringify(name)}, BUNDLE_ROOT).href`);
+    },
+  };
+}
+
+/** Whether the bundled packages have the versions that the lockfile names. */
+function matchesLockfile(inputs: Inputs): boolean {
+  const { packages } = JSON.parse(read('package-lock.json')) as { packages: Record<string, { version: string }> };
+  const folders = new Set([...inputs.keys()].flatMap((name) => /(?:\/?node_modules\/(?:@[^/]+\/)?[^/]+)+/.exec(name)?.[0] ?? []));
+  const installed = (folder: string): unknown => (JSON.parse(read(`${folder}/package.json`)) as { version: string }).version;
+  return [...folders].every((folder) => packages[folder.replace(/^\//, '')]?.version === installed(folder));
+}
+
+/** A bundle for the package names no inputs, because its sources never change. */
+export async function bundleCli(place: 'clone' | 'package'): Promise<{ readonly text: string; readonly inputs: Inputs }> {
+  const inputs: Inputs = new Map(SETTINGS.map((name) => [name, stampOf(path.join(ROOT, name))]));
+  const built = await build({
+    root: ROOT,
+    configFile: false,
+    envDir: false,
+    logLevel: 'error',
+    plugins: [selectInputs(inputs)],
+    ssr: { noExternal: true },
+    build: {
+      ssr: 'bin/main.ts',
+      write: false,
+      target: 'node20.19',
+      rolldownOptions: {
+        output: {
+          format: 'cjs',
+          strict: true,
+          dynamicImportInCjs: false,
+          entryFileNames: '[name].js',
+          chunkFileNames: '[name].js',
+          comments: { legal: true, annotation: false, jsdoc: false },
+          // Names and lines stay, for stack traces. Errors take their names from their classes.
+          keepNames: true,
+          minify: { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
+        },
+      },
+    },
+  });
+  const chunks = ('output' in built ? built.output : []).flatMap((file) => (file.type === 'chunk' ? [file] : []));
+  const known = new Set(chunks.map(({ fileName }) => fileName));
+  const missing = chunks.flatMap(({ imports }) => imports).find((name) => !known.has(name) && !isBuiltin(name));
+  if (missing !== undefined) throw new Error(`a client command imports ${missing}, which the bundle lacks`);
+  const code = `\n({\n${chunks.map((chunk) => `'./${chunk.fileName}'(exports, require, BUNDLE_ROOT) {\n${chunk.code}\n},\n`).join('')}})\n`;
+  const foreign = code.split('\n').find((line) => /\P{ASCII}/u.test(line) && !/^\s*(\/[/*]|\*)/.test(line));
+  if (foreign !== undefined) throw new Error(`the bundle must be ASCII, so escape the other characters of: ${foreign}`);
+  const header = {
+    sha256: hash('sha256', code),
+    size: Buffer.byteLength(code),
+    matchesLockfile: matchesLockfile(inputs),
+    inputs: place === 'clone' ? [...inputs] : [],
+  };
+  return { text: `//${JSON.stringify(header)}${code}`, inputs };
+}
