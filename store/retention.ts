@@ -41,5 +41,5 @@ export interface RetentionMethods {
 
 /** The id of a deleted job cannot be reused: its shards may still exist, and its entry in the manifest log is permanent. */
 export function idOfDeleted(id: string): GridError {
-  return new GridError('CONFLICT', `a job ${id} was deleted`, { path: 'id', fix: 'use a fresh random UUID' });
+  return new GridError('CONFLICT', `the id ${id} belongs to a deleted job`, { path: 'id', fix: 'use a fresh random UUID' });
 }

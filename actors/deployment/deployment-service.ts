@@ -58,7 +58,7 @@ function checkSpec(spec: JobSpec): void {
   for (const field of ['worker', 'open'] as const) if (spec[field] === undefined) refuse(field, 'is missing');
   for (const field of ['needs', 'deadlineSeconds'] as const) if (spec[field] !== undefined) refuse(field, 'a deployment cannot have this');
   if ((spec.maxParallel ?? 1) > MAX_WORKERS)
-    throw new GridError('BAD_SPEC', `a deployment has at most ${MAX_WORKERS} workers`, { path: 'maxParallel', fix: 'lower it' });
+    throw new GridError('BAD_SPEC', `a deployment may have at most ${MAX_WORKERS} workers`, { path: 'maxParallel', fix: 'lower it' });
 }
 
 function outcomeOf(entity: EntityName, { message }: Call, result: CallResult): CallOutcomes['outcomes'][number] {
@@ -136,7 +136,7 @@ export class DeploymentService {
       return this.deploy(of, copy, by, earlier.version);
     }
     const lacks = version === undefined ? 'earlier version' : `version ${version}`;
-    throw new GridError('CONFLICT', `${of.name} has no ${lacks} that has loaded`, {
+    throw new GridError('CONFLICT', `cannot roll back ${of.name}: it has no ${lacks} that loaded successfully`, {
       fix: `\`corpgrid deployments show ${of.name}\` lists them`,
     });
   }
@@ -171,7 +171,7 @@ export class DeploymentService {
     const encoded = calls.map(({ message, payload, key = null }) => {
       const text = payload === undefined ? '' : JSON.stringify(payload);
       if (Buffer.byteLength(text) <= MAX_VALUE_BYTES) return { message, payload: text, key };
-      throw new GridError('TOO_LARGE', `a payload has at most ${MAX_VALUE_BYTES / 1024} KiB of JSON`, {
+      throw new GridError('TOO_LARGE', `a payload may have at most ${MAX_VALUE_BYTES / 1024} KiB of JSON`, {
         path: 'payload',
         fix: 'send it in parts',
       });

@@ -142,7 +142,7 @@ export class WorkerJob {
     if (output.size > REPORT_MIB * MIB) return { type: 'failed', reason: `the report of its worker exceeds ${REPORT_MIB} MiB`, ...ran };
     const object = outputBase64 === undefined ? await this.#parts.args.services.objects.open(output.sha256) : null;
     const bytes = object === null ? Buffer.from(outputBase64 ?? '', 'base64') : await buffer(object.stream);
-    if (bytes.length !== output.size) throw new GridError('OBJECT_MISSING', 'the report of a worker is lost');
+    if (bytes.length !== output.size) throw new GridError('OBJECT_MISSING', 'the report of a worker is missing or incomplete');
     const report = parseReport(bytes);
     if (report === null) return { type: 'failed', reason: 'the report of its worker is invalid: it does not match the schema', ...ran };
     // Only now, because a machine could name any object as its output.

@@ -132,7 +132,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
         });
       }
       if (by !== null) {
-        throw new GridError('CONFLICT', `job ${id} is needed by job ${by}, which is open`, {
+        throw new GridError('CONFLICT', `job ${id} is needed by job ${by}, which has not finished`, {
           fix: 'wait until that job has finished, or cancel it',
         });
       }

@@ -23,10 +23,10 @@ const FitsKind = z.custom<JobSpec>().superRefine(fitsKind);
 /** @throws GridError CONFLICT */
 export function checkRepeatable({ id, spec }: JobRow): void {
   if (spec.build !== undefined) {
-    throw new GridError('CONFLICT', `job ${id} is the build of an environment`, { fix: 'retry the job that asked for the environment' });
+    throw new GridError('CONFLICT', `job ${id} is a build and cannot be retried`, { fix: 'retry the job that asked for the environment' });
   }
   if (spec.open !== undefined) {
-    throw new GridError('CONFLICT', `job ${id} is an open job, whose results only its client uses`, { fix: 'run that client again' });
+    throw new GridError('CONFLICT', `job ${id} is an open job, so it cannot be retried`, { fix: 'run that client again' });
   }
 }
 
@@ -68,7 +68,7 @@ export function withChanges(spec: JobSpec, changes: RetryChanges): JobSpec {
   const shapeOf = ({ shards }: JobSpec): unknown =>
     'table' in shards && [shards.table.count, shards.table.columns, shards.table.placeFiles === true];
   if (!isDeepStrictEqual(shapeOf(spec), shapeOf(changed))) {
-    throw new GridError('BAD_SPEC', 'table: a retry has the number of shards and the columns of its job', {
+    throw new GridError('BAD_SPEC', 'table: a retry cannot change the number of shards or the columns', {
       path: 'table',
       fix: 'submit a new job for other shards',
     });

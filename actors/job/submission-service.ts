@@ -71,7 +71,7 @@ async function checkShardValues(spec: JobSpec, objects: Services['objects']): Pr
   }
   if ('table' in spec.shards) return new TableRows(objects, spec.shards.table).check((row) => tooLong(row) ?? checkCmd(row));
   const problem = 'grid' in spec.shards ? tooLong(null) : null;
-  if (problem !== null) throw new GridError('BAD_SPEC', `the grid is invalid: ${problem}`, { path: 'shards.grid' });
+  if (problem !== null) throw new GridError('BAD_SPEC', `the parameter grid is invalid: ${problem}`, { path: 'shards.grid' });
   checkCmd(null);
 }
 

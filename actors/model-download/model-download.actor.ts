@@ -74,7 +74,7 @@ export const modelDownloadActor = defineActor({
 
     async function inspect({ source: text, quantize, withProjector = true }: PreviewModel): Promise<RemoteModel> {
       if (previews.size >= MAX_PREVIEWS)
-        throw new GridError('BUSY', `${MAX_PREVIEWS} previews are running`, { fix: 'try again in a moment' });
+        throw new GridError('BUSY', `a coordinator previews at most ${MAX_PREVIEWS} model pulls at once`, { fix: 'try again in a moment' });
       const source = withQuantization(parseModelSource(text, hub.url), quantize);
       // No model has a space in its name.
       const name = `preview ${randomId()}`;

@@ -117,7 +117,7 @@ export class ModelRegistry {
 
   async modelOfProjector({ name, base, contextSize }: Pick<AddModel, 'name' | 'base' | 'contextSize'>): Promise<StoredModelRow> {
     if (base !== undefined || contextSize !== undefined)
-      throw new GridError('BAD_REQUEST', 'a projector has no base and no context size', {
+      throw new GridError('BAD_REQUEST', 'a base model or a context size cannot be set for a projector', {
         path: 'asProjector',
         fix: 'set them on its model',
       });

@@ -46,7 +46,7 @@ export class PoolSize {
     const { hosts, replicas, splits, queues } = this.#parts;
     const { name } = hosts.model;
     if (device === undefined && hosts.settings.keepLoaded) {
-      throw new GridError('CONFLICT', `model ${name} is set to be kept loaded`, {
+      throw new GridError('CONFLICT', `model ${name} cannot be unloaded while it is set to be kept loaded`, {
         fix: `turn that off first with \`corpgrid models set ${name} --keep-loaded off\``,
       });
     }

@@ -100,7 +100,7 @@ function refuseBadOptions({ gridKey, updates }: JoinOptions, given: GivenOptions
   checkReleaseKey(updates);
   if (given.has('--state')) {
     const fix = 'on Linux, set XDG_DATA_HOME to install the whole agent in another place';
-    throw new GridError('BAD_CONFIGURATION', 'a joined machine keeps its state in its own folder', { path: '--state', fix });
+    throw new GridError('BAD_CONFIGURATION', 'the state folder of a joined machine cannot be changed', { path: '--state', fix });
   }
   if (known !== null && known.gridKey !== gridKey) {
     throw new GridError('CONFLICT', 'this machine has joined another grid', {

@@ -23,7 +23,7 @@ export async function readPipedSecret(input: AsyncIterable<Uint8Array> | Iterabl
 }
 
 function tooLarge(): GridError {
-  return new GridError('TOO_LARGE', `a secret has at most ${MAX_SECRET_BYTES} bytes`, { fix: 'store a key that decrypts the larger file' });
+  return new GridError('TOO_LARGE', `the secret exceeds ${MAX_SECRET_BYTES} bytes`, { fix: 'store a key that decrypts the larger file' });
 }
 
 function decode(bytes: Buffer): string {

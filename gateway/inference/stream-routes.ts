@@ -28,7 +28,7 @@ export function streamRoutes(serve: Serve, { args, streams }: StreamingContext):
     const readers = open.get(stream) ?? 0;
     // Each reader may hold much of the stream in memory.
     if (readers >= MAX_STREAM_READERS)
-      throw new GridError('BUSY', `${readers} connections are already reading this stream.`, { fix: 'Close one of them.' });
+      throw new GridError('BUSY', `${readers} connections are already reading this stream, the limit.`, { fix: 'Close one of them.' });
     open.set(stream, readers + 1);
     writeHead(reply, { 'content-type': 'text/event-stream; charset=utf-8', 'cache-control': 'no-cache' }, null);
     // The next event may take long, and proxies close idle connections.

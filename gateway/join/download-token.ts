@@ -22,5 +22,5 @@ export const isDownloadToken = (text: string): boolean => text.startsWith(PREFIX
 export function checkDownloadToken(text: string, secret: Secret, now: number): void {
   const expiresAt = Number(text.split('_')[1]);
   if (now < expiresAt && equalSecrets(text, signed(secret, expiresAt))) return;
-  throw new GridError('UNAUTHENTICATED', 'this line has expired or was altered; copy it from the web UI again');
+  throw new GridError('UNAUTHENTICATED', 'this install command has expired or was altered; copy it from the web UI again');
 }

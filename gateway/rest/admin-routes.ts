@@ -47,7 +47,7 @@ export function adminRoutes(serve: Serve, { tenants, services, host, tls, public
 
   serve('POST /api/tokens', async ({ body: { owner, ...token }, by }) => {
     if (owner !== undefined && token.temporary !== undefined)
-      throw new GridError('BAD_REQUEST', 'temporary devices have a source instead of an owner', { path: 'owner', fix: 'omit the owner' });
+      throw new GridError('BAD_REQUEST', 'a temporary device cannot have an owner', { path: 'owner', fix: 'omit the owner' });
     await requirePools(services.store, token.pools);
     const ttlSeconds = Math.min(token.ttlSeconds, (await loginOf(by.keyId))?.secondsLeft ?? Infinity);
     const made = await tenants.createToken({ ...token, ttlSeconds, ...(owner === undefined ? {} : { owner }) }, ASK);

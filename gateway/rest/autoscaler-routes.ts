@@ -36,7 +36,7 @@ export function autoscalerRoutes(serve: Serve, { demand, tenants, services: { st
     const { requested, devices } = await demand.machinesOf(name);
     if (requested + devices.length <= body.max) return { ...made, ...pinsOf(tls), publicUrl };
     await tenants.revokeToken(made.id, ASK);
-    throw new GridError('CONFLICT', `the pool ${name} has reached its bound of ${body.max}`, { fix: 'try again when a machine has ended' });
+    throw new GridError('CONFLICT', `the pool ${name} has reached its limit of ${body.max}`, { fix: 'try again when a machine has ended' });
   });
 
   serve('POST /api/pools/:name/tokens/revoke', async ({ params: { name }, body: { id }, by }) => {

@@ -45,8 +45,8 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
     if ((await store.tenantPolicies()).get(tenant)?.forbidExec === true)
       throw new GridError('FORBIDDEN', `an admin has forbidden exec in the jobs of the tenant ${tenant}`, { fix: LOCALLY });
     if (spec.kind !== 'process' || spec.build !== undefined || spec.deployment !== undefined)
-      throw new GridError('CONFLICT', 'exec enters only commands, and no build, deployment, module or kernel', { fix: 'read its logs' });
-    if (finishedAt !== null) throw new GridError('CONFLICT', `the job is ${state}`, { fix: LOCALLY });
+      throw new GridError('CONFLICT', 'exec supports only commands, not builds, deployments, modules or kernels', { fix: 'read its logs' });
+    if (finishedAt !== null) throw new GridError('CONFLICT', `exec needs a running job, but the job is ${state}`, { fix: LOCALLY });
   }
 
   /** The first attempt that its agent would let a user enter, running ones first. Asking keeps a refusal from marking the attempt. */

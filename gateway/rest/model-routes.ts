@@ -74,7 +74,7 @@ export function modelRoutes(serve: Serve, { models, deviceService, services }: G
   async function forceSplit(name: string, count: number, device: string | undefined): Promise<void> {
     const split = count === 1 ? undefined : count;
     if (split !== undefined && device !== undefined)
-      throw new GridError('BAD_REQUEST', 'a split model has no single device', { path: 'device', fix: 'give either a device or a split' });
+      throw new GridError('BAD_REQUEST', 'device and split cannot be combined', { path: 'device', fix: 'give either a device or a split' });
     const { model, stored, settings = DEFAULT_SETTINGS } = await (await poolOf(name)).report(undefined, SLOW_ASK);
     if (settings.split === split) return;
     if (split !== undefined) {

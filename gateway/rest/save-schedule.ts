@@ -78,7 +78,7 @@ function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap
     throw new GridError('BAD_REQUEST', `the cron expression names another time zone, ${zone}`, { path: 'timeZone', fix: 'give only one' });
   const first = firstDue({ cron, timeZone }, at);
   if (order.missed === 'all' && order.overlap === 'skip')
-    throw new GridError('BAD_REQUEST', 'the runs for missed times would skip each other', { path: 'overlap', fix: 'choose wait or allow' });
+    throw new GridError('BAD_REQUEST', '`missed: all` conflicts with `overlap: skip`', { path: 'overlap', fix: 'choose wait or allow' });
   return { cron, timeZone, first };
 }
 

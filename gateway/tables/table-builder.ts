@@ -107,7 +107,7 @@ export class TableBuilder {
       // The shard's first row has it.
       if (losses.length > 0) error = null;
       if (this.#spool.size <= MAX_TABLE_BYTES) continue;
-      throw new GridError('TOO_LARGE', `the table has more than ${MAX_TABLE_BYTES / MIB} MiB`, { fix: 'download the results with --out' });
+      throw new GridError('TOO_LARGE', `a table is limited to ${MAX_TABLE_BYTES / MIB} MiB`, { fix: 'download the results with --out' });
     }
     if (losses.length > 0) this.unread += 1;
   }

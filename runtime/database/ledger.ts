@@ -189,7 +189,7 @@ class MiscountedOutcomes extends Error {
 }
 
 function fullRefusal(waiting: number): GridError {
-  return new GridError('BUSY', `${waiting} changes are waiting to be written.`, { fix: 'Try again in a second.' });
+  return new GridError('BUSY', `The database is overloaded: ${waiting} changes are waiting.`, { fix: 'Try again in a second.' });
 }
 
 function closedRefusal(): GridError {

@@ -24,7 +24,7 @@ export function withRevocableReads(objects: Objects, signer: UrlSigner, onDefect
     objects,
     signer,
     onDefect,
-    store: () => Promise.reject(new GridError('FORBIDDEN', 'uploads go to the object store', { fix: 'Request a new URL from the grid.' })),
+    store: () => Promise.reject(new GridError('FORBIDDEN', 'this URL allows only downloads', { fix: 'Request a new URL from the grid.' })),
     redirect: (ref) => objects.presignGet(ref, REDIRECT_TTL_SECONDS),
   });
   return {

@@ -26,7 +26,7 @@ export function checkedPayload(given: unknown): { readonly payload: unknown; rea
     const text = encodeValue(given, true);
     const payload: unknown =
       text === '' ? undefined : JSON.parse(text, /"(?:__proto__|prototype)":/.test(text) ? refusePrototypes : undefined);
-    if (isTooDeep(payload, MAX_DEPTH)) throw new TypeError(`a payload has at most ${MAX_DEPTH} levels: flatten it`);
+    if (isTooDeep(payload, MAX_DEPTH)) throw new TypeError(`a payload may have at most ${MAX_DEPTH} levels: flatten it`);
     return { payload, length: text.length };
   } catch (cause) {
     throw new GridError(cause instanceof RangeError ? 'TOO_LARGE' : 'BAD_REQUEST', messageOf(cause), { path: 'payload', cause });

@@ -164,7 +164,7 @@ describe('exec on a grid', () => {
     expect([result?.entered, await result?.text()]).toEqual([true, 'by hand']);
     expect(await job.status()).toMatchObject({ state: 'done', entered: [0], warning: expect.stringContaining('entered with') });
     expect(await job.verify()).toMatchObject({ ok: true, warnings: expect.arrayContaining([expect.stringMatching(/^entered:/)]) });
-    await expect(job.exec()).rejects.toMatchObject({ code: 'CONFLICT', message: 'the job is done' });
+    await expect(job.exec()).rejects.toMatchObject({ code: 'CONFLICT', message: 'exec needs a running job, but the job is done' });
     const folder = await temporaryFolder('results');
     await job.download(folder);
     expect(await runCorpgrid(['verify', folder, '--grid-key', grid.gridKey], {}, folder, installRelease(RELEASE))).toMatchObject({

@@ -54,7 +54,7 @@ export function createResultService(services: Services, clock: Clock): ResultSer
         });
       }
       if (exporting.filter((each) => each === job.tenant).length >= MAX_EXPORTS_PER_TENANT)
-        throw new GridError('BUSY', `a tenant has at most ${MAX_EXPORTS_PER_TENANT} exports at a time`, {
+        throw new GridError('BUSY', `a tenant may have at most ${MAX_EXPORTS_PER_TENANT} exports at a time`, {
           fix: 'try again when one has ended',
         });
       exporting.push(job.tenant);

@@ -157,7 +157,7 @@ export class OpenJob {
       });
     }
     if (shards + fresh.length > MAX_SHARDS) {
-      throw new GridError('TOO_LARGE', `a job has at most ${MAX_SHARDS} shards`, { fix: 'close it, and submit another open job' });
+      throw new GridError('TOO_LARGE', `a job may have at most ${MAX_SHARDS} shards`, { fix: 'close it, and submit another open job' });
     }
     if (unfinished + fresh.length > MAX_UNFINISHED_SHARDS) {
       throw new GridError('BUSY', `job ${row.id} has ${unfinished} unfinished shards, and the limit is ${MAX_UNFINISHED_SHARDS}`, {

@@ -92,11 +92,11 @@ export class WorkerCalls {
     checkAuthor(job.row, tenant);
     if (isFinal(job.state)) return null;
     const call = this.#calls.get(id) ?? this.#add({ id, shard, request: null });
-    if (call.shard.digest !== shard.digest) throw new GridError('CONFLICT', `the call ${id} has another input`, { path: 'id' });
+    if (call.shard.digest !== shard.digest) throw new GridError('CONFLICT', `call ${id} exists with another input`, { path: 'id' });
     return context.answerLater<CallState | null>((request) => {
       call.timer?.cancel();
       // With an answer, the gateway of a lost connection would ask again, and take the call back from the client's new request.
-      call.request?.reject(new GridError('BUSY', `another request waits for the call ${id}`, { fix: 'repeat the request' }));
+      call.request?.reject(new GridError('BUSY', `another request is already waiting for the call ${id}`, { fix: 'repeat the request' }));
       call.request = request;
       if (call.end !== undefined) return this.#answer(call);
       call.timer = context.after(waitMs, () => this.#answer(call));
@@ -216,7 +216,7 @@ export class WorkerCalls {
     const refusal = closedRefusal(row);
     if (refusal !== null) throw refusal;
     if (this.#calls.size >= MAX_OPEN_CALLS)
-      throw new GridError('BUSY', `job ${row.id} has ${MAX_OPEN_CALLS} open calls`, { fix: 'wait for results, and repeat the request' });
+      throw new GridError('BUSY', `job ${row.id} allows at most ${MAX_OPEN_CALLS} open calls`, { fix: 'wait for results, and retry' });
     this.#calls.set(call.id, call);
     this.#waiting.push(call);
     return call;

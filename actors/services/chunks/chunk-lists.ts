@@ -75,7 +75,7 @@ export async function keepListed(
   await services.store.grantObjects(tenant, [object], at);
   // Until this grant, a sweep could take the object for an unused copy of the same bytes (store/objects.ts).
   if ((await services.objects.head(object.sha256)) === null)
-    throw new GridError('UNREACHABLE', `object ${object.sha256} was swept while it was stored`, { fix: 'try again' });
+    throw new GridError('UNREACHABLE', `object ${object.sha256} was deleted as unused while it was being stored`, { fix: 'try again' });
   if (object.size > CHUNKED_ABOVE_BYTES) await saveList(services, tenant, object, await cutter.finish(), at);
   return object;
 }

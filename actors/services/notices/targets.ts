@@ -58,7 +58,7 @@ export async function storeTargets(
       stored.push({ to: url.host, on, digest, ciphertext: encrypt(key, url.href, url.host).toString('base64') });
     }
   }
-  if (stored.length > MAX_TARGETS) throw new GridError('CONFLICT', `there are more than ${MAX_TARGETS} targets`, { path: 'notify' });
+  if (stored.length > MAX_TARGETS) throw new GridError('CONFLICT', `at most ${MAX_TARGETS} notice targets are allowed`, { path: 'notify' });
   return stored;
 }
 

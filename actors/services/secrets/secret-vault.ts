@@ -35,7 +35,7 @@ export class SecretVault {
   async set(secret: Omit<SecretRow, 'ciphertext'>, value: string): Promise<SecretSummary> {
     const others = (await this.#ofUsers(secret.tenant)).filter(({ name }) => name !== secret.name);
     if (others.length >= MAX_TENANT_SECRETS) {
-      throw new GridError('CONFLICT', `a tenant has at most ${MAX_TENANT_SECRETS} secrets`, {
+      throw new GridError('CONFLICT', `a tenant may have at most ${MAX_TENANT_SECRETS} secrets`, {
         fix: 'delete one with `corpgrid secrets delete`',
       });
     }

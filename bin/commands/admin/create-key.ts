@@ -21,7 +21,7 @@ export interface CreateKeyOptions extends GridOptions {
 export async function createKey(given: string | undefined, options: CreateKeyOptions): Promise<void> {
   const { name = given, tenant, role } = options;
   if (name === undefined || (given !== undefined && given !== name))
-    throw new GridError('BAD_REQUEST', name === undefined ? 'a key needs a name' : 'a key has one name', {
+    throw new GridError('BAD_REQUEST', name === undefined ? 'a key needs a name' : 'two different names were given', {
       path: 'name',
       fix: 'name its user or program: `corpgrid keys create my-app`',
     });

@@ -31,7 +31,7 @@ export function accessArguments(options: AccessOptions & { readonly withAgent?: 
   const { allowHost = process.platform === 'linux' ? ['*'] : [], share = [] } = options;
   if (options.withAgent !== true && (options.allowHost ?? options.share) !== undefined) {
     const fix = 'add --with-agent; the hosts of a tenant are set with `corpgrid tenants set NAME --allow-host`';
-    throw new GridError('BAD_CONFIGURATION', '--allow-host and --share are options of the local agent', { fix });
+    throw new GridError('BAD_CONFIGURATION', '--allow-host and --share cannot be used without a local agent', { fix });
   }
   ownerAccessOf(options);
   return [...allowHost.map((host) => `--allow-host=${host}`), ...share.map((folder) => `--share=${folder}`)];

@@ -61,7 +61,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   const oidc = oidcSettingsOf(process.env);
   const access = accessArguments(options);
   if (options.sandbox !== undefined && options.withAgent !== true)
-    throw new GridError('BAD_CONFIGURATION', '--sandbox is an option of the local agent', { fix: 'add --with-agent' });
+    throw new GridError('BAD_CONFIGURATION', '--sandbox cannot be used without a local agent', { fix: 'add --with-agent' });
   const bucketHosts = parseHosts([process.env['CORPGRID_BUCKET_HOSTS'] || 'none'], 'CORPGRID_BUCKET_HOSTS');
   const smtp = smtpOf(process.env);
   const publicUrl = process.env['CORPGRID_PUBLIC_URL'] ? originOf(process.env['CORPGRID_PUBLIC_URL'], 'CORPGRID_PUBLIC_URL') : undefined;

@@ -42,7 +42,7 @@ export function logsCommand(program: Command): void {
       const shard = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, MAX_SHARDS);
       const showsOutput = options.stdout === true || options.stderr === true || options.follow === true;
       if (showsOutput && options.trouble === true) {
-        throw new GridError('BAD_REQUEST', 'it selects events, not output', {
+        throw new GridError('BAD_REQUEST', 'this option filters events, and cannot filter output', {
           path: '--trouble',
           fix: 'leave out --stdout, --stderr and --follow',
         });

@@ -26,7 +26,7 @@ export interface Destinations {
 /** The prefix in a bucket, if `--out` names one. @throws GridError BAD_REQUEST */
 export function prefixOf({ out, prune }: Destinations): string | undefined {
   if (prune === true && !isBucketUrl(out ?? ''))
-    throw new GridError('BAD_REQUEST', 'it deletes earlier results in a bucket', { path: '--prune', fix: 'add --out s3://BUCKET/PREFIX' });
+    throw new GridError('BAD_REQUEST', 'this option needs a bucket as output', { path: '--prune', fix: 'add --out s3://BUCKET/PREFIX' });
   if (out === undefined || !isBucketUrl(out)) return undefined;
   const [issue] = PrefixUrl.safeParse(out).error?.issues ?? [];
   if (issue !== undefined) throw new GridError('BAD_REQUEST', issue.message, { path: '--out' });

@@ -62,7 +62,7 @@ export function writeTable(client: GridClient, job: string, file: string, signal
     const response = await client.openTable(job, 'csv', signal).catch((cause: unknown) => {
       if (!(cause instanceof GridError) || cause.code !== 'NOT_FOUND') throw cause;
       const fix = 'upgrade the coordinator, or download the results with --out';
-      throw new GridError('NOT_FOUND', 'this coordinator makes no tables, or the job was deleted', { path: '--table', fix, cause });
+      throw new GridError('NOT_FOUND', 'this coordinator is too old for tables, or the job was deleted', { path: '--table', fix, cause });
     });
     const count = (header: string): number => Number(response.headers.get(header));
     return {

@@ -54,7 +54,7 @@ export interface Enrolment {
 export async function ensureIdentity({ stateFolder, marks, environment, args }: Enrolment): Promise<string | null> {
   const given = parseOptionsOf(agentCommand, args);
   for (const [flag, fix] of Object.entries(NOT_OPTIONS)) {
-    if (given.has(flag)) throw new GridError('BAD_CONFIGURATION', `${flag} cannot be used here`, { path: 'CORPGRID_OPTIONS', fix });
+    if (given.has(flag)) throw new GridError('BAD_CONFIGURATION', `the service does not accept ${flag}`, { path: 'CORPGRID_OPTIONS', fix });
   }
   adminLimitsOf(environment);
 

@@ -57,7 +57,7 @@ async function removeOldEngines(): Promise<void> {
 async function prepareAgentCommand(name: string): Promise<void> {
   if (!ownsSystemFolder()) {
     if (name !== 'agent') throw new GridError('FORBIDDEN', 'this command needs root', { fix: 'run it with sudo' });
-    throw new GridError('FORBIDDEN', `the service ${SERVICE} runs the agent of this machine`, {
+    throw new GridError('FORBIDDEN', `the service ${SERVICE} already runs the agent of this machine`, {
       fix: `\`corpgrid agent status\` shows its state, and ${RESTART_SERVICE} starts it`,
     });
   }

@@ -39,7 +39,7 @@ function languagesOfFiles(files: readonly string[], field: string): KernelLangua
   for (const backend of files.map(languageOfFile).map(backendOf)) {
     const sources = files.filter((file) => backendOf(languageOfFile(file)) === backend);
     if (sources.length === 1) continue;
-    throw new GridError('BAD_SPEC', `${sources.join(' and ')} are sources for the same back end, ${backend}`, {
+    throw new GridError('BAD_SPEC', `${sources.join(' and ')} are kernels for the same GPU API (${backend}); only one is allowed`, {
       path: field,
       fix: 'give at most one .wgsl file, one .ptx or .cu file, and one .metal file',
     });

@@ -17,7 +17,7 @@ export async function packStdin(packing: Packing, { stdin }: FileWork): Promise<
     for await (const chunk of open(packing, stdin)) {
       if (spool.size + chunk.length > OBJECT_LIMIT) {
         const fix = 'split the data into files, with one shard for each';
-        throw new GridError('TOO_LARGE', `the standard input has more than ${sizeText(OBJECT_LIMIT)}`, { path: 'stdin', fix });
+        throw new GridError('TOO_LARGE', `the standard input exceeds the limit of ${sizeText(OBJECT_LIMIT)}`, { path: 'stdin', fix });
       }
       spool.write(chunk);
       packing.step = `reading the standard input: ${sizeText(spool.size)}`;

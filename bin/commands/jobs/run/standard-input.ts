@@ -8,7 +8,7 @@ let isRead = false;
 
 /** Opens the standard input of this process for a job. */
 export function standardInput(): AsyncIterable<Uint8Array> {
-  if (isRead) throw new GridError('BAD_SPEC', 'another job of this file reads the standard input', { path: 'stdin', fix: 'name a file' });
+  if (isRead) throw new GridError('BAD_SPEC', 'only one job of a file can read the standard input', { path: 'stdin', fix: 'name a file' });
   isRead = true;
   if (process.stdin.isTTY) note(`reading the standard input; end it with ${process.platform === 'win32' ? 'Ctrl-Z' : 'Ctrl-D'}`);
   return process.stdin;

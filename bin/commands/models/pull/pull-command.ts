@@ -69,7 +69,7 @@ function sourceOf(given: string): string {
 
 async function preview(source: string, options: PullOptions): Promise<void> {
   if (!REMOTE.test(source) || options.base !== undefined || typeof options.projector === 'string') {
-    throw new GridError('BAD_CONFIGURATION', 'a dry run reads one remote model: no local file, adapter or separate projector', {
+    throw new GridError('BAD_CONFIGURATION', 'a dry run does not support a local file, an adapter or a separate projector', {
       path: '--dry-run',
       fix:
         (existsSync(source) ? undefined : libraryNameFix(source)) ??

@@ -51,7 +51,7 @@ export function condaChannels(names: readonly string[], where: string): string[]
     .map((name) => {
       if (!name.includes('://')) return parsed(CondaChannel, name, `${where}: ${quoted(name)}`);
       const fix = 'write the name of the channel; the builder’s conda configuration decides where it is';
-      throw new GridError('BAD_SPEC', `${where}: the channel ${quoted(name)} is an address`, { fix });
+      throw new GridError('BAD_SPEC', `${where}: the channel ${quoted(name)} is an address, not a name`, { fix });
     });
 }
 

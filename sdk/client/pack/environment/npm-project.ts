@@ -37,7 +37,7 @@ export async function readNpm(files: PackageFiles, names: readonly string[]): Pr
   const linked = Object.keys(packages).find((location) => packages[location]?.link === true);
   if (linked !== undefined) {
     const fix = 'use the lockfile of a project without workspaces and local packages';
-    throw new GridError('BAD_SPEC', `${file} links ${linked} to a local folder`, { fix });
+    throw new GridError('BAD_SPEC', `${file} links ${linked} to a local folder, which is not supported`, { fix });
   }
   const manifestFile = besides(file, 'package.json');
   const manifest = parsed(Manifest, await files.json(manifestFile), manifestFile);

@@ -179,7 +179,7 @@ describe('a webhook', () => {
         Array.from({ length: 9 }, () => like),
         0,
       ),
-    ).rejects.toThrow('more than 16 targets');
+    ).rejects.toThrow('at most 16 notice targets');
   });
 
   it('sends nothing in plain text to an https URL', async () => {

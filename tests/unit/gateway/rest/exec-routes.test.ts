@@ -9,8 +9,8 @@ import { adminRouter } from '#tests/unit/gateway/admin-router.ts';
 const JOB = '11111111-1111-4111-8111-111111111111';
 
 it.each([
-  ['a build', JOB, { build: {} }, /enters only commands/],
-  ['a deployment', JOB, { deployment: {} }, /enters only commands/],
+  ['a build', JOB, { build: {} }, /supports only commands/],
+  ['a deployment', JOB, { deployment: {} }, /supports only commands/],
   ['a transcription', privateJobId(JOB), {}, /^no job /],
   ['a command only because it is not running', JOB, {}, /is not running/],
 ])('refuses an admin’s exec in %s', async (_, id, fields, message) => {

@@ -57,7 +57,7 @@ const withBuffer = (bytes: number): object => ({ kernel: { ...NATIVE, buffers: [
 const withScalar = (name: string, args: string[]): object => ({ kernel: { ...NATIVE, scalars: [{ name, type: 'u32' }] }, args });
 
 it.each([
-  ['module', 'same back end, cuda', { module: ['a.cu', 'a.ptx'] }],
+  ['module', 'same GPU API (cuda)', { module: ['a.cu', 'a.ptx'] }],
   ['module', 'no function with __global__', { module: 'empty.cu' }],
   ['module', 'only `kind: kernel` takes several files', { kind: 'wasm', kernel: undefined, module: ['a.cu'] }],
   ['merge.module', 'the same languages', { merge: { module: 'a.wgsl', kernel: NATIVE } }],
