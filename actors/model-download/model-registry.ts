@@ -160,7 +160,10 @@ export class ModelRegistry {
     const base = await this.find(name);
     if (base === undefined) throw noBase(name);
     if (base.adapter === null) return base;
-    throw new GridError('CONFLICT', `${name} has an adapter itself`, { path: 'base', fix: 'give a base model without an adapter' });
+    throw new GridError('CONFLICT', `${name} already has an adapter, so it cannot be the base model of another adapter`, {
+      path: 'base',
+      fix: 'give a base model without an adapter',
+    });
   }
 
   async find(name: string): Promise<StoredModelRow | undefined> {

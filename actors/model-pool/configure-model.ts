@@ -124,7 +124,10 @@ function checkFallback(name: string, given: string, known: readonly FoundModel[]
 function checkAliases(name: string, aliases: readonly string[], served: readonly string[], all: readonly ModelSettingsRow[]): void {
   for (const alias of aliases) {
     if (served.includes(alias))
-      throw new GridError('CONFLICT', `${alias} is the name of a model`, { path: 'aliases', fix: 'choose another alias' });
+      throw new GridError('CONFLICT', `${alias} cannot be an alias, because a model has that name`, {
+        path: 'aliases',
+        fix: 'choose another alias',
+      });
     const owner = all.find((row) => row.name !== name && row.settings.aliases.includes(alias))?.name;
     if (owner === undefined) continue;
     throw new GridError('CONFLICT', `${alias} is already an alias of ${owner}`, {

@@ -31,7 +31,11 @@ export function closedRefusal({ id, spec, state, reason }: JobRow): GridError | 
 /** Checks the count of a close. The client of a job with `open.calls` cannot know it. @throws GridError BAD_REQUEST, CONFLICT */
 export function checkCount({ id, spec }: JobRow, stated: number | undefined, shards: number): void {
   if (stated === shards || (stated === undefined && spec.open?.calls !== undefined)) return;
-  if (stated === undefined) throw new GridError('BAD_REQUEST', 'shards: is missing', { path: 'shards' });
+  if (stated === undefined)
+    throw new GridError('BAD_REQUEST', 'shards: is missing', {
+      path: 'shards',
+      fix: 'to close an open job, give the number of shards that you have appended',
+    });
   throw new GridError('CONFLICT', `shards: job ${id} has ${shards} shards, not ${stated}`, {
     path: 'shards',
     fix: 'close the job after the last append has succeeded',

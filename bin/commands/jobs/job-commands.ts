@@ -67,13 +67,15 @@ export function jobCommands(program: Command): void {
     .action(async (id: string | undefined, options: JobsOptions) => {
       const client = clientOf(options);
       if (options.priority !== undefined) {
-        if (id === undefined) throw new GridError('BAD_REQUEST', 'a job is required', { path: 'ID', fix: 'corpgrid jobs ID --priority N' });
+        if (id === undefined)
+          throw new GridError('BAD_REQUEST', '--priority needs a job’s id or name', { path: 'ID', fix: 'corpgrid jobs ID --priority N' });
         const priority = (await import('#sdk/client/run-flags/job-of-flags.ts')).priorityOf(options.priority);
         const job = await client.setPriority(await findJob(client, id, CONTROLLED.cancel, note), priority);
         return options.json ? printJson(job) : print(`${onOneLine(job.name)} (${job.id}) has priority ${priority}`);
       }
       if (options.why === true || options.shard !== undefined) {
-        if (id === undefined) throw new GridError('BAD_REQUEST', 'a job is required', { path: 'ID', fix: 'corpgrid jobs ID --why' });
+        if (id === undefined)
+          throw new GridError('BAD_REQUEST', '--why and --shard need a job’s id or name', { path: 'ID', fix: 'corpgrid jobs ID --why' });
         const index = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, 1_000_000);
         const found = await findJob(client, id, newest);
         const [why, { warning, interruptions }] = await Promise.all([client.why(found, index), client.job(found)]);

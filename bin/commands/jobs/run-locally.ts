@@ -105,7 +105,10 @@ async function findSandboxFor({ spec }: PackedJob, { shell }: LocalRun): Promise
   if (needsFullSandbox(spec))
     throw new GridError('BAD_CONFIGURATION', `${grade}, which ${OWN_SANDBOX_BARS.needs}`, { path: '--local', fix });
   if ((spec.resources?.sandbox ?? 'weak') !== 'weak')
-    throw new GridError('BAD_CONFIGURATION', `${grade}, and the job demands ${spec.resources?.sandbox}`, { path: '--local', fix });
+    throw new GridError('BAD_CONFIGURATION', `${grade}, but the job requires at least "${spec.resources?.sandbox}"`, {
+      path: '--local',
+      fix,
+    });
   if (shell !== undefined) throw new GridError('BAD_CONFIGURATION', `${grade}, which has no interactive shell`, { path: '--local', fix });
   note(`${grade}: ${fix}`);
   return found;

@@ -25,7 +25,10 @@ const STEPS: Readonly<Record<string, (value: string) => unknown>> = {
     for (const [folder, rights] of FOLDERS) {
       await mkdir(folder, { recursive: true });
       // The service could have made its folder a junction, to get these rights to another one.
-      if ((await lstat(folder)).isSymbolicLink()) throw new GridError('BAD_CONFIGURATION', `${folder} is a link`, { fix: 'remove it' });
+      if ((await lstat(folder)).isSymbolicLink())
+        throw new GridError('BAD_CONFIGURATION', `${folder} must be a real folder, but is a symbolic link or a junction`, {
+          fix: 'remove the link, and run the installer again',
+        });
       restrictAccess(folder, rights);
     }
     // Also without properties: an admin then edits a file with the right access list, and the self-test has one to check.
