@@ -155,7 +155,7 @@ describe.runIf(process.platform === 'linux')('the agent’s own work on a deskto
     await transfers('download full');
     await desk.user('present');
     await transfers();
-    for (const { stderr } of [await interrupted, await chat()]) expect(stderr).toContain('(--owner-any forbid)');
+    for (const { stderr } of await Promise.all([interrupted, chat()])) expect(stderr).toContain('(--owner-any forbid)');
     await desk.command('set', '--owner-any', 'allow', '--bandwidth', 'none');
     expect(await chat()).toMatchObject({ code: 0 });
     await desk.command('set', '--owner-any', 'forbid');

@@ -7,7 +7,7 @@ import { expectAllWork } from './all-work.ts';
 import { attemptsOf, expectRight } from './evidence.ts';
 import { startAgents, startTestGrid } from './grid-under-test.ts';
 
-const PICTURE: Picture = { side: 160, tile: 48, samples: 48 };
+const PICTURE: Picture = { side: 160, tile: 40, samples: 12 };
 
 it('a frozen agent loses its lease, others do its work, and its late messages do no harm', async () => {
   const painted = await paintAlone(PICTURE);
