@@ -59,7 +59,9 @@ describe('the OpenAPI document', () => {
   it.each(routes)('matches $route', async ({ route, method, path, roles, params, query, body, status: success = 200 }) => {
     const [row, operation] = [ROUTES[route], document.paths[path]?.[method.toLowerCase()]];
     if (row === undefined || operation === undefined) throw new Error(`${route} is missing from the matrix or the document`);
-    expect(roles?.join() === 'admin', 'only for admins').toBe(row.access === 'admin');
+    // The matrix expects a refusal of its autoscaler here, because that key is for another pool.
+    const privileged = /^POST \/api\/pools\/:name\/(autoscale|tokens)/.test(route) ? 'admin,autoscaler' : 'admin';
+    expect(roles?.join() === privileged, 'only for admins').toBe(row.access === 'admin');
     if (row.access === 'signedUrl' || row.access === 'enrolmentToken') return;
     expect(roles === null, 'takes no key').toBe(row.access === 'public');
 
