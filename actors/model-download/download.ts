@@ -61,7 +61,7 @@ export async function download(wanted: Download, known?: Remote): Promise<{ sha2
   await mkdir(path.dirname(part), { recursive: true, mode: 0o700 });
   const remote = known ?? (await probe(wanted, wanted.url));
   if (wanted.sha256 !== undefined && remote.sha256 !== undefined && wanted.sha256 !== remote.sha256) {
-    throw new GridError('HASH_MISMATCH', `the server says that the file's SHA-256 is ${remote.sha256}`, { path: 'sha256' });
+    throw new GridError('HASH_MISMATCH', `the server's file has a different SHA-256: ${remote.sha256}`, { path: 'sha256' });
   }
   const resumes = await isSameFile(part, remote);
   if (!resumes) await forget(part);

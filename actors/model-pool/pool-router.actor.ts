@@ -59,14 +59,15 @@ export const poolRouterActor = defineActor({
         asking.clear();
         for (const one of waiting) {
           if (forward(one, found)) continue;
-          one.owner.noReplica(new GridError('UNREACHABLE', `no coordinator answers for model ${model.name}`, { fix: 'try again' }));
+          one.owner.noReplica(new GridError('UNREACHABLE', `no coordinator with model ${model.name} can be reached`, { fix: 'try again' }));
         }
       });
     }
 
     async function all(): Promise<readonly ModelPoolRef[]> {
       const found = await pools();
-      if (found.length === 0) throw new GridError('UNREACHABLE', `no coordinator answers for model ${model.name}`, { fix: 'try again' });
+      if (found.length === 0)
+        throw new GridError('UNREACHABLE', `no coordinator with model ${model.name} can be reached`, { fix: 'try again' });
       return found;
     }
 
@@ -88,7 +89,7 @@ export const poolRouterActor = defineActor({
 
     async function wholeReport(): Promise<PoolReport> {
       const [first, ...rest] = await all();
-      if (first === undefined) throw new GridError('UNREACHABLE', `no coordinator answers for model ${model.name}`);
+      if (first === undefined) throw new GridError('UNREACHABLE', `no coordinator with model ${model.name} can be reached`);
       const here = await first.report(undefined, FORWARDED_ASK);
       const there = await reportsOf(rest);
       return mergedReport([here, ...there.flatMap(({ report }) => report ?? [])]) ?? here;

@@ -83,7 +83,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
 
   async function load(device: Parameters<InferenceHost['load']>[0] = PROCESSOR): Promise<void> {
     if (session !== undefined || inspection !== undefined)
-      throw new GridError('CONFLICT', `The model ${name} is loaded already, or about to be.`);
+      throw new GridError('CONFLICT', `The model ${name} is already loaded or loading.`);
     loadedOn = typeof device === 'function' ? PROCESSOR : device;
     options.onState('loading', 0);
     const abort = new AbortController();

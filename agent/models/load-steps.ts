@@ -99,7 +99,7 @@ export class LoadSteps {
       const cpuBytes = step.engine === false ? within(0).cpuBytes : (step.offload?.cpuBytes ?? 0);
       if (order.gpus?.length && cpuBytes > Math.max(within(granted - extraBytes).cpuBytes, freeBytes())) {
         this.#failed.delete(key);
-        throw new GridError('MODEL_FAILED', `too little main memory is free for what the GPU does not hold; ${note || failure}`);
+        throw new GridError('MODEL_FAILED', `too little main memory is free for the layers outside the GPU; ${note || failure}`);
       }
       failure = yield { ...step, server, note: note || undefined };
       this.#failed.set(key, { count: index + 1, cause: cause ?? failure.slice(0, MAX_CAUSE_LENGTH), at: clock.now() });

@@ -18,7 +18,7 @@ export function enrolRoute(serve: Serve, { services, host, randomBytes }: Gatewa
     // A key of small order would let anybody sign for this device.
     if (!isAdmissibleKey(publicKey)) throw new GridError('BAD_REQUEST', 'not a usable Ed25519 public key', { path: 'publicKey' });
     if (!verify(proof, enrolBytes({ token, publicKey, name }), publicKey)) {
-      throw new GridError('BAD_REQUEST', 'the proof is not a signature of this enrolment by publicKey', { path: 'proof' });
+      throw new GridError('BAD_REQUEST', 'the proof must be signed with the key of publicKey', { path: 'proof' });
     }
     const id = `dev-${[...randomBytes(10)].map((b) => ID_ALPHABET[b % ID_ALPHABET.length]).join('')}`;
     const [hash, now] = [secretHash(token, sha256), host.clock.wall()];
@@ -37,7 +37,7 @@ export function enrolRoute(serve: Serve, { services, host, randomBytes }: Gatewa
       ['leave', leave, from],
       ['enter', enter, to],
     ] as const) {
-      if (!verify(signature, bytes, key)) throw new GridError('BAD_REQUEST', `not a signature of this rotation by ${key}`, { path });
+      if (!verify(signature, bytes, key)) throw new GridError('BAD_REQUEST', `the key rotation is not signed by ${key}`, { path });
     }
     const known = await services.store.findDevice(device);
     // A retry after a lost response succeeds too.

@@ -37,7 +37,7 @@ export function uploadRoutes(app: FastifyInstance, serve: Serve, args: GatewayAr
       if (full !== null) throw full;
       return sessions.start(grant, () => readList(request, maxListBytes(grant.object.size)));
     }
-    if (session === undefined) throw new GridError('BAD_REQUEST', 'is missing: a POST to this URL starts one', { path: 'session' });
+    if (session === undefined) throw new GridError('BAD_REQUEST', 'is missing: POST to this URL to start an upload', { path: 'session' });
     // A load balancer may send each request to another coordinator.
     const holder = cluster?.nodes.find(({ id }) => id !== cluster.id && session.startsWith(`${id}.`));
     if (holder !== undefined && args.lives(holder.id) && request.headers[RELAYED] === undefined)

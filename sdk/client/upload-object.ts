@@ -46,7 +46,7 @@ export async function uploadObject(
         const offer = await transport.offer();
         if (offer.state === 'present') return undefined;
         if (offer.chunked !== undefined) return offer.chunked;
-        if (offer.put === undefined) throw new GridError('INTERNAL', 'the grid has named no address for the upload');
+        if (offer.put === undefined) throw new GridError('INTERNAL', 'the grid’s reply lacks the URL for the upload');
         await transport.sendWhole(offer.put, counted(object.open(), onProgress));
         sent = ref.size;
         return undefined;

@@ -285,9 +285,11 @@ export class DeviceStages {
   #reserve({ spec, pool, pipeline, bytes, devicePools }: Parameters<DeviceRef['reserveStage']>[0], reply: Reply<StageStatus>): void {
     const { context, condition } = this.#args;
     const known = this.#stages.get(spec.model);
-    if (!this.#isSupported || condition().draining) return reply.reject(new GridError('CONFLICT', 'it accepts no stages now'));
-    if (!haveSamePools(devicePools, this.#args.devicePools())) return reply.reject(new GridError('CONFLICT', 'its pools have changed'));
-    if (known?.owner != null) return reply.reject(new GridError('CONFLICT', 'it has a stage of another replica of the model'));
+    if (!this.#isSupported || condition().draining)
+      return reply.reject(new GridError('CONFLICT', 'the device accepts no stages of split models now'));
+    if (!haveSamePools(devicePools, this.#args.devicePools()))
+      return reply.reject(new GridError('CONFLICT', 'the device’s pools have changed'));
+    if (known?.owner != null) return reply.reject(new GridError('CONFLICT', 'the device has a stage of another replica of the model'));
     const isLoaded = known !== undefined && isSameStage(known.spec, spec);
     if (known !== undefined && !isLoaded) this.#unload(known);
     const stage = isLoaded ? known : this.#add(spec);

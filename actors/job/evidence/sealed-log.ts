@@ -77,7 +77,7 @@ export class SealedLog {
   }
 
   #sign({ size, windows }: Grown, at: number): SignedHead {
-    if (size === 0) throw new GridError('NOT_FOUND', 'no job was sealed yet: the log is empty');
+    if (size === 0) throw new GridError('NOT_FOUND', 'the transparency log is empty, because no job is done yet');
     return signHead({ size, root: merkleRoot(windows, sha256) }, { key: this.#source.key, at });
   }
 

@@ -92,7 +92,8 @@ export class WorkerCalls {
     checkAuthor(job.row, tenant);
     if (isFinal(job.state)) return null;
     const call = this.#calls.get(id) ?? this.#add({ id, shard, request: null });
-    if (call.shard.digest !== shard.digest) throw new GridError('CONFLICT', `call ${id} exists with another input`, { path: 'id' });
+    if (call.shard.digest !== shard.digest)
+      throw new GridError('CONFLICT', `call ${id} was already made with a different input`, { path: 'id' });
     return context.answerLater<CallState | null>((request) => {
       call.timer?.cancel();
       // With an answer, the gateway of a lost connection would ask again, and take the call back from the client's new request.

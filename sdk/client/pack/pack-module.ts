@@ -75,5 +75,5 @@ async function packModule(packing: Packing, files: readonly string[], field: str
 function joinSources(contents: ReadonlyMap<string, Uint8Array>, field: string): Uint8Array<ArrayBuffer> {
   const bytes = encodeSources(new Map([...contents].map(([file, source]) => [languageOfFile(file), new TextDecoder().decode(source)])));
   if (bytes.length <= MAX_KERNEL_BYTES) return bytes;
-  throw new GridError('TOO_LARGE', `the sources take ${bytes.length} bytes together; the limit is ${MAX_KERNEL_BYTES}`, { path: field });
+  throw new GridError('TOO_LARGE', `the kernel’s sources have ${bytes.length} bytes; the limit is ${MAX_KERNEL_BYTES}`, { path: field });
 }
