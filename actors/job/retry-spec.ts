@@ -46,7 +46,7 @@ export function withChanges(spec: JobSpec, changes: RetryChanges): JobSpec {
   const fileTimes = changes.fileTimes ?? ((changes.bundles ?? table) === undefined ? spec.fileTimes : undefined);
   // The receipts of the retry name the same sources, so its shards must be the files of those sources.
   if (table !== undefined && spec.received?.each !== undefined) {
-    throw new GridError('BAD_SPEC', 'table: the shards of this job are the outputs of the jobs in its `from`, or objects of a bucket', {
+    throw new GridError('BAD_SPEC', 'table: a retry cannot replace this job’s input files, because they come from other jobs or a bucket', {
       path: 'table',
       fix: 'leave out `table`, or submit a new job for other files',
     });

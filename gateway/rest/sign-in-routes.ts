@@ -28,7 +28,7 @@ const approvalHash = (request: string, code: string): string =>
 const tryHashes = (request: string): string[] => Array.from({ length: CLI_CODE_TRIES }, (_, n) => `cli-try:${request}:${n}`);
 
 function linkEnded(): GridError {
-  return new GridError('UNAUTHENTICATED', 'the sign-in link has expired or was already used', {
+  return new GridError('UNAUTHENTICATED', 'the sign-in link is invalid, has expired or was already used', {
     fix: 'an administrator gets a new one with `corpgrid keys link`',
   });
 }

@@ -72,7 +72,7 @@ async function readKeys(file: string): Promise<SignedKeyList> {
   try {
     return SignedKeyList.parse(JSON.parse(await readFile(file, 'utf8')));
   } catch (cause) {
-    throw new GridError('BAD_REQUEST', `${file} is not a list of former keys`, {
+    throw new GridError('BAD_REQUEST', `${file} cannot be read as a list of former keys`, {
       path: '--keys',
       fix: 'give a file that `corpgrid log --keys FILE` wrote',
       cause,
