@@ -6,12 +6,15 @@ import { inputRoom } from '#agent/bundle/disk-room.ts';
 import { isListed } from '#agent/bundle/fetch-listed.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
+import { partsOf } from '#agent/bundle/output-parts.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { describeUpload } from '#agent/bundle/upload-file.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
+import { syncFile } from '#agent/session/durable-file.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { INLINE_LIMIT, fenceText } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 /** `bytes`: the output itself, if it is small enough to travel in the vote. */
@@ -75,7 +78,12 @@ export class AttemptFiles {
   async describeOutput(piped: Uint8Array | undefined, outgoing: Transfer): Promise<Output> {
     const file = this.outputPath;
     const size = piped?.length ?? (await stat(file)).size;
-    if (size > INLINE_LIMIT) return { output: await describeUpload(file, outgoing) };
+    if (size > INLINE_LIMIT) {
+      // The journal's flush then has little left to do. On a desktop, the paced reading has written the parts already.
+      const flushing = mapBounded(partsOf(file, size), 1, ({ part }) => syncFile(part));
+      const [output] = await Promise.all([describeUpload(file, outgoing), flushing]);
+      return { output };
+    }
     const bytes = new Uint8Array(piped ?? (await readFile(file)));
     return { output: { sha256: sha256Hex(bytes), size }, bytes };
   }

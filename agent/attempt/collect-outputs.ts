@@ -1,22 +1,26 @@
 import { lstat } from 'node:fs/promises';
+import path from 'node:path';
 
-import { onDisk, type Paced } from '#agent/bulk/paced.ts';
+import type { Paced } from '#agent/bulk/paced.ts';
+import { MIN_PART_BYTES } from '#agent/bundle/output-parts.ts';
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
 import { hasTime } from '#agent/sandbox/process-tree.ts';
 import { MIB } from '#contract/primitives.ts';
-import { encodeListing, type FileEntry, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
+import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
-import { writeFileSet } from '#runtime/files/write-file-set.ts';
 import { outputPathProblem } from '#runtime/files/relative-path.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { BadOutput, OutputFinder, quoted, readable, type Search } from './find-outputs.ts';
+import { type OutputFile, writeFileSet } from './write-file-set.ts';
 
 export interface Collection extends Search {
   readonly maxBytes: number;
   readonly outgoing?: Paced | undefined;
   /** The file to write the file set to. */
   readonly outputPath: string;
+  /** As in `TreeFiles`. With it, large files become parts of the output. */
+  readonly movable?: string | undefined;
   /** Tells the user of matches that are left out. */
   readonly note?: ((text: string) => void) | undefined;
   /** Called if the outputs exceed `maxBytes`. */
@@ -41,15 +45,10 @@ export async function collectOutputs(collection: Collection): Promise<string | n
     if ((leftOut += 1) <= MAX_NOTES) collection.note?.(`warning: the output ${quoted(name)} is left out: it ${reason}`);
   }
   try {
-    const { entries, locations } = await describeOutputs(collection, leaveOut);
+    const entries = await describeOutputs(collection, leaveOut);
     if (leftOut > MAX_NOTES) collection.note?.(`warning: ${leftOut - MAX_NOTES} more outputs are left out`);
     if (collection.isPartial === true && entries.length === 0) return 'there are no outputs';
-    await writeFileSet(
-      collection.outputPath,
-      entries,
-      (entry) => locations.get(entry.path) ?? '',
-      (bytes) => onDisk(collection.outgoing, bytes, [collection.outputPath]),
-    );
+    await writeFileSet(collection.outputPath, entries, collection.outgoing);
     return null;
   } catch (error) {
     if (error instanceof BadOutput) return error.message;
@@ -61,14 +60,12 @@ export async function collectOutputs(collection: Collection): Promise<string | n
 /** Writes what a failed program has left of its declared outputs. The file appears only if there are any, and only when it is complete. */
 export async function collectFailedOutputs(collection: Collection): Promise<void> {
   const outputPath = `${collection.outputPath}.partial`;
-  if ((await collectOutputs({ ...collection, outputPath, isPartial: true })) === null) await rename(outputPath, collection.outputPath);
+  const problem = await collectOutputs({ ...collection, outputPath, isPartial: true, movable: undefined });
+  if (problem === null) await rename(outputPath, collection.outputPath);
 }
 
-async function describeOutputs(
-  collection: Collection,
-  leaveOut: (name: string, reason: string) => void,
-): Promise<{ entries: FileEntry[]; locations: ReadonlyMap<string, string> }> {
-  const { maxBytes, isPartial = false } = collection;
+async function describeOutputs(collection: Collection, leaveOut: (name: string, reason: string) => void): Promise<OutputFile[]> {
+  const { maxBytes, movable, isPartial = false } = collection;
   const finder = new OutputFinder(collection, leaveOut);
   const { files, missing } = await finder.find();
   const [links, privateFiles]: [string[], string[]] = [[], []];
@@ -78,7 +75,8 @@ async function describeOutputs(
       `the program did not write the declared output ${quoted(name)}: check its path, or use a wildcard if it is optional`,
     );
   }
-  const entries: FileEntry[] = [];
+  const entries: OutputFile[] = [];
+  const linkTargets = new Set(files.flatMap(({ isLinked, location }) => (isLinked ? location : [])));
   let [bytes, listingBytes] = [0, LISTING_BYTES];
   const checkSize = (size: number): void => {
     if (size <= maxBytes) return;
@@ -102,7 +100,9 @@ async function describeOutputs(
     if (problem !== null) throw new BadOutput(`the output ${quoted(name)} cannot be collected: ${problem}`);
     bytes += size;
     listingBytes += listed;
-    entries.push(entry);
+    // Through a second name, a later command could change the file after it is hashed.
+    const moves = movable !== undefined && size >= MIN_PART_BYTES && nlink === 1 && !linkTargets.has(location);
+    entries.push({ ...entry, location, moveFrom: moves ? path.join(movable, name) : undefined });
     if (isLinked) links.push(name);
     else if (nlink > 1) hardLinks.push({ name, ino });
     if ((mode & 0o044) === 0) privateFiles.push(name);
@@ -121,5 +121,5 @@ async function describeOutputs(
     collection.onConverted?.(`among the outputs, ${converted.join('; ')}. To keep them as they are, pack them with tar`);
   const sorted = sortEntries(entries);
   checkSize(bytes + encodeListing(sorted).length);
-  return { entries: sorted, locations: new Map(files.map(({ name, location }) => [name, location])) };
+  return sorted;
 }

@@ -104,7 +104,9 @@ export function preparedProcessOf(
     patterns &&
     ((files, note, tooLarge, onConverted) => {
       onCollect?.();
-      return collectOutputs({ ...files, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted, outgoing });
+      // A local run reads its output as one file.
+      const movable = outgoing && files.movable;
+      return collectOutputs({ ...files, movable, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted, outgoing });
     });
   const collectFailed: PreparedProcess['collectFailed'] =
     patterns === undefined || failedPath === undefined

@@ -7,12 +7,12 @@ import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import { uploadChunks, type UploadRequest, type UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
-import { diskFile } from '#runtime/files/disk-file.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { Try, withRetries } from '#runtime/net/resumable.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
 import { hashFile } from './fetch-object.ts';
+import { openOutput } from './output-parts.ts';
 import { expectOk, retryPolicy, type Transfer } from './transfer.ts';
 
 /**
@@ -28,20 +28,17 @@ const MAX_LISTS = 16;
 /** The chunk lists of the outputs that wait for their upload, by hash. A missing one is made again. */
 const lists = new Map<string, ChunkList>();
 
-async function cutFile(
-  file: string,
-  size: number,
-  paced: Paced | undefined,
-): Promise<{ readonly ref: ObjectRef; readonly list: ChunkList }> {
+async function cutFile(file: string, paced: Paced | undefined): Promise<{ readonly ref: ObjectRef; readonly list: ChunkList }> {
   const { describeChunks } = await import('#runtime/chunks/cut-chunks.ts');
-  return describeChunks(onDisk(paced, diskFile(file, size).read(0, size), [file]));
+  const content = await openOutput(file);
+  return describeChunks(onDisk(paced, content.read(0, content.size), content.begun));
 }
 
 /** Hashes a file that will be uploaded. The same pass makes the chunk list of a large one. */
 export async function describeUpload(file: string, paced?: Paced): Promise<ObjectRef> {
   const { size } = await stat(file);
   if (size <= OUTPUTS_CHUNKED_ABOVE_BYTES) return { sha256: await hashFile(file, paced), size };
-  const { ref, list } = await cutFile(file, size, paced);
+  const { ref, list } = await cutFile(file, paced);
   evictOldest(lists.set(ref.sha256, list), MAX_LISTS);
   return ref;
 }
@@ -56,9 +53,9 @@ export async function uploadFile(file: string, put: SignedRequest, transfer: Tra
 
 async function upload(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {
   const { pace } = transfer;
-  await using eviction = evictionOf(pace, [file]);
-  const { size } = await stat(file);
-  const [policy, content] = [retryPolicy(transfer), diskFile(file, size)];
+  const [policy, content] = [retryPolicy(transfer), await openOutput(file)];
+  const { size, begun } = content;
+  await using eviction = evictionOf(pace, begun);
 
   async function send({ method, url, body }: UploadRequest, one: Try): Promise<Response> {
     const sending = body && { body: ReadableStream.from(piecesOf(body, one, pace)), ...STREAMED_BODY };
@@ -77,7 +74,7 @@ async function upload(file: string, put: SignedRequest, transfer: Transfer): Pro
   const [sha256 = ''] = /[0-9a-f]{64}/.exec(put.url) ?? [];
   await uploadChunks({
     url: put.url,
-    list: lists.get(sha256) ?? (await cutFile(file, size, transfer)).list,
+    list: lists.get(sha256) ?? (await cutFile(file, transfer)).list,
     read: (start, end) => content.read(start, end),
     async send(request) {
       const one = new Try(policy);

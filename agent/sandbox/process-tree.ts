@@ -211,6 +211,11 @@ export interface TreeFiles {
   readonly tmp: string;
   /** With an overlay: the one of `ProcessTree.scratchFolders` that has an entry for each path that the command created, changed or deleted. */
   readonly changes?: string | undefined;
+  /**
+   * The folder from which the files that a command wrote to `workdir` may be moved away after its exit. Only a sandbox with a PID namespace
+   * has it, because there no process can survive and keep a file open.
+   */
+  readonly movable?: string | undefined;
 }
 
 /**

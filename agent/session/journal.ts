@@ -1,6 +1,7 @@
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 
+import { partPath, partsOf, removeOutput, wholeOf } from '#agent/bundle/output-parts.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -25,7 +26,7 @@ export interface Journal {
   /**
    * Concurrent calls share a flush. Rejects if the disk is full, and leaves no files behind.
    *
-   * @param output the file of an output that is not in the vote; it is moved into the journal
+   * @param output the file of an output that is not in the vote; it is moved into the journal, with its parts
    * @param dropped called for each older vote that is evicted, whose shard would otherwise keep waiting
    */
   add(vote: VoteMessage, output?: string, dropped?: (vote: VoteMessage) => void): Promise<void>;
@@ -136,9 +137,9 @@ class DiskJournal implements Journal {
     for (const [key, one] of [...latest].sort(([, a], [, b]) => a.at - b.at || a.vote.fence.seq - b.vote.fence.seq)) {
       if (one.isAcknowledged) this.#acknowledged.set(key, one.at);
       // A vote has neither a file nor bytes if its output was uploaded already.
-      else this.#keep(one, files.delete(key) ? path.join(this.#outputs, key) : null);
+      else this.#keep(one, files.has(key) ? path.join(this.#outputs, key) : null);
     }
-    for (const name of files) await rm(path.join(this.#outputs, name), { force: true });
+    for (const name of files) if (!this.#pending.get(wholeOf(name))?.file) await rm(path.join(this.#outputs, name), { force: true });
     await this.tidy();
   }
 
@@ -151,14 +152,19 @@ class DiskJournal implements Journal {
     try {
       if (output !== undefined) {
         // Move the output first, because the attempt's folder may be removed at any time. Without its vote it is ignored.
-        await rename(output, file);
-        await syncFile(file);
+        const moves = new Map(partsOf(output, vote.output.size).map(({ part, offset }) => [partPath(file, offset), part])).set(
+          file,
+          output,
+        );
+        await Promise.all([...moves].map(([to, from]) => rename(from, to)));
+        for (const { part } of partsOf(file, this.#pending.get(key)?.bytes ?? 0)) if (!moves.has(part)) await rm(part);
+        for (const moved of moves.keys()) await syncFile(moved);
         await syncFolder(this.#outputs);
       }
       await this.#votes.add(entry);
     } catch (error) {
       // The output would keep a full disk full. Report the original error, not that of the cleanup.
-      await rm(file, { force: true }).catch(() => undefined);
+      await removeOutput(file, vote.output.size).catch(() => undefined);
       throw error;
     }
     this.#keep(entry, output === undefined ? null : file);
@@ -215,7 +221,7 @@ class DiskJournal implements Journal {
   async erase(jobs: ReadonlySet<string>): Promise<void> {
     for (const [key, { vote, file }] of this.#pending) {
       if (!jobs.has(vote.job)) continue;
-      if (file !== null) await rm(file, { force: true });
+      if (file !== null) await removeOutput(file, vote.output.size);
       this.#forget(key);
     }
     await this.#options.onErased(jobs);
@@ -259,7 +265,7 @@ class DiskJournal implements Journal {
     if (one === undefined) return;
     if (state === 'acknowledged') this.#acknowledged.set(key, one.at);
     await this.#votes.mark(key, state);
-    if (one.file !== null) await rm(one.file, { force: true });
+    if (one.file !== null) await removeOutput(one.file, one.bytes);
   }
 
   /** Drops the oldest pending votes until the limits hold, but never `newest`. */

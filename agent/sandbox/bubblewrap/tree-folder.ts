@@ -99,7 +99,8 @@ async function populate(
   await chmod(at('in'), 0o755);
 
   const layers = overlay ?? [...new Set(entries.flatMap((entry) => (entry.kind === 'file' ? entry.layer : [])))];
-  const files = { workdir: at('work'), tmp: at('tmp'), changes: overlay && at('work', 'upper') };
+  const changes = overlay && at('work', 'upper');
+  const files = { workdir: at('work'), tmp: at('tmp'), changes, movable: changes ?? at('work') };
   const besideWork = [at('tmp'), at('out'), ...(checkpointFolder === undefined ? [] : [checkpointFolder])];
   const writable = binds.filter(({ isWritable }) => isWritable).map(({ source }) => source);
   if (switchesUser) {

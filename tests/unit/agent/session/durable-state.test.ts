@@ -1,10 +1,11 @@
-import { mkdir, mkdtemp, readdir, readFile, rm, rmdir, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm, rmdir, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { pack } from 'msgpackr';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
+import { MIN_PART_BYTES, openOutput, partPath } from '#agent/bundle/output-parts.ts';
 import { AddressError } from '#agent/bundle/transfer.ts';
 import { openEpochs } from '#agent/session/epochs.ts';
 import { KEEP_MS, openJournal } from '#agent/session/journal.ts';
@@ -118,6 +119,27 @@ describe('the journal of votes', () => {
     // They count for the quota.
     await journal.add(vote(2));
     expect([await readdir(path.join(folder, 'outputs')), journal.pending().length]).toEqual([[], 1]);
+  });
+
+  it('keeps the parts of an output over a restart, and none of an earlier or an unwritten vote', async () => {
+    const { bytes: _bytes, ...large } = { ...vote(1), output: { sha256: 'a'.repeat(64), size: 2 * MIN_PART_BYTES } };
+    const [made, outputs] = [path.join(folder, 'made'), path.join(folder, 'outputs')];
+    const first = await openJournal(folder, log, { clock });
+    for (const offsets of [[1], [2, 10]]) {
+      await writeFile(made, '--------------');
+      await truncate(made, large.output.size);
+      for (const offset of offsets) await writeFile(partPath(made, offset), 'ab');
+      await first.add(large, made);
+    }
+    await writeFile(path.join(outputs, '1.19+5'), 'its vote never reached the disk');
+    const journal = await openJournal(folder, log, { clock });
+    const content = await openOutput(journal.outputOf(large.fence) ?? '');
+    expect([content.size, Buffer.concat(await Array.fromAsync(content.read(1, 13))).toString()]).toEqual([
+      large.output.size,
+      '-ab------ab-',
+    ]);
+    await journal.erase(new Set([large.job]));
+    expect(await readdir(outputs)).toEqual([]);
   });
 
   it('keeps a result through a pause of days, and asks for a new URL as often as one expires', async () => {

@@ -1,0 +1,56 @@
+import { chmod, open, truncate, writeFile } from 'node:fs/promises';
+
+import { onDisk, type Paced } from '#agent/bulk/paced.ts';
+import { hashFile } from '#agent/bundle/fetch-object.ts';
+import { partPath } from '#agent/bundle/output-parts.ts';
+import { hashedContents } from '#runtime/files/file-set-disk.ts';
+import { encodeListing, type FileEntry } from '#runtime/files/file-set.ts';
+import { writeChunks } from '#runtime/files/write-chunks.ts';
+import { rename } from '#runtime/os/rename.ts';
+
+export interface OutputFile extends FileEntry {
+  readonly location: string;
+  /** The file's only name, if it may become a part of the output (output-parts.ts). */
+  readonly moveFrom?: string | undefined;
+}
+
+/**
+ * Writes the file set of these sorted files, whose hashes need not be known. Each file is moved or copied, and is read once. The listing
+ * then gets the hashes, which does not change its length.
+ *
+ * @throws FileSetError if the entries are invalid, or a file has become shorter
+ */
+export async function writeFileSet(target: string, files: readonly OutputFile[], paced: Paced | undefined): Promise<void> {
+  const hashed: FileEntry[] = [];
+  const listing = encodeListing(files);
+  let offset = listing.length;
+  async function* untilMoved(): AsyncGenerator<Uint8Array> {
+    if (hashed.length === 0) yield listing;
+    for (const entry of files.slice(hashed.length)) {
+      const part = partPath(target, offset);
+      offset += entry.size;
+      if (await move(entry, part)) return void hashed.push({ ...entry, sha256: await hashFile(part, paced) });
+      hashed.push({ ...entry, sha256: yield* hashedContents(entry, entry.location) });
+    }
+  }
+  do {
+    await using file = await open(target, hashed.length === 0 ? 'w' : 'a');
+    await writeChunks(file, onDisk(paced, untilMoved(), [target]), { flushesEarly: true });
+    await file.truncate(offset);
+  } while (hashed.length < files.length);
+  await writeFile(target, encodeListing(hashed), { flag: 'r+' });
+}
+
+async function move({ moveFrom, size }: OutputFile, part: string): Promise<boolean> {
+  if (moveFrom === undefined) return false;
+  try {
+    await rename(moveFrom, part);
+  } catch {
+    // It is an unchanged input of an overlay, or its folder is read-only or on another disk.
+    return false;
+  }
+  // The program has chosen the mode, and may have reserved blocks beyond the end.
+  await chmod(part, 0o600);
+  await truncate(part, size);
+  return true;
+}

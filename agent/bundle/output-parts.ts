@@ -1,0 +1,62 @@
+import { existsSync, readdirSync } from 'node:fs';
+import { rm, stat } from 'node:fs/promises';
+import path from 'node:path';
+
+import { OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
+import { type ByteFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
+import { diskFile } from '#runtime/files/disk-file.ts';
+
+/**
+ * An output on the agent's disk. A large file is not copied into it, but lies beside it as a part:
+ *
+ *   NAME          has the size of the whole output, with a hole for each part
+ *   NAME+OFFSET   the bytes from that offset on
+ *
+ * The outputs of older agents have no parts.
+ */
+
+/** An output that is too small for a chunked upload is therefore always one file. */
+export const MIN_PART_BYTES = OUTPUTS_CHUNKED_ABOVE_BYTES;
+
+export const partPath = (file: string, offset: number): string => `${file}+${offset}`;
+
+/** The output that a file is, or is a part of. */
+export const wholeOf = (name: string): string => name.replace(/\+\d+$/, '');
+
+/** The parts of an output of this size, in order. */
+export function partsOf(file: string, size: number): { readonly part: string; readonly offset: number }[] {
+  const [folder, prefix] = [path.dirname(file), `${path.basename(file)}+`];
+  const names = size > MIN_PART_BYTES && existsSync(folder) ? readdirSync(folder) : [];
+  const offsets = names.flatMap((name) => (name.startsWith(prefix) ? Number(name.slice(prefix.length)) : []));
+  return offsets.sort((a, b) => a - b).map((offset) => ({ part: partPath(file, offset), offset }));
+}
+
+export async function removeOutput(file: string, size: number): Promise<void> {
+  await rm(file, { force: true });
+  for (const { part } of partsOf(file, size)) await rm(part, { force: true });
+}
+
+export interface OpenedOutput extends ByteFile {
+  /** Each read appends the files that it begins, as `PageEviction` needs them. */
+  readonly begun: string[];
+}
+
+export async function openOutput(file: string): Promise<OpenedOutput> {
+  const { size } = await stat(file);
+  const [ranges, begun]: [ByteFile[], string[]] = [[], []];
+  let at = 0;
+  function add(source: string, from: number, to: number): void {
+    function read(start: number, end: number): AsyncIterable<Uint8Array> {
+      begun.push(source);
+      return diskFile(source, to).read(from + start, from + end);
+    }
+    ranges.push({ size: to - from, read });
+    at += to - from;
+  }
+  for (const { part, offset } of partsOf(file, size)) {
+    add(file, at, offset);
+    add(part, 0, (await stat(part)).size);
+  }
+  add(file, at, size);
+  return { ...concatFiles(ranges), begun };
+}
