@@ -4,6 +4,7 @@ import { LOG_LEVELS, type LogLevel } from '#runtime/observe/log-levels.ts';
 import { connectionOf } from '#sdk/client/credentials.ts';
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
 import { nodeRequest } from '#sdk/client/node-request.ts';
+import { collectBuffersEarly } from '../launcher/heap-flags.ts';
 
 export { DATA_FOLDER, ROOT, STATE_FOLDER, version } from '#runtime/programs/locations.js';
 export { DEFAULT_PORT, DEFAULT_URL } from '#sdk/client/grid-client.ts';
@@ -20,6 +21,7 @@ export interface GridOptions {
 export function clientOf(options: GridOptions, jsonWith = nodeRequest): GridClient {
   const connection = connectionOf(options);
   trustAuthoritiesOf(connection);
+  collectBuffersEarly();
   return createGridClient({ ...connection, jsonWith });
 }
 

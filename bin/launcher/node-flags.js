@@ -1,11 +1,11 @@
 import { availableParallelism } from 'node:os';
 
 /**
- * Most of a coordinator's objects die young: the actors, messages and rows of each shard. A young generation of 64 MiB instead of 16 saves a
- * tenth of its CPU time. It is set from the start, because V8 grows it only when many objects survive. The last flag lets the old generation
+ * Most of a coordinator's objects die young: the actors, messages and rows of each shard. A larger young generation saves CPU time, but takes
+ * twice its size in memory. It is set from the start, because V8 grows it only when many objects survive. The last flag lets the old generation
  * grow to twice the live heap between collections, instead of four times (docs/internals/actor-runtime.md).
  */
-const COORDINATOR = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--heap-growing-percent=100'];
+const COORDINATOR = ['--min-semi-space-size=32', '--max-semi-space-size=32', '--heap-growing-percent=100'];
 
 /** The version that the following flags were measured with. Node does not start with a flag that it does not know. */
 const MEASURED_MAJOR = 24;
@@ -18,11 +18,16 @@ const AGENT = ['--max-semi-space-size=16', '--heap-growing-percent=100'];
 
 /**
  * For both ends of a link. Socket buffers lie outside V8's heap, and every 32 MiB of them would trigger a full collection, which delays
- * control messages. With these flags, collections of the young generation free them first.
+ * control messages. With these flags, collections of the young generation free them first. The last flag starts one after every 16 MiB of
+ * buffers instead of 128; it does not change a young generation whose size is given.
  *
  * @param {number} oldSpaceMiB the old generation is not collected below this size, so a process keeps growing until it reaches it
  */
-const linkFlags = (oldSpaceMiB) => ['--external-memory-accounted-in-global-limit', `--initial-old-space-size=${oldSpaceMiB}`];
+const linkFlags = (oldSpaceMiB) => [
+  '--external-memory-accounted-in-global-limit',
+  `--initial-old-space-size=${oldSpaceMiB}`,
+  '--scavenger-max-new-space-capacity-mb=4',
+];
 
 /** Node's default number of V8 background threads. */
 const NODE_POOL_SIZE = 4;

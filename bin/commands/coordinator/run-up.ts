@@ -19,6 +19,7 @@ import { credentialsFile } from '#sdk/client/credentials.ts';
 import { checkGridUrl } from '#sdk/client/grid-client.ts';
 
 import { ensureUiBuilt } from '../../launcher/build-ui.ts';
+import { limitHeapGrowth } from '../../launcher/heap-flags.ts';
 import { type AccessOptions, parseHosts } from '../access-options.ts';
 import { accessArguments, findLocalSandbox, startLocalAgent } from './local-agent.ts';
 import { operatorName, storeOperatorKey } from './operator-credentials.ts';
@@ -67,6 +68,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   const publicUrl = process.env['CORPGRID_PUBLIC_URL'] ? originOf(process.env['CORPGRID_PUBLIC_URL'], 'CORPGRID_PUBLIC_URL') : undefined;
   // The identity provider, the model hub behind an inspecting proxy, S3 and PostgreSQL may have certificates of a company's own authority.
   trustSystemAuthorities();
+  limitHeapGrowth();
   const stopping = untilStopped();
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);

@@ -30,3 +30,14 @@ it('the young generation of an agent stays small, however many objects survive',
   const { stdout } = spawnSync(process.execPath, [...nodeFlags(['agent']), '--print', program], { encoding: 'utf8' });
   expect(Number.parseFloat(stdout)).toBeLessThanOrEqual(2 * 16);
 });
+
+it.each(['up', 'agent'])('`corpgrid %s` frees the buffers of a transfer without full collections', (command) => {
+  const program = `const profiler = new v8.GCProfiler();
+    profiler.start();
+    for (let n = 0; n < 512; n++) Buffer.allocUnsafeSlow(2 ** 20);
+    JSON.stringify(profiler.stop().statistics.map(({ gcType }) => gcType))`;
+  const { stdout } = spawnSync(process.execPath, [...nodeFlags([command]), '--print', program], { encoding: 'utf8' });
+  const types = JSON.parse(stdout) as string[];
+  expect(new Set(types)).toEqual(new Set(['Scavenge']));
+  expect(types.length).toBeGreaterThan(16);
+});
