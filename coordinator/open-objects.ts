@@ -7,7 +7,6 @@ import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import type { MayRead } from '#runtime/objects/object-handler.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import { withRevocableReads } from '#runtime/objects/revocable-reads.ts';
-import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import type { S3Settings } from '#runtime/objects/s3-settings.ts';
 import { createUrlSigner } from '#runtime/objects/signed-url.ts';
 import { withVerifiedReads } from '#runtime/objects/verified-reads.ts';
@@ -36,6 +35,7 @@ export async function openObjects({ s3, dataFolder, store, clock, log }: Objects
   const signing = { secret: await store.clusterSecret(), baseUrl: () => '', clock };
   const onDefect = (error: unknown): void => log.error({ error }, 'object store');
   if (s3 !== null) {
+    const { openS3Objects } = await import('#runtime/objects/s3-objects.ts');
     const bucket = await openS3Objects({ settings: s3, clock, maxSize: OBJECT_LIMIT });
     const { objects, handle } = withRevocableReads(bucket, createUrlSigner(signing), onDefect);
     return { objects: withVerifiedReads(objects, log), serve: handle, close: () => bucket.close() };

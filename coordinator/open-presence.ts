@@ -6,7 +6,6 @@ import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
 import { type NodePresence, type NodePresenceOptions, watchNodes } from '#runtime/presence/node-presence.ts';
 import type { Presence, PresenceRenewal } from '#runtime/presence/presence.ts';
-import { connectRedis } from '#runtime/presence/redis-connection.ts';
 import { openRedisPresence } from '#runtime/presence/redis-presence.ts';
 import type { Store } from '#store/store.ts';
 
@@ -19,6 +18,9 @@ export interface PresenceChoice {
   /** The id of this coordinator process. */
   readonly coordinator: string;
 }
+
+/** The library takes several megabytes, and most grids have no Redis. */
+const connectRedis = async (url: string) => (await import('#runtime/presence/redis-connection.ts')).connectRedis(url);
 
 /** Opens device presence, seeded with every session that the store lists as connected. @throws GridError for a bad REDIS_URL */
 export async function openPresence({ redisUrl, store, host, log, coordinator }: PresenceChoice): Promise<Presence> {

@@ -2,6 +2,7 @@ import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { isStageMessage, type StageMessage } from '#contract/agent/stage-link.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
+import { sharedHandlers } from '#runtime/actor/shared-handlers.ts';
 import { LONG_SUSPENSIONS } from '#contract/agent/protocol-level.ts';
 import { CLOSED_BY_PEER } from '#runtime/link/session.ts';
 import { isTemporary } from '#store/principal.ts';
@@ -17,6 +18,8 @@ import { generationHandlers } from './models/generation-commands.ts';
 import { evictAdopted, reassign } from './reassign.ts';
 import { ResourceSeries } from './resource-series.ts';
 
+type Session = DeviceParts & { readonly availability: Availability };
+
 /**
  * One device session; device.state.ts describes its states. The actor passes messages to its parts (device-parts.ts), publishes their
  * summary, and stops when the session ends.
@@ -25,98 +28,107 @@ export const deviceActor = defineActor({
   protocol: DeviceProtocol,
   mailbox: { capacity: 65_536 },
   start(context, args: DeviceArgs) {
-    const { services, link } = args;
     const parts = createParts(context, args);
-    const { id, status, downlink, erasures, attempts } = parts;
-    const { generations, models, stages } = parts.inference;
-    const availability = new Availability(parts);
-    const summary = (): DeviceSummary => summaryOf(parts, availability);
+    const { id, status, attempts } = parts;
+    const session = Object.assign(parts, { availability: new Availability(parts) });
 
     open(parts);
-    args.feed.device(summary());
+    args.feed.device(summaryOf(session));
     context.onStop(() => end(parts));
     context.showState(() => ({
-      ...summary(),
+      ...summaryOf(session),
       suspended: status.condition.isDisconnected,
       attempts: attempts.held.fences,
       sessionEpoch: id.sessionEpoch,
     }));
 
-    return {
-      ...generationHandlers(generations, downlink, status.features),
-      ...stages.handlers(),
-      leased: (grants) => attempts.leased(grants),
-      reclaim: (fences) => attempts.reclaim(fences),
-      promised: (share) => models.jobs(share),
-      freeForJob: (share) => models.freeForJob(share),
-      jobEnded: (job) => attempts.jobEnded(job),
-      onRecord(leased) {
-        for (const stray of attempts.strays(leased)) void takeBack(services, stray, context.clock.wall());
-      },
-      run: (commands) => attempts.run(commands.map((one) => status.limits.restrict(one))),
-      erase(orders) {
-        // A command that is still in a batch must not follow the order.
-        attempts.flush();
-        erasures.offer(orders);
-      },
-      leaseWorker: (fence) => attempts.leaseWorker(fence),
-      callWorker: (call) => attempts.callWorker(call),
-      endLeases: (fences) => attempts.endLeases(fences),
-      stopAttempt: (order) => attempts.stop(order),
-      exec: (order) => context.answerLater((reply) => parts.execs.ask(order, reply)),
-      turnEnded() {
-        status.turnEnded();
-        attempts.flush();
-        if (availability.isDrained) availability.update.drained();
-        args.feed.device(summary());
-      },
-      votesAccepted: (fences) => attempts.votesAccepted(fences),
-      voteSettled: (outcome) => attempts.voteAnswered(outcome),
-      upload({ fence, put }) {
-        attempts.offerAnswered(fence);
-        downlink.send({ type: 'upload', fence, ...(put === undefined ? {} : { put }) });
-      },
-      uploadFailedFiles({ files, ...permit }) {
-        attempts.failedFilesPermitted(permit.fence, files);
-        downlink.send({ type: 'uploadCheckpoint', ...permit, sha256: files.sha256 });
-      },
-      uploadCheckpoint: (permit) => void downlink.send({ type: 'uploadCheckpoint', ...permit }),
-      fromAgent({ message, consumed }) {
-        if (isStageMessage(message)) return stages.fromAgent(message, consumed);
-        try {
-          fromAgent(parts, availability, message);
-        } finally {
-          consumed();
-        }
-      },
-      suspended: () => availability.suspended(),
-      resumed: () => availability.resumed(),
-      closed(reason) {
-        services.log.info({ device: id.device, reason }, 'session ended');
-        availability.sleep.closed(reason === CLOSED_BY_PEER);
-        context.stop();
-      },
-      leaseExpired() {
-        link.close('no heartbeat within the lease');
-      },
-      unloadModel: ({ model, pool }) => models.unload(model, pool),
-      loadModel: (order) => models.load(order),
-      keepModel: (model) => models.keeps(model),
-      modelStanding: ({ model, standing, isStage }) => models.standing(model, standing, isStage),
-      reportHeld: (job) => attempts.reportTo(job),
-      recall: (fences) => attempts.recall(fences),
-      drain: ({ on, graceSeconds }) => availability.drain(on, graceSeconds),
-      assigned: (assignment) => context.answerLater<void>((reply) => reassign(parts, availability, assignment, () => reply.resolve())),
-      update: (order) => availability.update.start(order),
-      wake: ({ mac, subnet }) => void (status.condition.vitals.wake && downlink.send({ type: 'wake', mac, subnet })),
-      revoke() {
-        status.setState('revoked');
-        link.close('the device was revoked');
-      },
-      summary,
-      resources: (fence) => (fence === null ? availability.resources : attempts.held.get(fence)?.resources)?.read() ?? null,
-    };
+    return handlersOf(session);
   },
+});
+
+const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
+  ...generationHandlers,
+  stageCapacity: ({ inference }, query) => inference.stages.handlers().stageCapacity(query),
+  reserveStage: ({ inference }, order) => inference.stages.handlers().reserveStage(order),
+  loadStage: ({ inference }, order) => inference.stages.handlers().loadStage(order),
+  routeStage: ({ inference }, order) => inference.stages.handlers().routeStage(order),
+  holdStage: ({ inference }, claim) => inference.stages.handlers().holdStage(claim),
+  releaseStage: ({ inference }, order) => inference.stages.handlers().releaseStage(order),
+  keepStage: ({ inference }, model) => inference.stages.handlers().keepStage(model),
+  stageStatus: ({ inference }, claim) => inference.stages.handlers().stageStatus(claim),
+  stageFrame: ({ inference }, frame) => inference.stages.handlers().stageFrame(frame),
+  leased: ({ attempts }, grants) => attempts.leased(grants),
+  reclaim: ({ attempts }, fences) => attempts.reclaim(fences),
+  promised: ({ inference }, share) => inference.models.jobs(share),
+  freeForJob: ({ inference }, share) => inference.models.freeForJob(share),
+  jobEnded: ({ attempts }, job) => attempts.jobEnded(job),
+  onRecord({ context, args, attempts }, leased) {
+    for (const stray of attempts.strays(leased)) void takeBack(args.services, stray, context.clock.wall());
+  },
+  run: ({ status, attempts }, commands) => attempts.run(commands.map((one) => status.limits.restrict(one))),
+  erase({ erasures, attempts }, orders) {
+    // A command that is still in a batch must not follow the order.
+    attempts.flush();
+    erasures.offer(orders);
+  },
+  leaseWorker: ({ attempts }, fence) => attempts.leaseWorker(fence),
+  callWorker: ({ attempts }, call) => attempts.callWorker(call),
+  endLeases: ({ attempts }, fences) => attempts.endLeases(fences),
+  stopAttempt: ({ attempts }, order) => attempts.stop(order),
+  exec: ({ context, execs }, order) => context.answerLater((reply) => execs.ask(order, reply)),
+  turnEnded(session) {
+    session.status.turnEnded();
+    session.attempts.flush();
+    if (session.availability.isDrained) session.availability.update.drained();
+    session.args.feed.device(summaryOf(session));
+  },
+  votesAccepted: ({ attempts }, fences) => attempts.votesAccepted(fences),
+  voteSettled: ({ attempts }, outcome) => attempts.voteAnswered(outcome),
+  upload({ downlink, attempts }, { fence, put }) {
+    attempts.offerAnswered(fence);
+    downlink.send({ type: 'upload', fence, ...(put === undefined ? {} : { put }) });
+  },
+  uploadFailedFiles({ downlink, attempts }, { files, ...permit }) {
+    attempts.failedFilesPermitted(permit.fence, files);
+    downlink.send({ type: 'uploadCheckpoint', ...permit, sha256: files.sha256 });
+  },
+  uploadCheckpoint: ({ downlink }, permit) => void downlink.send({ type: 'uploadCheckpoint', ...permit }),
+  fromAgent(session, { message, consumed }) {
+    if (isStageMessage(message)) return session.inference.stages.fromAgent(message, consumed);
+    try {
+      fromAgent(session, message);
+    } finally {
+      consumed();
+    }
+  },
+  suspended: ({ availability }) => availability.suspended(),
+  resumed: ({ availability }) => availability.resumed(),
+  closed({ context, args, id, availability }, reason) {
+    args.services.log.info({ device: id.device, reason }, 'session ended');
+    availability.sleep.closed(reason === CLOSED_BY_PEER);
+    context.stop();
+  },
+  leaseExpired({ args }) {
+    args.link.close('no heartbeat within the lease');
+  },
+  unloadModel: ({ inference }, { model, pool }) => inference.models.unload(model, pool),
+  loadModel: ({ inference }, order) => inference.models.load(order),
+  keepModel: ({ inference }, model) => inference.models.keeps(model),
+  modelStanding: ({ inference }, { model, standing, isStage }) => inference.models.standing(model, standing, isStage),
+  reportHeld: ({ attempts }, job) => attempts.reportTo(job),
+  recall: ({ attempts }, fences) => attempts.recall(fences),
+  drain: ({ availability }, { on, graceSeconds }) => availability.drain(on, graceSeconds),
+  assigned: (session, assignment) =>
+    session.context.answerLater<void>((reply) => reassign(session, session.availability, assignment, () => reply.resolve())),
+  update: ({ availability }, order) => availability.update.start(order),
+  wake: ({ status, downlink }, { mac, subnet }) => void (status.condition.vitals.wake && downlink.send({ type: 'wake', mac, subnet })),
+  revoke({ args, status }) {
+    status.setState('revoked');
+    args.link.close('the device was revoked');
+  },
+  summary: (session) => summaryOf(session),
+  resources: ({ attempts, availability }, fence) =>
+    (fence === null ? availability.resources : attempts.held.get(fence)?.resources)?.read() ?? null,
 });
 
 /** Announces the session to the grid, and reconciles the agent's state with what has happened while it was disconnected. */
@@ -162,8 +174,8 @@ function end({ args, id, status, inference, attempts, peers }: DeviceParts): voi
   else args.devices.changed(id.device);
 }
 
-function fromAgent(parts: DeviceParts, availability: Availability, message: Exclude<FromAgent, StageMessage>): void {
-  const { status, erasures, inference, attempts } = parts;
+function fromAgent(parts: Session, message: Exclude<FromAgent, StageMessage>): void {
+  const { status, erasures, inference, attempts, availability } = parts;
   switch (message.type) {
     case 'beat':
       return availability.beat(message);
@@ -216,7 +228,7 @@ function fromAgent(parts: DeviceParts, availability: Availability, message: Excl
   }
 }
 
-function summaryOf({ status, attempts, inference, peers }: DeviceParts, availability: Availability): DeviceSummary {
+function summaryOf({ status, attempts, inference, peers, availability }: Session): DeviceSummary {
   const { generations, models, stages } = inference;
   return deviceSummary(status.row, {
     running: Math.min(attempts.held.working, status.slots),

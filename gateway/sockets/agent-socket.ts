@@ -70,7 +70,8 @@ export function openAgentSocket(server: Server, { services, host, devices, clust
         services.log.warn({ device: session.peer, field }, 'hello refused');
         return session.close('the hello contains U+0000 or invalid Unicode');
       }
-      devices.opened({ session: holdSession(session), hello: withSharedFeatures(hello.data) });
+      // Without the copy, each decoded string would keep the text of the whole hello in memory.
+      devices.opened({ session: holdSession(session), hello: withSharedFeatures(structuredClone(hello.data)) });
     },
   });
 

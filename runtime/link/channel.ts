@@ -339,6 +339,7 @@ class OpenChannel implements Channel {
 
   #checkSilence(): void {
     const now = this.#host.clock.now();
+    if (this.#rests()) for (const writer of Object.values(this.#writers)) writer.rest?.();
     const pingAfterMs = this.#rests() ? this.#limits.restAfterMs : this.#limits.pingAfterMs;
     if (now - this.#receivedAt < pingAfterMs) return this.#watchSilence(pingAfterMs - (now - this.#receivedAt));
     // Counted from the ping and not from the last frame, so that a pause of this process is not taken for the peer's silence.

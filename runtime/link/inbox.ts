@@ -95,7 +95,7 @@ export class Inbox {
       this.#head += 1;
       this.#consumed += 1;
     }
-    if (this.#head > 32 && this.#head * 2 > this.#held.length) {
+    if (this.#head === this.#held.length || (this.#head > 32 && this.#head * 2 > this.#held.length)) {
       this.#held = this.#held.slice(this.#head);
       this.#head = 0;
     }

@@ -19,6 +19,8 @@ export interface LaneWriter {
    * message.
    */
   next(onlySmall: boolean): Piece | undefined;
+  /** Frees the encoder of an idle link, which takes 2 kB or more. The next one defines its records again. */
+  rest?(): void;
 }
 
 /** What a batch's own array may add to its messages. */
@@ -55,7 +57,7 @@ interface Opened {
 class OpenedInPieces implements LaneWriter {
   readonly #outbox: Outbox<unknown>;
   readonly #limits: LinkLimits;
-  readonly #encode = createEncoder();
+  #encode: ReturnType<typeof createEncoder> | undefined;
   #large: Opened | undefined;
 
   constructor(outbox: Outbox<unknown>, limits: LinkLimits) {
@@ -72,7 +74,11 @@ class OpenedInPieces implements LaneWriter {
     if (batch === undefined) return undefined;
     const { first, messages, bytes, offset } = batch;
     if (bytes > batchBytes || offset > 0) return this.#pieceOf({ first, message: openLargeMessage(messages[0], offset) });
-    return { kind: KIND.data, first, body: this.#encode(messages) };
+    return { kind: KIND.data, first, body: (this.#encode ??= createEncoder())(messages) };
+  }
+
+  rest(): void {
+    this.#encode = undefined;
   }
 
   #pieceOf(large: Opened): Piece {

@@ -125,7 +125,7 @@ export class Outbox<T> {
       this.#offset = 0;
     }
     // Compacts the array when half of it is unused, so that each entry is moved at most once on average.
-    if (this.#head > 32 && this.#head * 2 > this.#entries.length) {
+    if (this.#head === this.#entries.length || (this.#head > 32 && this.#head * 2 > this.#entries.length)) {
       this.#entries = this.#entries.slice(this.#head);
       this.#head = 0;
     }

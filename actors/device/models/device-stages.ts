@@ -114,6 +114,7 @@ export class DeviceStages {
   readonly #stages = new Map<string, Stage>();
   /** The models of the stages that the agent is unloading, by stage id. */
   readonly #leaving = new Map<number, string>();
+  #handlers: StageHandlers | undefined;
   readonly #speeds: StageInventory['speeds'];
   #cached: readonly CachedSlice[];
   #isReviewing = false;
@@ -208,7 +209,7 @@ export class DeviceStages {
 
   handlers(): StageHandlers {
     const { context, command } = this.#args;
-    return {
+    return (this.#handlers ??= {
       stageCapacity: ({ model, table }) => this.#capacity(model, table),
       reserveStage: (order) => context.answerLater<StageStatus>((reply) => this.#reserve(order, reply)),
       loadStage: ({ slice, readBytes, ...claim }) => {
@@ -260,7 +261,7 @@ export class DeviceStages {
         this.#use(stage);
         command({ type: 'frame', stage: stage.id, frame });
       },
-    };
+    });
   }
 
   #capacity(model: string, table: string | undefined): StageCapacity {

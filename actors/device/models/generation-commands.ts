@@ -1,6 +1,6 @@
 import { DRAFTS } from '#contract/inference/drafts.ts';
 import { EARLY_ENDS, PROMPT_REPORTS } from '#contract/inference/generation.ts';
-import type { Handlers } from '#runtime/actor/actor.ts';
+import type { StateHandlers } from '#runtime/actor/shared-handlers.ts';
 
 import {
   canAudit,
@@ -13,48 +13,46 @@ import {
   tenantFor,
 } from '../agent-features.ts';
 import type { DeviceProtocol } from '../device.protocol.ts';
-import type { Downlink } from '../downlink.ts';
-import { type OpenGenerations, refuse, refuseAsTooOld } from './open-generations.ts';
+import type { DeviceParts } from '../device-parts.ts';
+import { refuse, refuseAsTooOld } from './open-generations.ts';
 
-type GenerationHandlers = Pick<Handlers<typeof DeviceProtocol>, 'generate' | 'compute' | 'cancelGeneration' | 'orphaned'>;
+type Messages = 'generate' | 'compute' | 'cancelGeneration' | 'orphaned';
 
 /** The DeviceActor's handlers that start and cancel completions and model tasks, in the form that the agent's version accepts. */
-export function generationHandlers(generations: OpenGenerations, downlink: Downlink, features: ReadonlySet<string>): GenerationHandlers {
-  const { send } = downlink;
-  return {
-    generate({ generation, model, request, tenant, pools, owner, home, note, receipt, announceEnd, drafts }) {
-      const adapted = requestFor(request, features);
-      if (adapted === null) return refuseAsTooOld(generation, owner);
-      const options = {
-        ...tenantFor(tenant, features),
-        ...(note !== undefined && features.has(GENERATION_2) && { note }),
-        ...(request.messages !== undefined && features.has(PROMPT_REPORTS) && { reportsPrompt: true as const }),
-        ...(receipt && receiptOrderFor(request, features)),
-        ...(announceEnd === true && features.has(EARLY_ENDS) && { announceEnd }),
-        ...(drafts === true && features.has(DRAFTS) && { drafts }),
-      };
-      generations.begin(
-        { owner, scope: { tenant: tenant ?? '', pools } },
-        { type: 'generate', generation, model, ...adapted, ...options },
-        send,
-        home,
-      );
-    },
-    compute({ generation, model, task, tenant, pools, owner }) {
-      if (lacksTokenizer(task, features) || lacksSearchTasks(task, features)) return refuseAsTooOld(generation, owner);
-      if (task.kind === 'audit' && !canAudit(task.request, features, task))
-        return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
-      generations.begin(
-        { owner, scope: { tenant: tenant ?? '', pools } },
-        { type: 'compute', generation, model, task: taskFor(task, features), ...tenantFor(tenant, features) },
-        send,
-      );
-    },
-    cancelGeneration(generation) {
-      generations.close(generation);
-      const wasUnsent = downlink.remove((m) => (m.type === 'generate' || m.type === 'compute') && m.generation === generation);
-      if (!wasUnsent) send({ type: 'cancelGeneration', generation });
-    },
-    orphaned: (generation) => generations.orphaned(generation, send),
-  };
-}
+export const generationHandlers: Pick<StateHandlers<typeof DeviceProtocol, DeviceParts>, Messages> = {
+  generate({ inference: { generations }, downlink: { send }, status: { features } }, order) {
+    const { generation, model, request, tenant, pools, owner, home, note, receipt, announceEnd, drafts } = order;
+    const adapted = requestFor(request, features);
+    if (adapted === null) return refuseAsTooOld(generation, owner);
+    const options = {
+      ...tenantFor(tenant, features),
+      ...(note !== undefined && features.has(GENERATION_2) && { note }),
+      ...(request.messages !== undefined && features.has(PROMPT_REPORTS) && { reportsPrompt: true as const }),
+      ...(receipt && receiptOrderFor(request, features)),
+      ...(announceEnd === true && features.has(EARLY_ENDS) && { announceEnd }),
+      ...(drafts === true && features.has(DRAFTS) && { drafts }),
+    };
+    generations.begin(
+      { owner, scope: { tenant: tenant ?? '', pools } },
+      { type: 'generate', generation, model, ...adapted, ...options },
+      send,
+      home,
+    );
+  },
+  compute({ inference: { generations }, downlink: { send }, status: { features } }, { generation, model, task, tenant, pools, owner }) {
+    if (lacksTokenizer(task, features) || lacksSearchTasks(task, features)) return refuseAsTooOld(generation, owner);
+    if (task.kind === 'audit' && !canAudit(task.request, features, task))
+      return refuse(generation, owner, 'UNSUPPORTED', 'the agent of the device is too old for audits');
+    generations.begin(
+      { owner, scope: { tenant: tenant ?? '', pools } },
+      { type: 'compute', generation, model, task: taskFor(task, features), ...tenantFor(tenant, features) },
+      send,
+    );
+  },
+  cancelGeneration({ inference: { generations }, downlink }, generation) {
+    generations.close(generation);
+    const wasUnsent = downlink.remove((m) => (m.type === 'generate' || m.type === 'compute') && m.generation === generation);
+    if (!wasUnsent) downlink.send({ type: 'cancelGeneration', generation });
+  },
+  orphaned: ({ inference, downlink }, generation) => inference.generations.orphaned(generation, downlink.send),
+};

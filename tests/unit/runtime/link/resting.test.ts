@@ -19,6 +19,20 @@ function pingsOf(pair: LinkPair): number {
   return frames.filter(({ data }) => frameLayout(2).read(data, 1 << 20).header.kind === KIND.ping).length;
 }
 
+it('delivers messages of other shapes after an idle link has freed its encoder', async () => {
+  const pair = await resting();
+  const shapes = [{ n: 1, text: 'a' }, { n: 2 }, { text: 'b', n: 3 }];
+  const rounds = [shapes, shapes.toReversed(), shapes.slice(1)].map((notes) => [...notes, ...notes, ...notes]);
+  for (const notes of rounds) {
+    for (const note of notes) {
+      pair.session().session.send(note);
+      await pair.host.advance(10);
+    }
+    await pair.host.advance(2 * DEFAULT_LIMITS.restAfterMs);
+  }
+  expect([pair.received, pair.events]).toEqual([rounds.flat(), ['open']]);
+});
+
 describe('a silently dead connection', () => {
   it('is pinged rarely while both ends are idle, and is detected by that', async () => {
     const pair = await resting();
