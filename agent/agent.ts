@@ -165,7 +165,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
           options.updates?.receive(order, report, { ...grid.transfer(), pace: bulk.pace('an update', UPDATE_RULE) }),
         log,
         isLastRun: options.ending !== undefined,
-        awaitHostSignal: hostSignalWait(host),
+        awaitHostSignal: hostSignalWait(host, log),
         attempt: attemptActor,
         models: modelsActor,
         modelArgs: {

@@ -426,11 +426,11 @@ const PLATFORMS: readonly Tool[] = [
 const DEPLOYMENT: readonly Tool[] = [
   {
     name: 'slurm',
-    check: 'ip -V && unshare --net "$CORPGRID_SLURM/usr/sbin/slurmd-wlm" -V',
+    check: 'ip -V && strace -V && unshare --net "$CORPGRID_SLURM/usr/sbin/slurmd-wlm" -V',
     files: ['integration/deploy/slurm.slow'],
     needs: ['namespaces', 'micromamba'],
     variable: ['CORPGRID_SLURM', '.'],
-    recipe: { apt: 'slurm-wlm-basic-plugins libreadline8', unpack: 'slurmctld slurmd slurm-client munge' },
+    recipe: { apt: 'slurm-wlm-basic-plugins libreadline8 strace', unpack: 'slurmctld slurmd slurm-client munge' },
   },
   {
     name: 'podman',

@@ -10,7 +10,7 @@ export interface WorkerLeaseOptions {
   readonly now: () => number;
   readonly after: (ms: number, run: () => void) => Cancellable;
   readonly send: (message: LeaseReport) => void;
-  /** Resolves within `maxMs` to whether a reply counts (host-signal.ts). */
+  /** Resolves to whether a reply counts, usually within `maxMs` (host-signal.ts). */
   readonly confirm?: ((maxMs: number) => Promise<boolean>) | undefined;
 }
 

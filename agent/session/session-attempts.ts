@@ -297,8 +297,7 @@ export class SessionAttempts {
 
   /** Whether the agent outlives what has just ended (host-signal.ts). */
   async #outlives(maxMs?: number): Promise<boolean> {
-    await this.#args.awaitHostSignal?.(maxMs);
-    return !this.isStopping;
+    return (await this.#args.awaitHostSignal?.(maxMs)) === true && !this.isStopping;
   }
 
   #free(held: Held): void {

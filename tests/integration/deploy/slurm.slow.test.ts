@@ -100,20 +100,32 @@ it('programs that `scancel` or the time limit ends run again, whether they fail 
     for (const pid of pids) seen.add(pid);
     return pids.join(' ');
   }
+  /** Slurm then pauses after each process, so the agents get their SIGTERM seconds after their programs. */
+  async function delaySignals(): Promise<void> {
+    for (const pid of (await run(`${inside} pgrep slurmstepd`)).split('\n')) {
+      const strace = background(`${inside} strace -f -e trace=kill -e inject=kill:delay_exit=500000 -p ${pid}`.split(' '));
+      await expect.poll(strace.output).toMatch(/attached|No such process/);
+    }
+  }
 
   await nextPrograms();
   for (const { endsAt = 0 } of await grid.client.devices()) expect((endsAt - Date.now()) / 3_600_000).toBeCloseTo(4, 0);
   const tokens = await run(`${inside} sh -c 'cat /proc/[0-9]*/environ' | grep -zoP '^CORPGRID_TOKEN=\\K.+' | tr '\\0' '\\n'`);
   const listed = await run(`scontrol -d show jobs; ${inside} ps -eww -o args; cat corpgrid-*.log`);
   for (const token of tokens.split('\n')) expect(listed + autoscaler.output()).not.toContain(token);
+  await delaySignals();
   await run('scancel --name corpgrid');
   await nextPrograms();
+  await delaySignals();
   await run('for job in $(squeue -h -t running -o %i); do scontrol update job=$job EndTime=now+2; done');
-  await run(`${inside} kill -USR1 ${await nextPrograms()}`);
+  const last = await nextPrograms();
+  // A job that resumes gets SIGCONT too.
+  await run(`scancel --full --signal CONT --state running --name corpgrid; ${inside} kill -USR1 ${last}`);
 
   await expect.poll(() => grid.client.job(id), PATIENT).toMatchObject({ state: 'done' });
   for (const shard of [0, 1]) expect(await (await grid.client.open(`/api/jobs/${id}/shards/${shard}/output`)).text()).toBe('whole\n');
   const interruptions = (await eventsOf(id, true)).map(({ event, reason }) => `${event}: ${reason}`);
   expect(new Set(interruptions)).toEqual(new Set(['released: its agent was stopped']));
+  expect(await run(`grep -l 'squeue does not list' corpgrid-*.log | wc -l`)).toBe('4');
   expect(await run('squeue -h -t cancelled,timeout -o %T | sort | xargs')).toBe('CANCELLED CANCELLED TIMEOUT TIMEOUT');
 });
