@@ -18,6 +18,7 @@ import { WaitMonitor, withWaits } from './job-waits/wait-monitor.ts';
 import type { Storage } from './open-storage.ts';
 import type { Actors } from './start-actors.ts';
 import type { Startup } from './startup.ts';
+import { explainingRefusals } from './demand/explain-refusals.ts';
 import { PoolDemand } from './demand/pool-demand.ts';
 
 /** Creates the gateway, the services behind its routes, and the actor that submits as they do. It does not listen yet. */
@@ -54,6 +55,7 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
     devices: grid.devices,
     deviceService,
     demand,
+    generate: explainingRefusals(forGateway.generate, demand, store, host),
     pools: new PoolService({ store, devices: grid.allDevices, clock: host.clock }),
     tenants: grid.tenants,
     knownKeys: grid.knownKeys,

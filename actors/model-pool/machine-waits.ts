@@ -12,6 +12,8 @@ type Lack = keyof typeof WAITS_MS;
 
 /** Waiting loads interrupt other work, so they are added one machine at a time. */
 const NEXT_MACHINE_MS = 5_000;
+/** By then the pool has started another replica, if a connected machine can hold one (autoscale.ts). */
+const OVERFLOW_MS = 10_000;
 const REFUSED_MS = 60_000;
 const MAX_REFUSALS = 4_096;
 
@@ -87,6 +89,14 @@ export class MachineWaits {
       byScope.set(key, { ...sum, waiting: sum.waiting + waiting, refused: sum.refused + Number(waiting === 0) });
     }
     return [...byScope.values()];
+  }
+
+  get overflow(): Pick<Unserved, 'scope' | 'waiting'>[] {
+    const { context, replicas, queues } = this.#parts;
+    const late = queues.items.filter(({ since, readyOnly }) => readyOnly !== true && context.clock.now() - since >= OVERFLOW_MS);
+    return [...Map.groupBy(late, ({ kind }) => kind).values()].flatMap(({ 0: first, length: waiting }) =>
+      first && replicas.awaited.length === 0 && replicas.hasOpen(replicas.excludedFor(first)) ? { scope: first.scope, waiting } : [],
+    );
   }
 
   /** The queued requests that no replica serves or will serve soon, in groups of equal ones. */

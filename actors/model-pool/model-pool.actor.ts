@@ -187,6 +187,7 @@ export const modelPoolActor = defineActor({
         ...replicas.report(queues.size, splits.reports),
         queued: queues.size,
         unserved: waits.report,
+        overflow: waits.overflow,
         speeds: speeds.at(context.clock.now()),
       }),
     };

@@ -159,6 +159,8 @@ export interface PoolReport {
   readonly speeds?: readonly DeviceSample[];
   /** The requests that lack a machine, by scope. */
   readonly unserved?: readonly Unserved[];
+  /** The requests that wait for busy replicas while no connected machine adds another, by scope. */
+  readonly overflow?: readonly Pick<Unserved, 'scope' | 'waiting'>[];
   /** The capacity of a single pool. Absent in a merged report, and from coordinators of an older version. */
   readonly room?: PoolRoom | undefined;
 }

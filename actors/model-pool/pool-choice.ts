@@ -109,6 +109,7 @@ export function mergedReport(reports: readonly PoolReport[]): PoolReport | null 
     room: undefined,
     queued: reports.reduce((sum, { queued = 0 }) => sum + queued, 0),
     unserved: reports.flatMap(({ unserved = [] }) => unserved),
+    overflow: reports.flatMap(({ overflow = [] }) => overflow),
     speeds: reports.flatMap(({ speeds = [] }) => speeds),
     replicas: reports.flatMap(({ replicas }) => replicas),
   };

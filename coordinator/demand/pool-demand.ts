@@ -1,5 +1,4 @@
 import type { DeviceService } from '#actors/device/devices.protocol.ts';
-import type { Demand } from '#actors/placement/demand.ts';
 import type { AutoscalerReport, PoolScale, PoolSummary } from '#contract/api/pools.ts';
 import type { JobWait } from '#contract/jobs/why-pending.ts';
 import type { PoolRules } from '#contract/pools/pool-rules.ts';
@@ -9,7 +8,7 @@ import { principalOfPool } from '#store/principal.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import { machinesWanted, observe, type ScaledPool, whyUnserved } from './scaling-rules.ts';
-import { idleNodeOf, type Waiting, waitingShards, type WaitingSources, watchWaitingWork } from './waiting-work.ts';
+import { idleNodeOf, type Waiting, type WaitingSources, watchWaitingWork } from './waiting-work.ts';
 import { withSleepers } from './wake-rules.ts';
 
 /** An autoscaler or a temporary device that has been silent for this long is taken to have ended. */
@@ -85,15 +84,9 @@ export class PoolDemand implements DemandService {
     return { requested: tokens.length + rows.length - devices.length, devices };
   }
 
-  /** Adds to the reason of a job that lacks a machine what the waker and the autoscalers of its pools are doing about that. */
-  readonly explain = async (
-    plain: JobWait,
-    job: string,
-    demand: Demand,
-    rules: PoolRules,
-    devices: readonly DeviceRow[] = [],
-  ): Promise<JobWait> => {
-    const [work, now] = [waitingShards(job, demand, 1), this.#sources.clock.wall()];
+  /** Adds to the reason of work that lacks a machine what the waker and the autoscalers of its pools are doing about that. */
+  readonly explain = async (plain: JobWait, work: Waiting, rules: PoolRules, devices: readonly DeviceRow[] = []): Promise<JobWait> => {
+    const [{ job }, now] = [work, this.#sources.clock.wall()];
     const wait = withSleepers(plain, work, devices, rules);
     const pools = (await this.#scaledPools(rules)).filter(({ name }) => work.mayRunIn({ pools: [name], rules }));
     const serving = pools.filter((pool) => whyUnserved(pool, work, now) === null);
@@ -101,7 +94,8 @@ export class PoolDemand implements DemandService {
     if (pool === undefined) return wait;
     const [{ name, autoscaler }, why] = [pool, whyUnserved(pool, work, now)];
     if (why !== null) return { ...wait, text: `${wait.text}; the pool ${name} starts none for it, because its machines ${why}` };
-    if (autoscaler.machines >= autoscaler.max || Object.values(autoscaler.unused).some((one) => one?.jobs.includes(job))) return wait;
+    const hasIdle = Object.values(autoscaler.unused).some((one) => one !== null && (job === undefined || one.jobs.includes(job)));
+    if (autoscaler.machines >= autoscaler.max || hasIdle) return wait;
     const failing = autoscaler.isFailing ? ', but the autoscaler’s command fails; an admin finds the cause in its output' : '';
     return { status: 'waiting', reason: 'starting', text: `machines are being started in the pool ${name}${failing}` };
   };

@@ -10,7 +10,7 @@ import { shared } from '#actors/quorum/roster.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { permits } from '#contract/inference/model-settings.ts';
-import { mayHave, type Membership, type PoolRules } from '#contract/pools/pool-rules.ts';
+import { deviceMayHave, mayHave, type Membership, type PoolRules } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
@@ -35,8 +35,8 @@ export interface WaitingSources {
 }
 
 const VALID_MS = 500;
-/** Placement checks every device for each kind of job. Further kinds count unchecked. */
-const MAX_CHECKS = 20;
+/** Placement checks every device for each kind of job, so more kinds are checked less often. */
+const VALID_MS_PER_CHECK = 25;
 const MAX_LOADS = 500;
 
 /** The limits of a device that is not connected: its own, as far as they are stored, and the present ones of its pools. */
@@ -76,13 +76,16 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
   };
 }
 
-/** Requests that were refused lately count too, because their clients will try again. */
-function waitingRequests({ unserved = [], settings, stored, minBytes, replicas }: PoolReport): Waiting[] {
-  const isReady = replicas.some(({ state }) => state === 'ready');
-  return unserved.flatMap(({ scope, waiting, refused }) => {
-    const count = waiting + (isReady ? 0 : refused);
+/** Requests that were refused lately count too, because their clients will try again, until a replica for them is ready or loading. */
+export async function waitingRequests(store: Store, report: PoolReport): Promise<Waiting[]> {
+  const { unserved = [], overflow = [], settings, stored, minBytes, replicas } = report;
+  if (stored === null || unserved.length + overflow.length === 0) return [];
+  const live = replicas.filter(({ state, reason }) => state !== 'offered' && reason === undefined).map(({ device }) => device);
+  const [hosts, rules] = await Promise.all([store.listDevices(live), store.poolRules()]);
+  return [...unserved, ...overflow.map((one) => ({ ...one, refused: 0 }))].flatMap(({ scope, waiting, refused }) => {
+    const count = waiting + (hosts.some((row) => row.state === 'present' && deviceMayHave(rules, row, scope)) ? 0 : refused);
     const limits = [settings, scope.limits].flatMap((one) => (one ? [one, ...(one.baseLimits ?? [])] : []));
-    if (count === 0 || stored === null) return [];
+    if (count === 0) return [];
     return {
       tenant: scope.tenant,
       count,
@@ -102,6 +105,7 @@ function waitingRequests({ unserved = [], settings, stored, minBytes, replicas }
 export function watchWaitingWork(sources: WaitingSources): () => Promise<readonly Waiting[]> {
   const { store, placement, models, clock } = sources;
   const jobs = new Map<string, { readonly outline: JobOutline; readonly demand: Demand; readonly kind: string }>();
+  let [lacksMachine, checkedAt] = [new Map<string, boolean>(), 0];
   let all: readonly Waiting[] = [];
 
   async function load(running: ReadonlyMap<string, number>): Promise<void> {
@@ -122,7 +126,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
     const quotas = new Map(Array.from(policies, ([tenant, { maxRunning }]) => [tenant, maxRunning ?? Infinity]));
     const charge = (tenant: string, count: number): void => void quotas.set(tenant, (quotas.get(tenant) ?? Infinity) - count);
     for (const [id, { outline }] of jobs) charge(outline.tenant, attempts.get(id) ?? 0);
-    const lacksMachine = new Map<string, boolean>();
+    if (clock.now() - checkedAt >= lacksMachine.size * VALID_MS_PER_CHECK) [lacksMachine, checkedAt] = [new Map(), clock.now()];
     const found: Waiting[] = [];
     for (const [id, { outline, demand, kind }] of jobs) {
       const [counts, held] = [tallies.get(id)?.counts, attempts.get(id) ?? 0];
@@ -132,7 +136,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
       const count = Math.min(open, (outline.maxParallel ?? Infinity) - held, quotas.get(outline.tenant) ?? Infinity);
       if (count <= 0) continue;
       const key = counts.pending > 0 ? kind : id;
-      if (!lacksMachine.has(key) && lacksMachine.size < MAX_CHECKS) {
+      if (!lacksMachine.has(key)) {
         const { why } = await readWhy(sources, { job: outline, index: null, counts: { ...counts, leased: 0 }, devices: [] });
         lacksMachine.set(key, why.hold === 'none' && why.eligible === 0 && (counts.pending > 0 || why.shard !== null));
       }
@@ -145,7 +149,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
 
   const refresh = shared(clock, VALID_MS, async () => {
     const [shards, reports] = await Promise.all([readShards(), models.list(undefined, SLOW_ASK)]);
-    all = [...shards, ...reports.flatMap(waitingRequests)];
+    all = [...shards, ...(await Promise.all(reports.map((report) => waitingRequests(store, report)))).flat()];
   });
   return () => refresh().then(() => all);
 }

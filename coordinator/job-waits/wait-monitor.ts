@@ -16,6 +16,7 @@ import type { Store } from '#store/store.ts';
 import { withDiskHold } from '../guard-job-service.ts';
 import { describeWait } from './describe-wait.ts';
 import type { PoolDemand } from '../demand/pool-demand.ts';
+import { waitingShards } from '../demand/waiting-work.ts';
 
 const POLL_MS = 1_000;
 /** An explanation checks every device. These bound the work of one poll; the other jobs follow in later polls. */
@@ -164,9 +165,8 @@ export class WaitMonitor {
     const ahead = await this.#jobAhead(outline.tenant, facts.blocks.holders);
     const why = withDiskHold(facts.why, await diskFull());
     const wait = describeWait({ ...facts, why, demand, devices, ahead });
-    return why.hold === 'none' && why.eligible === 0
-      ? (this.#args.explain?.(wait, outline.id, demand, facts.rules, devices) ?? wait)
-      : wait;
+    if (why.hold !== 'none' || why.eligible > 0) return wait;
+    return this.#args.explain?.(wait, waitingShards(outline.id, demand, 1), facts.rules, devices) ?? wait;
   }
 
   async #jobAhead(tenant: string, holders: ReadonlyMap<string, number> = new Map()): Promise<JobWait['ahead']> {

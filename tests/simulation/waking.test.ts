@@ -4,6 +4,8 @@ import { deviceSummary } from '#actors/device/device-view.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { statusOf } from '#contract/api/device-status.ts';
+import { waitingShards } from '#coordinator/demand/waiting-work.ts';
+import { refusedRequests } from '#tests/support/model-requests.ts';
 import { type LanMachine, sleepingOffice } from '#tests/support/sleeping-office.ts';
 
 const [SECOND, MINUTE, HOUR] = [1_000, 60_000, 3_600_000];
@@ -33,7 +35,7 @@ async function scene() {
   async function why(job: string): Promise<string | undefined> {
     const [row, rules, rows] = await Promise.all([store.findJob(job), store.poolRules(), store.listDevices()]);
     const wait = { status: 'waiting', reason: 'owner', text: '…' } as const;
-    return (row && (await office.demand.explain(wait, job, demandOf(row.spec, row.tenant), rules, rows)))?.text;
+    return (row && (await office.demand.explain(wait, waitingShards(job, demandOf(row.spec, row.tenant), 1), rules, rows)))?.text;
   }
   return { ...office, waker: office.startWaker(), addSender, sleep, asleep, statuses, why };
 }
@@ -149,4 +151,19 @@ it('does not wake the whole office for work that woken machines do not take', as
   await office.submit(1, HOUR);
   await office.pass(30 * MINUTE);
   expect(awake(desks)).toBe(3);
+});
+
+it('wakes one machine that can hold the model for its refused requests, and none for another tenant', async () => {
+  const office = await scene();
+  const small = await office.asleep(1, { capabilities: { kinds: ['inference'], memoryBytes: 2 ** 31 } });
+  const large = await office.asleep(3, { capabilities: { kinds: ['inference'] } });
+  const ask = await refusedRequests(office, office.demand);
+  expect(await ask('sales')).not.toContain('asleep');
+  await office.pass(40 * SECOND);
+  expect(awake(large)).toBe(0);
+  expect(await ask()).toContain('machines that can run it are asleep');
+  await office.pass(10 * SECOND);
+  expect(await ask()).toContain('machines are being woken');
+  await office.pass(5 * MINUTE);
+  expect([awake(small), awake(large)]).toEqual([0, 1]);
 });

@@ -135,6 +135,6 @@ export async function officeGrid(seed: number, periodMs?: number) {
     throw new Error(`job ${job} does not end`);
   }
 
-  return { ...grid, host, network, add, submit, pass, finish };
+  return { ...grid, system, host, network, add, submit, pass, finish };
 }
 export type OfficeGrid = Awaited<ReturnType<typeof officeGrid>>;

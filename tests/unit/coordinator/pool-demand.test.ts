@@ -4,8 +4,11 @@ import { createDeviceService } from '#actors/device/device-service.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { poolSummaries } from '#actors/services/pools/pool-summaries.ts';
 import { PoolDemand } from '#coordinator/demand/pool-demand.ts';
+import { waitingRequests, waitingShards } from '#coordinator/demand/waiting-work.ts';
 import { sourceOfPool } from '#store/principal.ts';
 import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
+import { refusedRequests } from '#tests/support/model-requests.ts';
+import { SplitWorld } from '#tests/support/split-world.ts';
 import { officeGrid } from '#tests/support/office-grid.ts';
 
 const [SECOND, HOUR] = [1_000, 3_600_000];
@@ -31,12 +34,16 @@ async function scene() {
     const row = await store.findJob(job);
     return (
       row &&
-      demand.explain({ status: 'unplaceable', reason: 'pool', text: '…' }, job, demandOf(row.spec, row.tenant), await store.poolRules())
+      demand.explain(
+        { status: 'unplaceable', reason: 'pool', text: '…' },
+        waitingShards(job, demandOf(row.spec, row.tenant), 1),
+        await store.poolRules(),
+      )
     );
   }
   const of = async (tenant: string | null) =>
     (await settled(async () => demand.annotate(poolSummaries(await store.poolRules(), [], null), tenant)))[0]?.demand;
-  return { office, scale, why, of };
+  return { office, demand, scale, why, of };
 }
 
 it('counts only the shards that another machine in the pool could start', async () => {
@@ -76,3 +83,42 @@ it.each([
   await office.submit(1, HOUR);
   expect(await scale(9)).toMatchObject({ wanted: 1 });
 });
+
+it('counts no job that waits for storage, however many kinds of job there are', async () => {
+  const { office, of } = await scene();
+  for (let cores = 1; cores <= 30; cores++) await office.submit(1, HOUR, { resources: { cores } });
+  expect(await of(null)).toBe(30);
+  await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, storageBytes: 0 });
+  expect(await of(null)).toBe(0);
+});
+
+it('tells a refused model request that machines are being started, if its tenant may use them', async () => {
+  const { office, demand, scale } = await scene();
+  const ask = await refusedRequests(office, demand);
+  expect(await scale(9)).toMatchObject({ wanted: 0 });
+  expect(await ask()).toMatch(/cannot be served now.*; machines are being started in the pool hpc$/);
+  expect(await ask('sales')).not.toContain('hpc');
+  expect(await scale(9)).toMatchObject({ demand: 1, wanted: 1 });
+});
+
+it('counts the model requests that busy replicas leave waiting, and those of a tenant that may use no replica', () =>
+  SplitWorld.run(async (world) => {
+    async function demand() {
+      const report = await world.wait((await world.model()).pool.report(undefined, { timeoutMs: SECOND }));
+      return (await waitingRequests(world.store, report)).map(({ tenant }) => tenant);
+    }
+    await world.store.createPool('hpc', ['physics'], 0);
+    await world.store.bindTenant('physics', ['hpc']);
+    await world.stream(1);
+    await world.host.advance(6 * SECOND);
+    expect(await demand()).toEqual(['default']);
+    await world.add({ a: {}, b: {}, c: {} });
+    await world.expectComplete(await world.stream(1), 1);
+    expect(await demand()).toEqual([]);
+    await world.stream(1, { tenant: 'physics' });
+    for (let n = 0; n < 20; n++) await world.stream(400);
+    await world.host.advance(SECOND);
+    expect(await demand()).toEqual(['physics']);
+    await world.host.advance(10 * SECOND);
+    expect(await demand()).toEqual(['physics', 'default']);
+  }));
