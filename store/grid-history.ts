@@ -49,7 +49,7 @@ export interface GridHistoryMethods {
   pruneAvailability(before: number): Promise<void>;
   /** The attempts that are leased to a device, oldest first. */
   runningAttempts(device: string): Promise<readonly RunningAttempt[]>;
-  /** For each device that has a reputation with any module. */
+  /** For each device that has a reputation with any module, and has not retired. */
   lowestReputations(): Promise<ReadonlyMap<string, LowestReputation>>;
 }
 

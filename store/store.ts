@@ -138,6 +138,8 @@ export interface Store
   listEnrolmentTokens(at: number): Promise<readonly EnrolmentTokenRow[]>;
   /** Stops further enrolments with the token; enrolled devices stay. Returns false if the token was already invalid. */
   revokeEnrolmentToken(hash: string, at: number): Promise<boolean>;
+  /** Deletes the tokens for temporary devices that expired before this time. */
+  pruneTemporaryTokens(before: number): Promise<void>;
   /** Also finds a token that is used up, revoked or expired. */
   findEnrolmentToken(hash: string): Promise<EnrolmentTokenRow | null>;
   /** Consumes one use of the token and enrols the device in one transaction. Returns null if the token does not allow it. */
@@ -216,7 +218,7 @@ export interface Store
   shardStates(job: string): Promise<Uint8Array>;
 
   /** The reputations of all devices for one program, or of one device for all programs. */
-  reputations(of: { readonly app: string } | { readonly device: string }): Promise<readonly ReputationRow[]>;
+  reputations(of: Readonly<{ app: string; withoutRetired?: true } | { device: string }>): Promise<readonly ReputationRow[]>;
   /** Ends a quarantine and resets the device's reputation for the program. Returns false if it was not quarantined. */
   pardon(device: string, app: string, at: number): Promise<boolean>;
   /** Audits and disputes of a job, oldest first. */

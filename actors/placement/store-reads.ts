@@ -101,7 +101,7 @@ export class StoreReads {
   #reputations(): void {
     const { jobs, reputations } = this.#placement;
     for (const app of new Set(Array.from(jobs.values(), ({ demand }) => demand.app))) {
-      this.#read('reputations', this.#services.store.reputations({ app }), (rows) => {
+      this.#read('reputations', this.#services.store.reputations({ app, withoutRetired: true }), (rows) => {
         for (const { device, a, b, quarantine } of rows)
           reputations.set(device, app, { credibility: a / (a + b), quarantined: quarantine !== null });
       });

@@ -67,14 +67,14 @@ export function watchDisagreement({
     const results = count > 0 || isAccepted ? count : distinctResults(ballot);
     const platforms = results < 2 && !isAccepted ? differingPlatforms(ballot) : [];
     if (results < 2 && platforms.length < 2) return;
-    const voters = new Set(ballot.votes.map(({ device }) => device));
+    const voters = ballot.votes;
     if (results < 2) {
       const reason = platformExplanation(platforms);
       if (spec.run !== undefined && !fleet.hasDeviceBesides(voters)) return void owner.abort({ index, reason });
       if (!hasWarned && (hasWarned = !fleet.hasPresentDeviceBesides(voters))) owner.warn(`shard ${index}: ${reason}`);
       return;
     }
-    const reason = explanation(count > 0 ? count : voters.size, results);
+    const reason = explanation(count > 0 ? count : voters.length, results);
     const cannotAgree = count >= MAX_DIFFERING_RESULTS || (count > 0 && !fleet.hasDeviceBesides(voters));
     if (spec.run !== undefined && !isAccepted && cannotAgree) return void owner.abort({ index, reason });
     // Under `maxError`, two different results are an audit that found a wrong one.

@@ -62,7 +62,8 @@ export const quorumActor = defineActor({
     const comparator = comparatorOf(job.spec);
     const hasFileSets = job.spec.outputs !== undefined;
     const outputs = createOutputs(services, jobScopeOf(job), comparator, () => context.clock.wall(), hasFileSets);
-    const [values] = await Promise.all([outputs.valuesOf(args.votes), trust.recall(args.votes)]);
+    const values = await outputs.valuesOf(args.votes);
+    await trust.recall(args.votes);
     const ballots = new Ballots(args, trust, quorumOf(job.spec), comparator && values ? { comparator, values } : null);
     const { leases, open } = ballots;
     const claims = new ShardClaims(args.claimRules, { spec: job.spec, mergeDigest: args.mergeDigest });

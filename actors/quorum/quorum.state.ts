@@ -48,6 +48,8 @@ export interface ShardBallot {
 
 export type Rule = { readonly type: 'quorum'; readonly votes: number } | { readonly type: 'belief'; readonly maxError: number };
 
+export type Voters = readonly { readonly device: string; readonly principal: string }[];
+
 /** What a decision needs to know of the devices. */
 export interface Fleet {
   /** The probability that the device is right. Null if its votes do not count. */
@@ -55,7 +57,7 @@ export interface Fleet {
   /** Whether a device of another principal may still vote, optionally within one machine class. */
   hasVoiceBesides(principals: ReadonlySet<string>, machineClass?: string): boolean;
   /** Whether any other device may still vote. */
-  hasDeviceBesides(devices: ReadonlySet<string>): boolean;
+  hasDeviceBesides(voters: Voters): boolean;
   /** Whether another trusted device exists, optionally within one machine class. */
   hasCoreBesides(devices: ReadonlySet<string>, machineClass?: string): boolean;
   /** As `hasCoreBesides`, for devices that are known to be connected. */
@@ -98,7 +100,7 @@ function judgeByCore(ballot: ShardBallot, rule: Rule, fleet: Fleet): Verdict | n
   if (first === undefined) return null;
   if (rule.type === 'quorum') {
     const count = leadingByCount(ballot.votes)?.votes ?? 0;
-    if (count >= rule.votes || fleet.hasDeviceBesides(devicesOf(ballot))) return null;
+    if (count >= rule.votes || fleet.hasDeviceBesides(ballot.votes)) return null;
     return core.every((v) => v.group === first.group) ? accepted(ballot.votes, first.group, null, 'core') : null;
   }
   const best = leadingByCount(core);

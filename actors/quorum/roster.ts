@@ -8,6 +8,8 @@ import { isTemporary } from '#store/principal.ts';
 
 /** The cached list of devices is refreshed when it is older than this. */
 const DEVICE_LIST_TTL_MS = 5_000;
+/** A retired voter is forgotten this long after its last use. Ballots keep what they need of it. */
+const RETIRED_TTL_MS = 600_000;
 
 export type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities' | 'pools'>;
 
@@ -34,13 +36,15 @@ export class Roster {
   readonly #processTrees = new Map<string, boolean>();
   readonly #platforms = new Map<string, string>();
   /** Retired devices whose votes may still be counted. */
-  readonly #retired = new Map<string, Member>();
+  readonly #retired = new Map<string, Member & { usedAt: number }>();
+  readonly #clock: Clock;
   readonly #store: Pick<Store, 'listDevices'>;
   #rules = NO_RULES;
   #version = 0;
 
   constructor(store: Pick<Store, 'listDevices' | 'poolRules'>, clock: Clock) {
     this.#store = store;
+    this.#clock = clock;
     this.refresh = shared(clock, DEVICE_LIST_TTL_MS, async () => {
       const missing = new Map(this.#members);
       const [rows, rules] = await Promise.all([store.listDevices(), store.poolRules()]);
@@ -50,11 +54,14 @@ export class Roster {
         missing.delete(row.id);
       }
       for (const member of missing.values()) if (isTemporary(member.principal)) this.#keep({ ...member, retired: true });
+      for (const { id, usedAt } of this.#retired.values())
+        if (clock.now() - usedAt >= RETIRED_TTL_MS && !this.#members.has(id))
+          for (const map of [this.#retired, this.#processTrees, this.#platforms]) map.delete(id);
       this.changed();
     });
   }
 
-  /** Reads those of these voters that are not known, such as devices that retired before this coordinator started. */
+  /** Reads those of these voters that are not known, such as devices that retired long ago. */
   async recall(devices: readonly string[]): Promise<void> {
     const unknown = devices.filter((device) => this.find(device) === undefined);
     if (unknown.length === 0) return;
@@ -63,14 +70,16 @@ export class Roster {
   }
 
   find(device: string): Member | undefined {
-    return this.#members.get(device) ?? this.#retired.get(device);
+    const retired = this.#retired.get(device);
+    if (retired !== undefined) retired.usedAt = this.#clock.now();
+    return this.#members.get(device) ?? retired;
   }
 
   #keep(row: Member & Pick<DeviceRow, 'retired'>): void {
     const { id, principal, trusted, capabilities } = row;
     if (row.retired) {
       this.#members.delete(id);
-      this.#retired.set(id, { id, principal, trusted, state: 'absent', capabilities: null });
+      this.#retired.set(id, { id, principal, trusted, state: 'absent', capabilities: null, usedAt: this.#clock.now() });
     } else this.#members.set(id, row);
     if (capabilities === null) return;
     this.#processTrees.set(id, capabilities.features?.includes(PROCESS_TREE) === true);

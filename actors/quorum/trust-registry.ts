@@ -15,7 +15,7 @@ import type { ReputationRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 import { isTemporary } from '#store/principal.ts';
 
-import { type Fleet, type SandboxVersion, USUAL_PLATFORM } from './quorum.state.ts';
+import { type Fleet, type SandboxVersion, USUAL_PLATFORM, type Voters } from './quorum.state.ts';
 import type { Machines } from './reputation-updates.ts';
 import { type Member, Roster, shared } from './roster.ts';
 
@@ -61,7 +61,7 @@ export interface AppTrust extends Fleet, Machines {
   /** Undefined unless the job runs a program and the device's sandbox is known. */
   sandboxOf(device: string): SandboxVersion | undefined;
   /** As `hasDeviceBesides`, of devices that are connected. */
-  hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean;
+  hasPresentDeviceBesides(voters: Voters): boolean;
   /** Makes these voters known to `memberOf`, even if they have retired. */
   recall(votes: readonly { readonly device: string }[]): Promise<void>;
   quarantineOf(device: string): string | null;
@@ -129,15 +129,15 @@ class Page implements AppTrust {
     return false;
   }
 
-  hasDeviceBesides(devices: ReadonlySet<string>, counts = (_member: Member): boolean => true): boolean {
-    const sources = Array.from(devices, (device) => this.memberOf(device)?.principal ?? '').filter(isTemporary);
+  hasDeviceBesides(voters: Voters, counts = (_member: Member): boolean => true): boolean {
+    const [devices, sources] = [new Set(voters.map(({ device }) => device)), voters.map(({ principal }) => principal).filter(isTemporary)];
     for (const member of this.#roster.members.values())
       if (counts(member) && this.#takesShards(member) && !devices.has(member.id) && !sources.includes(member.principal)) return true;
     return false;
   }
 
-  hasPresentDeviceBesides(devices: ReadonlySet<string>): boolean {
-    return this.hasDeviceBesides(devices, isHere);
+  hasPresentDeviceBesides(voters: Voters): boolean {
+    return this.hasDeviceBesides(voters, isHere);
   }
 
   sandboxOf(device: string): SandboxVersion | undefined {

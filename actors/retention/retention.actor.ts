@@ -16,6 +16,7 @@ type StoreMethods =
   | 'pruneAuditEvents'
   | 'pruneDeviceWork'
   | 'pruneErasures'
+  | 'pruneTemporaryTokens'
   | 'pruneNotices'
   | 'pruneSignIns';
 
@@ -92,6 +93,7 @@ export const retentionActor = defineActor({
           shouldContinue,
         });
         await store.pruneAuditEvents(context.clock.wall() - keepEventsMs, MAX_AUDIT_EVENTS);
+        await store.pruneTemporaryTokens(context.clock.wall() - keepEventsMs);
         await store.pruneErasures(context.clock.wall() - keepEventsMs);
         await store.pruneDeviceWork(context.clock.wall() - keepEventsMs);
         await store.pruneNotices(context.clock.wall() - KEEP_NOTICES_MS);

@@ -81,6 +81,7 @@ export const EnrolmentToken = defineEntity({
     /** The pools of the devices that enrol with this token; null for none. */
     pools: p.json<string[]>().nullable(),
   },
+  indexes: [{ name: 'enrolment_tokens_unused', properties: ['expiresAt'], where: 'uses_left > 0' }],
   checks: [{ name: 'enrolment_tokens_uses_left_check', expression: 'uses_left >= 0' }],
 });
 

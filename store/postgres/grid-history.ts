@@ -118,7 +118,8 @@ export function gridHistoryMethods(db: Database): GridHistoryMethods {
     },
     async lowestReputations() {
       const { rows } = await sql<{ device: string; belief: number; quarantined: boolean }>`
-        select device, min(a / (a + b)) as belief, bool_or(quarantine is not null) as quarantined from device_reputation group by device
+        select device, min(a / (a + b)) as belief, bool_or(quarantine is not null) as quarantined
+        from device_reputation where device in (select id from devices where not retired) group by device
       `.execute(db);
       return new Map(rows.map(({ device, ...lowest }) => [device, lowest]));
     },

@@ -13,7 +13,7 @@ import { claim } from './claims/claim.ts';
 import { clusterSecret } from './cluster-secret.ts';
 import { countInterruptions } from './jobs/interruptions.ts';
 import { commit } from './shards/commit.ts';
-import { createEnrolmentToken, findEnrolmentToken, listEnrolmentTokens, revokeEnrolmentToken } from './devices/enrolment-tokens.ts';
+import * as tokens from './devices/enrolment-tokens.ts';
 import { createJob } from './jobs/create-job.ts';
 import { formerKeys, revokeDevice, rotateKey } from './devices/keys.ts';
 import { deviceFinder, listDevices, retireDevices, setDeviceState, setSleepNote } from './devices/devices.ts';
@@ -90,10 +90,11 @@ export function createPostgresStore(orm: MikroORM, { randomBytes: random = rando
     ...scheduleMethods(db),
     ...environmentMethods(db),
 
-    createEnrolmentToken: (token) => createEnrolmentToken(orm, token),
-    listEnrolmentTokens: (at) => listEnrolmentTokens(orm, at),
-    findEnrolmentToken: (hash) => findEnrolmentToken(orm, hash),
-    revokeEnrolmentToken: (hash, at) => revokeEnrolmentToken(orm, hash, at),
+    createEnrolmentToken: (token) => tokens.createEnrolmentToken(orm, token),
+    listEnrolmentTokens: (at) => tokens.listEnrolmentTokens(orm, at),
+    findEnrolmentToken: (hash) => tokens.findEnrolmentToken(orm, hash),
+    pruneTemporaryTokens: (before) => tokens.pruneTemporaryTokens(orm, before),
+    revokeEnrolmentToken: (hash, at) => tokens.revokeEnrolmentToken(orm, hash, at),
     enrol: (tokenHash, device, at) => enrol(db, tokenHash, device, at),
     findDevice: deviceFinder(db),
     listDevices: (ids) => listDevices(db, ids),

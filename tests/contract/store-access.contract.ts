@@ -107,6 +107,14 @@ export function storeAccessContract(open: OpenStore): void {
       expect(await listed()).toEqual(['dev-1', 'dev-2', 'dev-4']);
     });
 
+    it('prunes only the expired tokens of temporary devices', async () => {
+      const { store } = await Scene.open(open);
+      const tokens = [token, { ...token, hash: 'old', temporary: 'a' }, { ...token, hash: 'new', temporary: 'a', expiresAt: 10_001 }];
+      for (const one of tokens) await store.createEnrolmentToken(one);
+      await store.pruneTemporaryTokens(10_001);
+      expect((await store.listEnrolmentTokens(0)).map(({ hash }) => hash)).toEqual(['new', 'token']);
+    });
+
     it('refuses unknown and expired tokens', async () => {
       const { store } = await Scene.open(open);
       await store.createEnrolmentToken(token);

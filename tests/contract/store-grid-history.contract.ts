@@ -67,7 +67,12 @@ export function storeGridHistoryContract(open: OpenStore): void {
       const [earned] = await store.reputations({ device: 'a' });
       if (earned === undefined) throw new Error('the vote earned no reputation');
       const belief = earned.a / (earned.a + earned.b);
-      expect(await store.lowestReputations()).toEqual(new Map([['a', { belief, quarantined: false }]]));
+      await store.createEnrolmentToken({ hash: 'slurm', name: '', uses: 1, createdAt: 0, expiresAt: 9, temporary: 'slurm' });
+      await store.enrol('slurm', { id: 'a', name: 'a', publicKey: 'a' }, 1);
+      const listed = () => Promise.all([store.lowestReputations(), store.reputations({ app, withoutRetired: true })]);
+      expect(await listed()).toEqual([new Map([['a', { belief, quarantined: false }]]), [earned]]);
+      await store.retireDevices(2);
+      expect([await listed(), await store.reputations({ app })]).toEqual([[new Map(), []], [earned]]);
     });
   });
 }

@@ -27,7 +27,7 @@ export async function barsOf(
 ): Promise<{ readonly barred: ReadonlyMap<string, DeviceReason>; readonly machineClass: string | null }> {
   if (shard === undefined) return { barred: new Map(), machineClass: null };
   const attempts = await store.attemptsOf(id, shard.index);
-  const reputations = reputationApp === null ? null : await store.reputations({ app: reputationApp });
+  const reputations = reputationApp === null ? null : await store.reputations({ app: reputationApp, withoutRetired: true });
   const holders = reputations === null ? [] : await store.listDevices(attempts.map(({ device }) => device));
   const principals = new Map(holders.map((device) => [device.id, device.principal]));
   const known = reputations && {

@@ -2,7 +2,7 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 
 import { EnrolmentToken } from '../../entities/access.ts';
 import { poolsField } from '../../pools.ts';
-import { principalOf } from '../../principal.ts';
+import { principalOf, TEMPORARY } from '../../principal.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import type { EnrolmentTokenRow } from '../../rows.ts';
 import type { Store } from '../../store.ts';
@@ -35,6 +35,10 @@ function rowOf({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted,
 /** A machine that already enrolled with the token can still use it to look up its device. */
 export async function revokeEnrolmentToken(orm: MikroORM, hash: string, at: number): Promise<boolean> {
   return (await orm.em.fork().nativeUpdate(EnrolmentToken, { hash, ...isValid(at) }, { usesLeft: 0 })) === 1;
+}
+
+export async function pruneTemporaryTokens(orm: MikroORM, before: number): Promise<void> {
+  await orm.em.fork().nativeDelete(EnrolmentToken, { principal: { $like: `${TEMPORARY}%` }, expiresAt: { $lt: before } });
 }
 
 function isValid(at: number) {

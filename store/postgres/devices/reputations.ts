@@ -19,8 +19,9 @@ function reputationRow({ updated_at: updatedAt, ...rest }: ReputationRecord): Re
 
 export async function reputations(db: Database, of: Parameters<Store['reputations']>[0]): Promise<readonly ReputationRow[]> {
   const which = 'app' in of ? sql`r.app = ${of.app}` : sql`r.device = ${of.device}`;
+  const listed = 'withoutRetired' in of ? sql`r.device in (select id from devices where not retired)` : sql`true`;
   const { rows } = await sql<ReputationRecord>`
-    select ${COLUMNS} from device_reputation r where ${which} order by r.app collate "C", r.device collate "C"
+    select ${COLUMNS} from device_reputation r where ${which} and ${listed} order by r.app collate "C", r.device collate "C"
   `.execute(db);
   return rows.map(reputationRow);
 }

@@ -1,5 +1,5 @@
 import { poolsField } from '#store/pools.ts';
-import { principalOf } from '#store/principal.ts';
+import { isTemporary, principalOf } from '#store/principal.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 import type { Store } from '#store/store.ts';
 import type { MemoryToken, Tables } from './tables.ts';
@@ -17,6 +17,7 @@ type Access = Pick<
   | 'createEnrolmentToken'
   | 'listEnrolmentTokens'
   | 'findEnrolmentToken'
+  | 'pruneTemporaryTokens'
   | 'revokeEnrolmentToken'
 >;
 
@@ -87,6 +88,12 @@ export function accessMethods(connection: Connection, tables: Tables, makeSeed: 
       connection.read('findEnrolmentToken', () => {
         const token = tables.tokens.get(hash);
         return token === undefined ? null : tokenRow(token);
+      }),
+    pruneTemporaryTokens: (before) =>
+      connection.transaction('pruneTemporaryTokens', async (tx) => {
+        await tx.statement();
+        for (const [hash, token] of tables.tokens)
+          if (isTemporary(token.principal) && token.expiresAt < before) tx.remove(tables.tokens, hash);
       }),
     revokeEnrolmentToken: (hash, at) =>
       connection.transaction('revokeEnrolmentToken', async (tx) => {

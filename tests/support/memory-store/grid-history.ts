@@ -5,6 +5,7 @@ import {
   type GridHistoryMethods, type HistoryBucket, type HistoryBucketRow, type TenantFigures,
 } from '#store/grid-history.ts'; // prettier-ignore
 import { attemptsOfShard, type Tables } from './tables.ts';
+import { isListed } from './reputations.ts';
 import type { Connection } from './transaction.ts';
 
 const keyOf = ({ step, at, tenant }: Pick<HistoryBucketRow, 'step' | 'at' | 'tenant'>): string => `${step} ${at} ${tenant}`;
@@ -98,6 +99,7 @@ export function gridHistoryMethods(connection: Connection, tables: Tables): Grid
       connection.read('lowestReputations', () => {
         const lowest = new Map<string, LowestReputation>();
         for (const { device, a, b, quarantine } of tables.reputations.values()) {
+          if (!isListed(tables, device)) continue;
           const { belief = 1, quarantined = false } = lowest.get(device) ?? {};
           lowest.set(device, { belief: Math.min(belief, a / (a + b)), quarantined: quarantined || quarantine !== null });
         }

@@ -14,6 +14,7 @@ export function reputationMethods(connection: Connection, tables: Tables): Pick<
       connection.read('reputations', () =>
         [...tables.reputations.values()]
           .filter((row) => ('app' in of ? row.app === of.app : row.device === of.device))
+          .filter(({ device }) => !('withoutRetired' in of) || isListed(tables, device))
           .map((row): ReputationRow => ({ ...row }))
           .sort((a, b) => (nameOf(a.app, a.device) < nameOf(b.app, b.device) ? -1 : 1)),
       ),
@@ -90,4 +91,8 @@ export function auditsUnderChange(tx: Transaction, tables: Tables): WorkingSet['
     const open = opened.get(shard.id) ?? ofShard.findLast((row) => row.wrong === null);
     if (open !== undefined) tx.set(open, { wrong: [...new Set(change.wrong)] });
   };
+}
+
+export function isListed({ devices }: Tables, device: string): boolean {
+  return devices.has(device) && devices.get(device)?.row.retired !== true;
 }

@@ -29,7 +29,7 @@ function fleet(credit: Record<string, number | null>, core: readonly string[] = 
   return {
     credibility: (device) => credit[device] ?? null,
     hasVoiceBesides: (principals) => may.some((device) => !principals.has(device)),
-    hasDeviceBesides: (devices) => [...may, ...core].some((device) => !devices.has(device)),
+    hasDeviceBesides: (voters) => [...may, ...core].some((id) => voters.every(({ device }) => device !== id)),
     hasCoreBesides: (devices) => core.some((device) => !devices.has(device)),
     hasCoreHere: (devices) => core.some((device) => !devices.has(device)),
   };

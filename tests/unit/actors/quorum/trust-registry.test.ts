@@ -25,11 +25,11 @@ it('the trust cache sees devices that joined after the module first ran', async 
     { now: () => now, wall: () => now },
   );
   const first = await state.page('render', 'wasm');
-  expect(first.hasDeviceBesides(new Set(['ours']))).toBe(false);
+  expect(first.hasDeviceBesides([{ device: 'ours', principal: 'ours' }])).toBe(false);
   devices.push(machine('a colleague’s', false));
   now = 60_000;
   const second = await state.page('render', 'wasm');
-  expect(second.hasDeviceBesides(new Set(['ours']))).toBe(true);
+  expect(second.hasDeviceBesides([{ device: 'ours', principal: 'ours' }])).toBe(true);
 });
 
 it('does not count a trusted device whose operating system cannot run the job', async () => {
@@ -40,4 +40,26 @@ it('does not count a trusted device whose operating system cannot run the job', 
   );
   expect((await state.page('sh', 'process', { systems: ['linux'] })).hasCoreHere(new Set())).toBe(false);
   expect((await state.page('sh', 'process', { systems: ['darwin'] })).hasCoreHere(new Set())).toBe(true);
+});
+
+it('forgets retired voters, whose source still has only one vote, and reads one again when its vote is needed', async () => {
+  const principal = 'temporary:slurm';
+  const all = Array.from({ length: 10_001 }, (_, n) => ({ ...machine(`${n}`, false), principal }));
+  let [now, listed] = [0, all];
+  const listDevices = async (ids?: readonly string[]) =>
+    ids?.map((id) => ({ ...machine(id, false), principal, retired: true as const })) ?? listed;
+  const state = createTrustRegistry(
+    { listDevices, poolRules: async () => NO_RULES, reputations: async () => [] },
+    { now: () => now, wall: () => now },
+  );
+  const page = await state.page('render', 'wasm');
+  listed = all.slice(0, 1);
+  for (now of [60_000, 600_000, 700_000]) {
+    await state.refresh();
+    await page.recall([{ device: '1' }]);
+  }
+  expect(all.flatMap(({ id }) => (page.memberOf(id) ? id : []))).toEqual(['0', '1']);
+  expect(page.hasDeviceBesides([{ device: '7', principal }])).toBe(false);
+  await page.recall([{ device: '7' }]);
+  expect(page.memberOf('7')).toMatchObject({ principal });
 });
