@@ -9,7 +9,9 @@ RUN mkdir /out && npm pack --loglevel warn --pack-destination /out && rm -rf nod
 FROM docker.io/library/node:24-bookworm-slim AS base
 # The Helm chart's autoscaler uses curl and jq.
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl jq tini && rm -rf /var/lib/apt/lists/*
-RUN --mount=type=bind,from=build,source=/out,target=/out npm install --global /out/corpgrid-*.tgz && npm cache clean --force
+# With a mount instead of a copy, Podman 4.3 reuses the layer of an older version.
+COPY --from=build /out /usr/src
+RUN npm install --global /usr/src/corpgrid-*.tgz && npm cache clean --force
 RUN install -d -o node -g node -m 700 /data && install -d -o node -g node /var/cache/corpgrid
 # A volume on /data must not hide the programs that the images include.
 ENV CORPGRID_CACHE_DIR=/var/cache/corpgrid

@@ -26,3 +26,7 @@ it('the image and the Compose file set only variables that CorpGrid reads', () =
 it('the documented .env file has exactly the variables that the Compose file requires', () => {
   expect(new Set(read('docs/operate/containers.md').match(/^\w+(?==)/gm))).toEqual(new Set(compose.match(/(?<=\$\{)\w+/g)));
 });
+
+it('no step mounts another stage, whose changes Podman’s cache would miss', () => {
+  expect(dockerfile).not.toMatch(/--mount=\S*from=/);
+});

@@ -77,6 +77,8 @@ beforeAll(async () => {
     ${build} -f deploy/Dockerfile -t corpgrid -t docker.io/library/corpgrid-coordinator .
     ${build} -f deploy/Dockerfile -t corpgrid-agent --target agent -v ${folder}/condarc:/etc/conda/.condarc:ro .
     ${build} -t docker.io/library/corpgrid-s3 deploy/garage
+    # An interrupted build leaves its container behind.
+    podman ps --all --external --quiet | xargs -r podman rm --force
     podman image prune --force --filter until=2h`,
     folder,
     env,
