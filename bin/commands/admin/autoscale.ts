@@ -78,7 +78,7 @@ export async function autoscale(pool: string, command: readonly string[], option
     const grid = { CORPGRID_URL: reachable ?? url, CORPGRID_PIN: pin ?? '', CORPGRID_TOKEN: token };
     say(`requesting a machine with the token ${id}`);
     const ended = runCommand(command, { ...inherited, ...grid, CORPGRID_CREDENTIALS: 'none' })
-      .catch((error: unknown) => ({ failure: messageOf(error), output: '' }))
+      .catch((error: unknown) => ({ failure: `it cannot be started; check its name and PATH (${messageOf(error)})`, output: '' }))
       .then(({ failure, output }) => {
         if (failure === undefined) failures = 0;
         else say(`the command for the token ${id} failed: ${failure}`);

@@ -16,16 +16,16 @@ it('lists and placement read no row of 10,000 retired devices, of their tokens o
   await scene.enrolled(...desks);
   for (const desk of desks) await store.openSession(desk, CAPABILITIES, 1_000);
   await scene.runningJob({ shards: { count: 1_000 }, quorum: 2 });
-  await scene.claim(desks, { limit: 20 });
+  await scene.claim(desks.slice(0, 1), { limit: 20 });
   const reads = {
     devices: () => store.listDevices(),
     tokens: () => store.listEnrolmentTokens(2_000),
     pools: () => store.poolSnapshot('unknown'),
     map: () => store.lowestReputations(),
     reputations: () => store.reputations({ app: 'app', withoutRetired: true }),
-    leases: () => store.leasedAttempts(desks),
+    leases: () => store.leasedAttempts(desks.slice(1)),
     retirement: () => store.retireDevices(0),
-    claim: () => scene.claim(desks, { limit: 1 }),
+    claim: () => scene.claim(desks, { limit: 1, place: () => [] }),
   };
 
   /** Consecutive statements use one connection of the pool, whose counters this flushes. */

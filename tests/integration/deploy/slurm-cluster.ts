@@ -47,7 +47,7 @@ PartitionName=all Nodes=localhost Default=YES State=UP
     writeScript(
       bin,
       name,
-      `export SLURM_CONF=${conf}; [ -n "$SLURM_JOB_ID" ] || enter='nsenter --pid=/proc/${slurm.pid}/ns/pid_for_children -n -t ${slurm.pid}'; exec $enter ${USR}/bin/${name} "$@"`,
+      `export SLURM_CONF=${conf}; enter='nsenter -n -t 1'; [ -n "$SLURM_JOB_ID" ] || enter='nsenter --pid=/proc/${slurm.pid}/ns/pid_for_children -n -t ${slurm.pid}'; exec $enter ${USR}/bin/${name} "$@"`,
     );
   writeScript(bin, 'corpgrid', `exec \${SLURM_JOB_ID:+nsenter --net=${folder}/network} ${CLI} "$@"`);
   return slurm;

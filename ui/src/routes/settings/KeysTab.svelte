@@ -96,10 +96,10 @@
           <th scope="row" title={key.name}>{key.name}{#if isOwn || key.session}&nbsp;<span class="quiet">({isOwn ? 'this browser' : key.cli ? 'CLI sign-in' : 'browser session'})</span>{/if}</th>
           <td data-label="Id"><code>{key.id}</code></td>
           <td data-label="Tenant">{key.tenant}</td>
-          <td data-label="Role">{key.role}</td>
+          <td data-label="Role">{key.role}{key.pool === undefined ? '' : ` of ${key.pool}`}</td>
           <td data-label="State"><Cell kind={GLYPHS[state]} />{state}</td>
           <td data-label="Expires">{key.expiresAt === undefined ? 'never' : dateTime(key.expiresAt)}</td>
-          <td data-label="Models" title={key.models?.join(', ')}>{key.models?.join(', ') ?? 'all'}</td>
+          <td data-label="Models" title={key.models?.join(', ')}>{key.models?.join(', ') ?? (key.role === 'autoscaler' ? 'none' : 'all')}</td>
           <td class="row-actions">
             {#if state === 'valid'}
               <Button aria-label="Limits of {key.name}" onclick={() => (limited = key)}>Limits</Button>
