@@ -29,15 +29,15 @@ export function explainingRefusals(generate: Generate, demand: PoolDemand, store
 
   return (args) => {
     const { model, pool, usage, tenant = usage.tenant, pools, deviceLimits: limits, sink } = args;
-    function failed(error: GridError): void {
-      const { code, message, fix = 'try again' } = error;
-      if (code !== 'UNREACHABLE' || args.isProbe === true) return sink.failed(error);
+    function failed(refusal: GridError): void {
+      const { code, message, fix = 'try again' } = refusal;
+      if (code !== 'UNREACHABLE' || args.isProbe === true) return sink.failed(refusal);
       const key = JSON.stringify([model, tenant, pools, limits]);
       if (!texts.has(key)) {
         const expired = pause(host, SHARED_MS).then(() => void texts.delete(key));
         texts.set(key, Promise.race([read(pool, { tenant, pools, limits }).catch(() => ''), expired]));
       }
-      void texts.get(key)?.then((text) => sink.failed(text ? new GridError(code, message + text, { fix }) : error));
+      void texts.get(key)?.then((text) => sink.failed(text ? new GridError(code, message + text, { fix }) : refusal));
     }
     return generate({ ...args, sink: { ...sink, failed } });
   };
