@@ -31,7 +31,7 @@ export async function inspectRemoteModel(
     const found = await resolveSource(timed, source);
     if ('files' in found) {
       const onStep = (next: string): void => void (step = next);
-      const { header, projector, size, workBytes } = await inspectSafetensors(timed, found, { ...place, onStep, isPreview: true });
+      const { header, projector, size, workBytes } = await inspectSafetensors(timed, found, { ...place, onStep });
       return { name: source.name, file: null, header, projector: withProjector ? projector : undefined, size, workBytes };
     }
     const { url, file = null, projector: beside } = found;
@@ -45,7 +45,7 @@ export async function inspectRemoteModel(
   }
 }
 
-/** @param step of the converter */
+/** @param step of the converter. The installation of its Python packages continues. */
 function timedOut(step: string | undefined): GridError {
   const what = `the header of the model could not be read within ${TIMEOUT_SECONDS} s`;
   if (step !== undefined)

@@ -10,8 +10,6 @@ export interface Conversion {
   readonly workFolder: string;
   /** `convert` makes the projector of a vision model instead of the model. */
   readonly asProjector?: boolean;
-  /** `inspect` does not install llama.cpp's converter. */
-  readonly isPreview?: boolean | undefined;
 }
 
 export interface ConversionEvents {

@@ -35,7 +35,6 @@ export interface ConversionPlace {
   /** On the same file system. It is emptied first, and the caller removes it. */
   readonly workFolder: string;
   readonly onStep: (step: string) => void;
-  readonly isPreview?: boolean;
 }
 
 export interface Inspected extends ConversionPlan {
@@ -94,7 +93,7 @@ export async function inspectSafetensors(session: HttpSession, wanted: Safetenso
     const start = await headerOf(remoteFile(session, remote));
     await replaceFile(path.join(folder, name), (file) => writeFile(file, start).then(() => truncate(file, remote.size)));
   });
-  const conversion: Conversion = { source: folder, quantize: wanted.quantize, workFolder, isPreview: place.isPreview };
+  const conversion: Conversion = { source: folder, quantize: wanted.quantize, workFolder };
   const events = { signal: session.signal, onStep };
   return {
     ...(await converter.inspect(conversion, events)),

@@ -1,5 +1,6 @@
-import { execFile } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { text as readText } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 
 import { oneLine } from '#agent/drivers/one-line.ts';
@@ -40,13 +41,11 @@ function install(tool: BuildTool): Promise<string> {
 }
 
 /** Installs a program from conda-forge in a process of its own, and returns its folder. @throws GridError BAD_CONFIGURATION */
-export function installInBackground(name: ProgramName): Promise<string> {
-  return new Promise((resolve, reject) => {
-    execFile(process.execPath, ['--no-warnings', INSTALLER, name], (_error, _stdout, stderr) => {
-      const folder = findProgram(name);
-      if (folder !== undefined) return resolve(folder);
-      const reason = oneLine(stderr.replaceAll(/^(Installing| +still) .*/gm, '').slice(-1000), 1000);
-      reject(new GridError('BAD_CONFIGURATION', reason, { fix: canUseCondaForge() ? REACH_SOURCES : `run ${INSTALL_PYTHON}` }));
-    });
-  });
+export async function installInBackground(name: ProgramName, { detached = false } = {}): Promise<string> {
+  const child = spawn(process.execPath, ['--no-warnings', INSTALLER, name], { detached, stdio: ['ignore', 'ignore', 'pipe'] });
+  const [stderr] = await Promise.all([readText(child.stderr), once(child, 'close')]);
+  const folder = findProgram(name);
+  if (folder !== undefined) return folder;
+  const reason = oneLine(stderr.replaceAll(/^(Installing| +still) .*/gm, '').slice(-1000), 1000);
+  throw new GridError('BAD_CONFIGURATION', reason, { fix: canUseCondaForge() ? REACH_SOURCES : `run ${INSTALL_PYTHON}` });
 }

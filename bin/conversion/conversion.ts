@@ -9,9 +9,7 @@ import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { layoutOf } from '#contract/gguf/model-layout.ts';
 import { QUANTIZATIONS } from '#contract/inference/quantization.ts';
-import { GridError } from '#runtime/errors.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
-import { findProgram } from '#runtime/programs/programs.js';
 import { convertKnownModel } from '#sdk/safetensors/convert.ts';
 import { checkEncoder, completeEncoder } from '#sdk/safetensors/encoder.ts';
 import { withSampling } from '#sdk/safetensors/generation-config.ts';
@@ -39,19 +37,10 @@ export async function inspectModel(conversion: Conversion, onStep: OnStep): Prom
   return hasEncoder ? { ...plan, projector: { size }, workBytes: plan.workBytes + 2 * size } : plan;
 }
 
-async function inspectText({ source, quantize, workFolder, isPreview }: Conversion, onStep: OnStep): Promise<ConversionPlan> {
+async function inspectText({ source, quantize, workFolder }: Conversion, onStep: OnStep): Promise<ConversionPlan> {
   let file = await convertKnownModel(source, quantize);
   if (file === null) {
     await checkEncoder(source);
-    if (isPreview === true && findProgram('converter') === undefined) {
-      throw new GridError(
-        'BAD_CONFIGURATION',
-        'only llama.cpp’s converter (1.5 GB) can read this model, and a preview does not install it',
-        {
-          fix: 'preview a GGUF version, or pull the model: a pull installs the converter, and checks the model before it downloads the weights',
-        },
-      );
-    }
     file = await completeEncoder(await convertedHeader(source, workFolder, onStep), source);
   }
   const header = await withSampling(await checkModel(file), source);

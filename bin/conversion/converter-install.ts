@@ -39,9 +39,10 @@ export async function installConverter(onStep: (step: string) => void): Promise<
   return { environment, source };
 }
 
+/** The installation is detached, so that it outlives a preview that runs out of time. */
 async function installEnvironment(onStep: (step: string) => void): Promise<string> {
   onStep('installing llama.cpp’s converter from conda-forge (once)');
-  return installInBackground('converter').catch(({ message, fix }: GridError) => {
+  return installInBackground('converter', { detached: true }).catch(({ message, fix }: GridError) => {
     throw new GridError(
       canUseCondaForge() ? 'MODEL_FAILED' : 'BAD_CONFIGURATION',
       `llama.cpp’s converter could not be installed: ${message}`,

@@ -1,12 +1,11 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { readHeader } from '#actors/model-download/check-model.ts';
 import { RESERVE_BYTES } from '#actors/model-download/disk-space.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
-import { inspectModel } from '#bin/conversion/conversion.ts';
 import { modelConverter } from '#bin/conversion/converter.ts';
 import { readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { bytesFile, readRange } from '#contract/gguf/gguf-writer.ts';
@@ -22,8 +21,6 @@ import { memoryObjects } from '#tests/support/memory-objects.ts';
 import { type FolderOptions, writeModelFolder } from '#tests/support/safetensors/model-folder.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
-
-vi.mock('#runtime/programs/programs.js', async (original) => ({ ...(await original()), findProgram: () => undefined }));
 
 const ASK = { timeoutMs: 60_000 };
 const UNWANTED = [
@@ -108,18 +105,6 @@ describe('a pull of a repository with only safetensors', () => {
     const { store, pull } = await setUp({}, ({ files }) => ({ files: { ...files, 'generation_config.json': config } }));
     await pull({ source: 'hf.co/o/m' });
     expect((await store.listModelSettings())[0]?.settings.sampling).toEqual({ temperature: 0.7, repetitionPenalty: 1.05 });
-  });
-
-  it('installs nothing for a preview', async () => {
-    // In this process, the converter counts as not installed.
-    const steps: string[] = [];
-    const inspect = vi
-      .spyOn(modelConverter, 'inspect')
-      .mockImplementation((conversion) => inspectModel(conversion, (step) => steps.push(step)));
-    onTestFinished(() => inspect.mockRestore());
-    const { actor } = await setUp({ config: { architectures: ['Gemma2ForCausalLM'] } });
-    await expect(actor.inspect({ source: 'hf:o/m' }, ASK)).rejects.toThrow('a preview does not install it');
-    expect(steps).toEqual([]);
   });
 
   const without = (name: string) => (repository: Repository) => ({
