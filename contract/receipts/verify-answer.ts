@@ -69,7 +69,8 @@ export function verifyAnswerReceipt(receipt: unknown, tools: ReceiptChecks, inHa
       'answer-images',
       images.map((image) => toHex(tools.sha256(image))).join() === signed.join(),
       'the images are the ones that were signed',
-      `the images are not the ones that were signed: the request had ${signed.length}, and their order counts`,
+      `the images are not the ones that were signed: the request had ${signed.length}, and their order counts. ` +
+        'An agent of version 0.1.0 signs the converted copy of a rotated, transparent, GIF or WebP image; update such an agent',
     );
   }
   const { audit } = manifest;
