@@ -35,7 +35,8 @@ export function readLines(stream: Readable | null | undefined, onLine: (line: st
 export function forkHost(environment: Readonly<Record<string, string>>, events: EngineEvents, isDedicated = false): EngineProcess {
   // Node 24 runs TypeScript directly. The parent's flags are dropped, because they may belong to a debugger or a test runner.
   const child: ChildProcess = fork(PROGRAM, isDedicated ? ['--normal-priority'] : [], {
-    env: engineEnvironment(environment),
+    // Without the cache, each thread would load and keep Node's TypeScript compiler.
+    env: { ...engineEnvironment(environment), NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] },
     execArgv: [],
     serialization: 'advanced',
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],

@@ -3,6 +3,7 @@ import type { MessagePort } from 'node:worker_threads';
 import { expose } from 'comlink';
 
 import { realHost } from '#runtime/host.ts';
+import { releaseMemory } from '#runtime/os/release-memory.ts';
 
 import { type LoadOptions, shortReason, type ToHost } from '../host-protocol.ts';
 import { type Engine, startEngine, type WholeModel } from './engine.ts';
@@ -62,6 +63,7 @@ export async function serve({ control, stream }: WorkerPorts): Promise<void> {
     async load(options) {
       loaded = await (await start(options.gpu)).load(options);
       generations = new Generations({ host, loaded, evaluating, send });
+      releaseMemory();
     },
     stats: () => ({
       memoryBytes: loaded?.memoryBytes ?? 0,

@@ -201,6 +201,7 @@ describe('a host process', () => {
         'LANG',
         'TZ',
         'TMPDIR',
+        'NODE_COMPILE_CACHE',
         'HOME',
         'XDG_CACHE_HOME',
         'LD_LIBRARY_PATH',
@@ -208,6 +209,7 @@ describe('a host process', () => {
         'GGML_VK_VISIBLE_DEVICES',
         'HIP_VISIBLE_DEVICES',
         'UV_THREADPOOL_SIZE',
+        'GGML_OP_OFFLOAD_MIN_BATCH',
         'NODE_CHANNEL_FD',
         'NODE_CHANNEL_SERIALIZATION_MODE',
       ]).toContain(name);
