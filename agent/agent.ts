@@ -131,7 +131,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const { holdings } = jobData;
     const bulk = await openBulkWork(host, isWatched, log);
     engines = openEngines(options, compute, { host, bulk, caches });
-    const serving = { offered: models, gpus: compute.plan, engines, stages, sequences, threads, isDedicated };
+    const serving = { offered: models, gpus: compute.plan, engines, stages, sequences, threads, isDedicated, plansFile: folder.plans };
     const forPeers = bulk.pace('data for other machines', FULL_SPEED);
     const transfer: typeof grid.transfer = () => ({ ...grid.transfer(), pace: forPeers });
     const peerService = new PeerService({ ...membership, port: options.peers, key, host, transfer, bundles, holdings, log });

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { access, constants, readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
-import { buildsOf } from '#agent/engines/engines.ts';
+import { buildOf } from '#agent/engines/engines.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
 import { inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
@@ -50,7 +50,7 @@ export async function listModels(
 
 /** Whether the agent has a llama-server, or can install one. */
 export function loadsProjectors(options: AgentOptions): boolean {
-  return options.llamaServer !== undefined || buildsOf('llama-server').length > 0;
+  return options.llamaServer !== undefined || buildOf('llama-server') !== undefined;
 }
 
 async function readModels(options: AgentOptions): Promise<UnsizedModel[]> {

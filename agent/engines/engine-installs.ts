@@ -16,6 +16,7 @@ const DISK_MIB: Readonly<Partial<Record<EngineName, number>>> = {
   'cuda-12': 550,
   'cuda-13': 540,
   'llama-server': 130,
+  'llama-server-new': 130,
 };
 const bytesOf = (engine: EngineName): number => (DISK_MIB[engine] ?? 0) * MIB;
 const POLL_MS = 500;

@@ -10,7 +10,9 @@ import { type PinnedBuild, pinnedBuilds } from '#runtime/release/pinned-archives
  * file. `cpu` is node-llama-cpp. An agent installs each when a model first needs it, and `webgpu` only on request.
  */
 export const CUDA_RUNTIMES = ['cuda-12', 'cuda-13'] as const;
-const FROM_ARCHIVES = ['llama-server', ...CUDA_RUNTIMES] as const;
+/** In the order of preference. On Linux, the first is tested, and the second knows newer architectures. */
+export const SERVERS = ['llama-server', 'llama-server-new'] as const;
+const FROM_ARCHIVES = [...SERVERS, ...CUDA_RUNTIMES] as const;
 export const ENGINES = ['cpu', 'cuda', 'vulkan', 'webgpu', ...FROM_ARCHIVES] as const;
 export type EngineName = (typeof ENGINES)[number];
 
@@ -25,9 +27,9 @@ export function pinsOf(engine: EngineName, release = ROOT): string {
   return path.join(release, 'agent/engines', engine, isFromNpm(engine) ? 'package-lock.json' : 'archives.json');
 }
 
-/** For an engine that is not from npm: its builds for this machine. */
-export function buildsOf(engine: EngineName, release?: string): PinnedBuild[] {
-  return pinnedBuilds(pinsOf(engine, release)).filter(({ platform }) => platform === `${process.platform}-${process.arch}`);
+/** For an engine that is not from npm: its build for this machine. */
+export function buildOf(engine: EngineName, release?: string): PinnedBuild | undefined {
+  return pinnedBuilds(pinsOf(engine, release)).find(({ platform }) => platform === `${process.platform}-${process.arch}`);
 }
 
 function folderIn(release: string, engine: EngineName): string {

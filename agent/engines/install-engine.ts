@@ -16,7 +16,7 @@ import { NPM_CI } from '#runtime/programs/programs.js';
 import { digestOf, type EnginePackage, lockedPackages } from '#runtime/release/locked-packages.ts';
 import { addressOf, type PinnedBuild } from '#runtime/release/pinned-archives.ts';
 
-import { buildsOf, engineFiles, type EngineName, installCommand, isFromNpm, pinsOf, SERVER_PROGRAM } from './engines.ts';
+import { buildOf, engineFiles, type EngineName, installCommand, isFromNpm, pinsOf, SERVER_PROGRAM } from './engines.ts';
 import { cacheOnGrid } from './from-grid.ts';
 import { unpack } from './unpack.ts';
 
@@ -45,12 +45,11 @@ export async function installEngine(engine: EngineName, options: InstallOptions 
   const target = engineFiles(engine, options.release);
   const sources = MACHINE_FOLDER === null ? new Set([options.stateFolder, undefined]) : [options.stateFolder ?? STATE_FOLDER];
   const failures: string[] = [];
-  for (const build of isFromNpm(engine) ? [undefined] : buildsOf(engine, options.release)) {
-    for (const stateFolder of sources) {
-      if (existsSync(target)) return;
-      await installBuild(engine, build, { ...options, stateFolder }).catch((error: unknown) => failures.push(reasonOf(error)));
-      options.signal.throwIfAborted();
-    }
+  const build = isFromNpm(engine) ? undefined : buildOf(engine, options.release);
+  for (const stateFolder of isFromNpm(engine) || build !== undefined ? sources : []) {
+    if (existsSync(target)) return;
+    await installBuild(engine, build, { ...options, stateFolder }).catch((error: unknown) => failures.push(reasonOf(error)));
+    options.signal.throwIfAborted();
   }
   if (existsSync(target)) return;
   const reason = failures.join('; ') || `it has no package for ${process.platform}-${process.arch}`;
@@ -73,7 +72,7 @@ async function installBuild(engine: EngineName, build: PinnedBuild | undefined, 
     else await fetchPackages(packages, files, options);
     for (const [name, to] of Object.entries(build?.links ?? {})) await symlink(to, path.join(files, name));
     // A build may need a newer system than this one.
-    if (engine === 'llama-server')
+    if (engine.startsWith('llama-server'))
       await promisify(execFile)(path.join(files, SERVER_PROGRAM), ['--version'], { timeout: TRIAL_MS, windowsHide: true });
     await rename(files, target);
   } finally {

@@ -1,10 +1,16 @@
+import { readFile } from 'node:fs/promises';
+
+import { z } from 'zod';
+
 import type { Waiter } from '#agent/engines/engine-installs.ts';
-import { buildsOf, installCommand, isEngineInstalled } from '#agent/engines/engines.ts';
+import { buildOf, installCommand, isEngineInstalled, SERVERS } from '#agent/engines/engines.ts';
 import { type ComputeDevice, type DeviceChoices, PROCESSOR } from '#agent/inference/compute-device.ts';
 import { type GpuPlan, unusedText } from '#agent/inference/gpu-plan.ts';
 import { type Offload, planOffload } from '#agent/inference/offload.ts';
+import { replaceFile } from '#agent/session/durable-file.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
@@ -20,9 +26,13 @@ const MARGIN_BYTES = 256 * MIB;
 /** The cause of a failure, such as another program on the GPU, may pass. */
 const REMEMBER_MS = 6 * 3_600_000;
 const MAX_CAUSE_LENGTH = 300;
+/** How many of a model's plans have failed, and why the first did. */
+const Failed = z.object({ count: z.number(), cause: z.string(), at: z.number() });
+const PlansFile = z.array(z.tuple([z.string(), Failed])).catch([]);
 
 export interface StepsArgs {
   readonly clock: Clock;
+  readonly plansFile?: string | undefined;
   /** The plan that the agent has advertised. */
   readonly gpus: GpuPlan;
   readonly engines?: Pick<ModelEngines, 'builtIn' | 'server'> | undefined;
@@ -43,11 +53,21 @@ export interface Load extends Waiter {
 /** Chooses the engine of a load and the place of its layers, and steps down after each failure. */
 export class LoadSteps {
   readonly #args: StepsArgs;
-  /** How many of a model's plans have failed, and why the first did. */
-  readonly #failed = new Map<string, { readonly count: number; readonly cause: string; readonly at: number }>();
+  #failed = new Map<string, z.infer<typeof Failed>>();
+  #onDisk: Promise<void>;
 
   constructor(args: StepsArgs) {
     this.#args = args;
+    const text = args.plansFile === undefined ? Promise.resolve('') : readFile(args.plansFile, 'utf8').catch(() => '');
+    this.#onDisk = text.then((json) => void (this.#failed = new Map(PlansFile.parse(parseJson(json)))));
+  }
+
+  /** A failed write only costs the same tries after a restart. */
+  #remember(key: string, failed?: z.infer<typeof Failed>): Promise<void> {
+    if (failed === undefined) this.#failed.delete(key);
+    else this.#failed.set(key, failed);
+    const [{ plansFile }, json] = [this.#args, JSON.stringify([...this.#failed])];
+    return plansFile === undefined ? this.#onDisk : (this.#onDisk = this.#onDisk.then(() => replaceFile(plansFile, json)).catch(() => {}));
   }
 
   async *of(load: Load): DeviceChoices {
@@ -59,12 +79,16 @@ export class LoadSteps {
     // The built-in engine moves whole layers only.
     const movesExperts =
       hasExperts && order.plan?.gpuBytes !== undefined && order.gpus?.length === 1 && !offer.file.header.hasEncoderSettings;
-    if (offer.projector !== undefined || (movesExperts && isEngineInstalled('llama-server'))) {
-      const server = await engines.server(offer.file, load).catch(messageOf);
-      load.signal.throwIfAborted();
-      const failure = typeof server === 'string' ? server : yield* this.#on(server, load, [], offer.projector === undefined);
-      notes.push(`${offer.projector === undefined ? 'llama-server did not load it on the GPU' : 'it reads no images'}: ${failure}`);
-    } else if (movesExperts && buildsOf('llama-server').length > 0)
+    const [servers, isText] = [SERVERS.filter((name) => buildOf(name)), offer.projector === undefined];
+    if (!isText || (movesExperts && servers.some(isEngineInstalled))) {
+      const failures = new Set<string>();
+      for (const name of isText ? servers.filter(isEngineInstalled) : servers) {
+        const server = await engines.server(name, offer.file, load).catch(messageOf);
+        load.signal.throwIfAborted();
+        failures.add(typeof server === 'string' ? server : yield* this.#on(server, load, [], isText));
+      }
+      notes.push(`${isText ? 'llama-server did not load it on the GPU' : 'it reads no images'}: ${[...failures].join('; ')}`);
+    } else if (movesExperts && servers.length > 0)
       notes.push(
         `to keep only its experts in main memory from its next load on, run \`${installCommand('llama-server')}\` on this machine`,
       );
@@ -86,26 +110,27 @@ export class LoadSteps {
     const extraBytes = (offer.adapter?.file.size ?? 0) + projectorMemory(offer.projector);
     const room = Math.min(granted, await this.#measure(engine, device)) - extraBytes;
     const onGpus = device.engine === false ? [] : offloadsOf(within, room).map((offload) => ({ ...device, offload }));
-    const key = JSON.stringify([identityOf(offer), use, limits, onGpus[0]]);
-    for (const [known, { at }] of this.#failed) if (clock.now() - at > REMEMBER_MS) this.#failed.delete(known);
+    const key = JSON.stringify([identityOf(offer), use, limits, onGpus[0], engine.name, plan.gpus.map(({ driver }) => driver)]);
+    await this.#onDisk;
+    for (const [known, { at }] of this.#failed) if (Math.abs(clock.wall() - at) > REMEMBER_MS) this.#failed.delete(known);
 
     let failure = whyNoGpu(plan);
     for (const [index, step] of [...onGpus, ...(needsGpu ? [] : [PROCESSOR])].entries()) {
       const { count = 0, cause } = this.#failed.get(key) ?? {};
-      if (index < count) continue;
+      if (index < Math.min(count, onGpus.length)) continue;
       const why = step.engine === false && index === 0 ? failure : (plan.notes?.[device.gpus[0] ?? -1] ?? '');
       const note = [...notes, why, cause === undefined ? '' : `a load with more on the GPU failed: ${cause}`].filter(Boolean).join('; ');
       // The grid has reserved main memory only for its own plan.
       const cpuBytes = step.engine === false ? within(0).cpuBytes : (step.offload?.cpuBytes ?? 0);
       if (order.gpus?.length && cpuBytes > Math.max(within(granted - extraBytes).cpuBytes, freeBytes())) {
-        this.#failed.delete(key);
+        await this.#remember(key);
         throw new GridError('MODEL_FAILED', `too little main memory is free for the layers outside the GPU; ${note || failure}`);
       }
       failure = yield { ...step, server, note: note || undefined };
-      this.#failed.set(key, { count: index + 1, cause: cause ?? failure.slice(0, MAX_CAUSE_LENGTH), at: clock.now() });
+      await this.#remember(key, { count: index + 1, cause: cause ?? failure.slice(0, MAX_CAUSE_LENGTH), at: clock.wall() });
     }
     // The size of the plan was not the cause.
-    this.#failed.delete(key);
+    await this.#remember(key);
     return failure;
   }
 

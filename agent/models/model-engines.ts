@@ -1,7 +1,7 @@
 import path from 'node:path';
 
 import type { EngineInstalls, Waiter } from '#agent/engines/engine-installs.ts';
-import { engineFiles, type EngineName, SERVER_PROGRAM } from '#agent/engines/engines.ts';
+import { engineFiles, type EngineName, isEngineInstalled, SERVER_PROGRAM } from '#agent/engines/engines.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { type GpuPlan, planGpus, type PlanOptions, unusedText } from '#agent/inference/gpu-plan.ts';
 import { installingTrial, tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
@@ -17,6 +17,7 @@ interface EnginesArgs extends Pick<PlanOptions, 'selection'>, Omit<LlamaServerOp
 
 /** An installed engine, and its view of the GPUs. */
 export interface ReadyEngine {
+  readonly name?: EngineName;
   readonly plan: GpuPlan;
   readonly tryEngine?: PlanOptions['tryEngine'];
   readonly server?: StartEngine;
@@ -27,7 +28,8 @@ export class ModelEngines {
   readonly #args: EnginesArgs;
   #plan: GpuPlan;
   #isFinal: boolean;
-  #serverPlan: Promise<GpuPlan> | undefined;
+  #lacking: readonly EngineName[] = [];
+  readonly #serverPlans: Partial<Record<EngineName, Promise<GpuPlan>>> = {};
 
   constructor(args: EnginesArgs) {
     this.#args = args;
@@ -35,9 +37,9 @@ export class ModelEngines {
     this.#isFinal = args.plan.isProvisional !== true;
   }
 
-  /** Corrects what the agent has advertised. */
+  /** Corrects what the agent has advertised. A GPU is offered again once the engine that it lacked is installed. */
   get vitals(): Pick<Vitals, 'gpuUnused'> {
-    return this.#plan === this.#args.plan
+    return this.#plan === this.#args.plan || this.#lacking.some(isEngineInstalled)
       ? {}
       : { gpuUnused: this.#plan.uses.map((use) => (typeof use === 'string' ? null : unusedText(use))) };
   }
@@ -46,7 +48,7 @@ export class ModelEngines {
   async builtIn(gpus: readonly number[], waiter: Waiter): Promise<ReadyEngine> {
     const { installs, plan: advertised } = this.#args;
     await installs.need('cpu', waiter);
-    if (!this.#isFinal && (gpus.length > 0 || advertised.gpus.some(({ memoryBytes }) => memoryBytes === 0))) {
+    if (!this.#isFinal && (gpus.length + this.#lacking.length > 0 || advertised.gpus.some(({ memoryBytes }) => memoryBytes === 0))) {
       const lacking = new Set<EngineName>();
       const install = async (name: EngineName): Promise<void> => {
         waiter.signal.throwIfAborted();
@@ -56,21 +58,18 @@ export class ModelEngines {
       };
       const plan = await this.#planWith(installingTrial(advertised.gpus, install));
       waiter.signal.throwIfAborted();
-      [this.#plan, this.#isFinal] = [plan, lacking.size === 0];
+      [this.#plan, this.#isFinal, this.#lacking] = [plan, lacking.size === 0, [...lacking]];
     }
     return { plan: this.#plan, tryEngine: tryOwnEngine };
   }
 
-  async server(file: ModelFile, waiter: Waiter): Promise<ReadyEngine> {
-    await this.#args.installs.need('llama-server', waiter);
-    const program = path.join(engineFiles('llama-server'), SERVER_PROGRAM);
+  async server(name: EngineName, file: ModelFile, waiter: Waiter): Promise<ReadyEngine> {
+    await this.#args.installs.need(name, waiter);
+    const program = path.join(engineFiles(name), SERVER_PROGRAM);
     const tryEngine: PlanOptions['tryEngine'] = async (engine, visible) =>
       engine === 'cuda' ? { reason: 'CUDA needs a build of your own (--llama-server)' } : tryLlamaServer(program, engine, visible);
-    return {
-      plan: await (this.#serverPlan ??= this.#planWith(tryEngine)),
-      tryEngine,
-      server: llamaServer({ ...this.#args, program, file }),
-    };
+    const plan = await (this.#serverPlans[name] ??= this.#planWith(tryEngine));
+    return { name, plan, tryEngine, server: llamaServer({ ...this.#args, program, file }) };
   }
 
   close(): Promise<void> {

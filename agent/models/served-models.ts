@@ -13,7 +13,7 @@ import { LoadSteps, type StepsArgs } from './load-steps.ts';
 import type { LoadOrder } from './models.protocol.ts';
 import { identityOf, type Offer } from './offered-model.ts';
 
-export interface ServingArgs {
+export interface ServingArgs extends Pick<StepsArgs, 'plansFile'> {
   readonly host: Host;
   readonly gpus: GpuPlan;
   /** Absent: the engines are installed. */

@@ -13,6 +13,8 @@ export interface StateFolder {
   readonly cache: string;
   /** One folder per running attempt; emptied at each start. */
   readonly work: string;
+  /** The file that lists the GPU plans of models that have failed. */
+  readonly plans: string;
   /** Unlocks the folder for another agent. */
   release(): Promise<void>;
   /** Like `release`, after a failed start; it also removes the folder if this start created it. */
@@ -35,7 +37,7 @@ export async function openStateFolder(root: string): Promise<StateFolder> {
   });
   const work = path.join(root, 'work');
   await removeTree(path.resolve(work));
-  const folders = { keys: path.join(root, 'keys'), cache: path.join(root, 'cache'), work };
+  const folders = { keys: path.join(root, 'keys'), cache: path.join(root, 'cache'), work, plans: path.join(root, 'gpu-plans.json') };
   for (const folder of [folders.cache, folders.work]) await mkdir(folder, { recursive: true, mode: 0o700 });
   return {
     root,

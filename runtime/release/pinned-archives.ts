@@ -10,7 +10,7 @@ export interface PinnedArchive {
   readonly files: string;
 }
 
-/** An entry of an engine's archives.json. The builds of one platform are tried in order. */
+/** An entry of an engine's archives.json. */
 export interface PinnedBuild {
   readonly platform: string;
   readonly archives: readonly PinnedArchive[];

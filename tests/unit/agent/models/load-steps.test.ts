@@ -1,3 +1,6 @@
+import { writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
 import { expect, it, vi } from 'vitest';
 
 import { type EngineTrial, planGpus } from '#agent/inference/gpu-plan.ts';
@@ -5,19 +8,20 @@ import { type Load, LoadSteps } from '#agent/models/load-steps.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import { MIB } from '#contract/primitives.ts';
 import { inventHeader } from '#tests/support/gguf/invented-header.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const installed = vi.hoisted(() => new Set<string>());
 vi.mock('#agent/engines/engines.ts', async (original) => ({
   ...(await original<object>()),
   isEngineInstalled: (name: string) => installed.has(name),
-  buildsOf: () => [{}],
+  buildOf: () => ({}),
 }));
 
 /** The model has 33 layers, and takes 5,120 MiB on a GPU. */
 async function scene(
   backend: FoundGpu['backend'],
   trials: Record<string, object>,
-  more: { expertBytes?: number; gpuBytes?: number; projector?: object } = {},
+  more: { expertBytes?: number; gpuBytes?: number; projector?: object; plansFile?: string } = {},
 ) {
   const gpu = { name: 'GPU', backend, memoryBytes: backend === 'metal' ? 0 : 8_192 * MIB, pci: null } as FoundGpu;
   const tryEngine = async (engine: string): Promise<EngineTrial> =>
@@ -25,12 +29,13 @@ async function scene(
   const plan = await planGpus([gpu], { selection: 'auto', environment: {}, tryEngine });
   const machine = { now: 0, freeBytes: Infinity, metalBytes: 0, note: '' };
   const steps = new LoadSteps({
-    clock: { now: () => machine.now, wall: () => 0 },
+    clock: { now: () => 0, wall: () => machine.now },
+    plansFile: more.plansFile,
     gpus: plan,
     engines: {
       builtIn: async () => ({ plan, tryEngine }),
-      server: async () =>
-        installed.has('llama-server') ? { plan, server: vi.fn<() => never>() } : Promise.reject(new Error('no download')),
+      server: async (name) =>
+        installed.has(name) ? { name, plan, server: vi.fn<() => never>() } : Promise.reject(new Error('no download')),
     },
     freeBytes: () => machine.freeBytes,
     metalBytes: () => machine.metalBytes,
@@ -97,4 +102,19 @@ it('names the step that keeps only the experts in main memory, which works witho
 it('a vision model serves text if llama-server cannot be installed, and says so', async () => {
   const { machine, tries } = await scene('vulkan', {}, { projector: { size: 1 } });
   expect([await tries(), machine.note]).toEqual([[0], 'it reads no images: no download; GPU 0 is unused: no vulkan']);
+});
+
+it('a vision model gets the newer llama-server if the first cannot be installed, or does not load it', async () => {
+  const { machine, tries } = await scene('vulkan', {}, { projector: { size: 1 } });
+  installed.add('llama-server-new');
+  expect([await tries(), machine.note]).toEqual([[0], 'GPU 0 is unused: no vulkan']);
+  installed.add('llama-server');
+  expect(await tries(-1).finally(() => installed.clear())).toEqual([0, 0, 0]);
+  expect(machine.note).toContain('it reads no images: out of memory');
+});
+
+it('the plan that ran is remembered after a restart, and a damaged file is replaced', async () => {
+  const plansFile = path.join(await temporaryFolder('plans'), 'plans.json');
+  await writeFile(plansFile, '[[');
+  for (const expected of [[33, 27, 19], [19]]) expect(await (await scene('cuda', { cuda: {} }, { plansFile })).tries(20)).toEqual(expected);
 });
