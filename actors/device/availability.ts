@@ -66,9 +66,9 @@ export class Availability {
 
   applyVitals(vitals: Vitals): void {
     const { status, inference } = this.#parts;
-    const wasTooHot = status.condition.tooHot;
+    const [wasTooHot, { gpuBytes }] = [status.condition.tooHot, inference.models];
     inference.models.limit(vitals);
-    if (status.condition.received(vitals)) inference.availabilityChanged();
+    if (status.condition.received(vitals) || gpuBytes !== inference.models.gpuBytes) inference.availabilityChanged();
     if (wasTooHot !== status.condition.tooHot) status.changed();
   }
 

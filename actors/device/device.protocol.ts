@@ -109,10 +109,10 @@ export const DeviceProtocol = protocol('device', {
   /** Does nothing if the model's name now belongs to another pool. `pool` is absent if the model has none. */
   unloadModel: tell<{ model: string; pool?: ModelPoolRef | undefined }>(),
   /** `table`: the hash of the model's range table, if it has one. */
-  stageCapacity: ask<{ model: string; table: string | undefined }, StageCapacity>(),
+  stageCapacity: ask<{ model: string; table: string | undefined; claimant?: Urgency['claimant'] }, StageCapacity>(),
   /** Reserves memory for a stage, or claims an equal orphan. Nothing is loaded yet. Refused with CONFLICT. */
   reserveStage: ask<
-    { spec: StageSpec; pool: ModelPoolRef; pipeline: string; bytes: number; devicePools?: readonly string[] },
+    { spec: StageSpec; pool: ModelPoolRef; pipeline: string; bytes: number; devicePools?: readonly string[]; waits?: boolean | undefined },
     StageStatus
   >(),
   loadStage: tell<StageClaim & { slice: SliceDelivery; readBytes: number }>(),

@@ -1,3 +1,4 @@
+import { hideModels } from '#contract/inference/hidden-models.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AnyRef } from '#runtime/actor/ref.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -64,6 +65,7 @@ export class Attempts {
     if (phase.name === 'generating') phase.attempt.leaving = false;
     if (phase.name !== 'waiting') return;
     const { lastFailure } = history;
+    error.message = hideModels(error.message, this.#generation.args.modelScopes);
     if (lastFailure === null) return this.#end.failWith(error);
     if (lastFailure.code === 'UNSUPPORTED') return this.#end.refuse(lastFailure, 0);
     const pause = pauseBefore(lastFailure, history.lost, context.random());

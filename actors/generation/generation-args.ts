@@ -27,6 +27,8 @@ export interface GenerationArgs {
   readonly tenant?: string;
   /** The device pools of the job that sent the prompt. Without them, the tenant's apply. */
   readonly pools?: readonly string[] | undefined;
+  /** The scopes of the caller's key. An error names no other model. */
+  readonly modelScopes?: readonly string[] | undefined;
   /** For a fallback: the limits of the model that the client named. */
   readonly deviceLimits?: DeviceLimits | undefined;
   /** It ends as soon as a machine could take the work, which is neither done nor charged. */

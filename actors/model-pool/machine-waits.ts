@@ -27,7 +27,7 @@ export class MachineWaits {
   }
 
   /** What the request can wait for. Null if there is nothing, or if its time is up. */
-  lackOf(request: Waiting, exclude: readonly string[]): Lack | null {
+  lackOf(request: Waiting, exclude: readonly string[], isSplitHeld: boolean): Lack | null {
     const { context, hosts, replicas } = this.#parts;
     const { scope, since, notAvoided = false } = request;
     const isWithheld = (one: ServingDevice): boolean =>
@@ -38,7 +38,7 @@ export class MachineWaits {
       (replicas.wholeAt(one.device)?.hasFile === true || hosts.canHold({ ...one, draining: false }));
     // A completion that only prefers another machine displaces nothing.
     const held = notAvoided ? [] : replicas.lackingMemory(exclude);
-    const lack = held.length > 0 ? 'memory' : replicas.coolsDown(exclude, scope) ? 'heat' : 'user';
+    const lack = held.length > 0 || isSplitHeld ? 'memory' : replicas.coolsDown(exclude, scope) ? 'heat' : 'user';
     if (lack === 'user' && ![...hosts.serving.values()].some(isWithheld)) return null;
     // Until its model's turn ended, it was waiting for a slot.
     return context.clock.now() - Math.max(since, ...held.map(({ usedAt }) => usedAt)) < WAITS_MS[lack] ? lack : null;

@@ -2,7 +2,7 @@ import { type Claimant, givesWayTo, type Hold, type Standing, turnMs } from '#ac
 
 import type { Active } from './model-pool.state.ts';
 import type { PoolParts } from './pool-parts.ts';
-import { type Entry, isComing } from './replica-entry.ts';
+import { type Entry, type GiveWay, isComing } from './replica-entry.ts';
 import type { Slots } from './slots.ts';
 
 /** During its turn, a replica waits this long for the next request of the client that it has just answered. */
@@ -40,23 +40,28 @@ export class MemoryTurns {
   }
 
   makeRoom(device: string, to: Claimant | undefined): void {
-    const { context, hosts, replicas, queues } = this.#parts;
+    const { context, hosts, replicas } = this.#parts;
     const entry = replicas.wholeAt(device);
     // After a crash, the pool does not know the replicas that it had loaded.
     if (entry === undefined) return void hosts.serving.get(device)?.ref.unloadModel({ model: hosts.model.name, pool: context.self });
+    this.giveWay(entry, to, () => entry.ref.keepModel(hosts.model.name));
+  }
+
+  readonly giveWay: GiveWay = (entry, to, refuse) => {
+    const { context, replicas, queues } = this.#parts;
     const lingerMs = Math.min(entry.usedAt + LINGER_MS, entry.turnEndsAt) - context.clock.now();
     if (to !== undefined && entry.active === 0 && lingerMs >= 1) {
-      const timer = context.after(lingerMs, () => this.makeRoom(device, to));
+      const timer = context.after(lingerMs, () => this.giveWay(entry, to, refuse));
       return void this.#lingering.set(entry, timer);
     }
-    const running = [...this.#slots.active.values()].filter((one) => one.device === device);
+    const running = [...this.#slots.active.values()].filter((one) => one.device === entry.device);
     const standing = this.#publish(entry, running);
     const leaves = to === undefined ? entry.active + queues.size === 0 && !replicas.isKept(entry) : standing.givesWayTo.includes(to);
-    if (!leaves || isComing(entry)) return void entry.ref.keepModel(hosts.model.name);
+    if (!leaves || isComing(entry)) return refuse();
     if (entry.active === 0) return replicas.release(entry);
     entry.isYielding = true;
     for (const { owner, canWait } of running) if (canWait && to !== 'batch') owner.preempt();
-  }
+  };
 
   mayStay(device: string): void {
     const entry = this.#parts.replicas.wholeAt(device);
@@ -77,8 +82,6 @@ export class MemoryTurns {
 
   #standingOf(entry: Entry, running: readonly Active[]): Standing {
     if (this.#parts.replicas.isKept(entry)) return { givesWayTo: [], fixed: 'kept loaded' };
-    // A split replica needs all of its machines at once, so it could not wait for its next turn.
-    if (entry.split !== undefined && running.length > 0) return { givesWayTo: [], fixed: 'split' };
     const now = this.#parts.context.clock.now();
     const serves = running.length === 0 ? null : running.every(({ canWait }) => canWait) ? 'batch' : 'request';
     return { givesWayTo: givesWayTo({ serves, sinceRequestMs: now - entry.requestedAt, isTurnOver: now >= entry.turnEndsAt }) };

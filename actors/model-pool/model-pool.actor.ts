@@ -130,7 +130,7 @@ export const modelPoolActor = defineActor({
         Object.assign(entry, { state: 'offered', reason: '', hold: undefined });
         serve();
       },
-      stage: (event) => splits.onEvent(event),
+      stage: (event) => splits.onEvent(event, turns.giveWay),
       foundHead: (head) => splits.foundHead(head),
       startSplit: ({ plan, hosts }) => splits.start(plan, hosts),
       suspect: (devices) => splits.suspect(devices),

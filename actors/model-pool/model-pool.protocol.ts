@@ -64,6 +64,7 @@ export interface HostQuery {
   /** Only devices that may have this work, and only those that are in exactly these device pools. */
   readonly scope?: WorkScope | undefined;
   readonly devicePools?: readonly string[] | undefined;
+  readonly claimant?: Claimant | undefined;
   /** Devices to ask even if others have more memory. */
   readonly include: readonly string[];
 }

@@ -51,6 +51,8 @@ export type Entry = Replica & {
   };
 };
 
+export type GiveWay = (entry: Entry, to: Claimant | undefined, refuse: () => void) => void;
+
 /** A replica that is not loaded. `serving` is undefined for a device that has not reported its condition. */
 export function newEntry(
   { device, ref, capacity = ASSUMED_SEQUENCES }: Pick<Entry, 'device' | 'ref'> & { readonly capacity?: number | undefined },

@@ -110,28 +110,28 @@ export class RequestScheduler {
     const { elsewhere = [], lastWaits = false, redirects = 0, readyOnly = false } = request;
     const load = readyOnly ? 'nowhere' : this.#loadFor(request, exclude);
     if (load === 'loading' || load === 'later') return 'waits';
-    const lack = load === 'nowhere' && !readyOnly && request.isProbe !== true ? this.#waits.lackOf(request, exclude) : null;
+    const isLocal = typeof load === 'string';
+    const lack = isLocal && !readyOnly && request.isProbe !== true ? this.#waits.lackOf(request, exclude, load === 'held') : null;
     // No other pool is left to ask.
     if (lack !== null && elsewhere.length === 0) {
       if (lack === 'memory') this.#waits.claimMemory(request, exclude);
       return 'waits';
     }
     queues.take(request);
-    if (load !== 'nowhere')
-      this.#peers.forward({ ...request, redirects: redirects + 1 }, [load, ...elsewhere.filter((pool) => pool !== load)]);
+    if (!isLocal) this.#peers.forward({ ...request, redirects: redirects + 1 }, [load, ...elsewhere.filter((pool) => pool !== load)]);
     else if (lack !== null && !lastWaits) this.#peers.forward({ ...request, lastWaits: true }, [...elsewhere, context.self]);
     else this.#peers.forward(request, elsewhere);
     return 'forwarded';
   }
 
   /** Starts a load for a waiting request. A pool is returned if a split replica is starting on its coordinator. */
-  #loadFor(request: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'nowhere' | ModelPoolRef {
+  #loadFor(request: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'held' | 'nowhere' | ModelPoolRef {
     const { replicas, splits } = this.#parts;
     const { images, scope, redirects = 0 } = request;
     const whole = replicas.loadFor(exclude, scope, claimantOf(request));
     if (whole !== 'nowhere' || images === true || replicas.coolsDown(exclude, scope)) return whole;
     if (scope.limits !== undefined || replicas.lackingMemory(exclude).length > 0) return whole;
-    const split = splits.loadFor(exclude, scope);
+    const split = splits.loadFor(exclude, scope, request.notAvoided === true ? undefined : claimantOf(request));
     return typeof split !== 'string' && redirects >= MAX_REDIRECTS ? 'nowhere' : split;
   }
 

@@ -1,6 +1,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, RouteShorthandOptions } from 'fastify';
 import type { z } from 'zod';
 
+import { hideModels } from '#contract/inference/hidden-models.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { NO_KEY, type ParamsIn, type ResponseOf, type Route, type Sendable } from '#contract/routes/route.ts';
 
@@ -50,7 +51,8 @@ export function createRouter(app: FastifyInstance, args: Pick<GatewayArgs, 'tena
       const query = route.query && !route.unparsed ? parse(route.query, request.query) : request.query;
       const body = route.body && !route.unparsed ? parse(route.body, request.body ?? {}, route.bodyError) : request.body;
       if (route.status !== undefined) void reply.code(route.status);
-      return (handle as (checked: unknown) => unknown)({ by, scope: by && tenantScope(by), params, query, body, request, reply });
+      const result = (handle as (checked: unknown) => unknown)({ by, scope: by && tenantScope(by), params, query, body, request, reply });
+      return by?.models !== undefined && /^\/api\/(jobs|models)/.test(url) ? hideModels(await result, by.models, '') : result;
     }
 
     if (!route.streamed) return void app.route({ ...options, method, url, handler });

@@ -48,6 +48,7 @@ export async function startTask(context: InferenceContext, call: Call, task: Tas
     work: { task: task.task },
     usage: { tenant: call.by.tenant, apiKey: call.by.keyId },
     pools: call.by.pools,
+    modelScopes: call.by.models,
     deviceLimits: call.by.deviceLimits,
     ...waitingAs(tierFor(call, task.tier)),
     sink: {

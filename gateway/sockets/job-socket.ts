@@ -3,6 +3,7 @@ import type { Server as HttpServer } from 'node:http';
 import { Server, type Socket } from 'socket.io';
 import { z } from 'zod';
 
+import { hideModels } from '#contract/inference/hidden-models.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import { JOBS_AT_ONCE, JobsBefore } from '#contract/api/live.ts';
 import { Submission } from '#contract/jobs/job-spec.ts';
@@ -74,6 +75,7 @@ export function openJobSocket(
     const scope = tenantScope(principal);
     void socket.join(scope === null ? 'tenants' : `tenant:${scope}`);
     if (socket.handshake.auth['deviceEvents'] !== false) void socket.join('devices');
+    if (principal.models !== undefined) void socket.join('scoped');
     const mapAudience = scope === null ? 'admin' : 'tenant';
 
     const on = serveRequests(socket, args, audit);
@@ -116,6 +118,16 @@ export function openJobSocket(
     });
   });
 
+  /** Keys that are limited to some models get their own copy of the event. */
+  function emitJob(rooms: string[], event: string, payload: object): void {
+    io.to(rooms).except('scoped').emit(event, payload);
+    for (const id of io.of('/').adapter.rooms.get('scoped') ?? []) {
+      const socket = io.of('/').sockets.get(id);
+      if (rooms.some((room) => socket?.rooms.has(room)))
+        socket?.emit(event, hideModels(payload, (socket.data as Visitor).principal.models));
+    }
+  }
+
   /** A socket may stay open for weeks. Once its key is revoked, it can neither send requests nor receive events. */
   function recheckKeys(): void {
     for (const socket of io.of('/').sockets.values()) {
@@ -132,10 +144,10 @@ export function openJobSocket(
     audience: {
       job(delta) {
         const room = `job:${delta.summary.id}`;
-        if (hasRoom(room)) io.to(room).emit('job', delta);
+        if (hasRoom(room)) emitJob([room], 'job', delta);
       },
       jobChanged(summary) {
-        if (summary.isOfDeployment !== true) io.to(['tenants', `tenant:${summary.tenant}`]).emit('jobs:changed', summary);
+        if (summary.isOfDeployment !== true) emitJob(['tenants', `tenant:${summary.tenant}`], 'jobs:changed', summary);
       },
       // Sent to all tenants: the ids are random, and their jobs no longer exist.
       jobsGone: (ids) => void io.emit('jobs:gone', ids),

@@ -1,5 +1,6 @@
 import type { Socket } from 'socket.io';
 
+import { hideModels } from '#contract/inference/hidden-models.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { Answer } from '#contract/api/live.ts';
 import { isTooDeep } from '#contract/json-depth.ts';
@@ -61,7 +62,7 @@ export function serveRequests(socket: Socket, args: GatewayArgs, audit: Pick<Aud
         })
         .then((value) => {
           record(200, value);
-          reply({ ok: true, value });
+          reply({ ok: true, value: hideModels(value, principal.models) });
         })
         .catch((error: unknown) => {
           if (!Refusal.is(error)) services.log.error({ error, event }, 'socket request failed');

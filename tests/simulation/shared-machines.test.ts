@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
+import { holdersText } from '#actors/services/scheduling/memory-rule.ts';
 import { type Machine, SplitWorld, type Stream } from '#tests/support/split-world.ts';
 
 import { poolSeeds } from './worlds/pools-invariant.ts';
@@ -109,10 +110,12 @@ describe('models that do not fit together', () => {
       const loads = loadsIn(world);
       const [stream, probe] = [await world.stream(5, { model: 'b' }), await world.stream(5, { model: 'b', isProbe: true })];
       await world.host.advance(2_000);
-      const reason = expect.stringContaining('1.5 GiB are held by the model a (kept loaded)');
+      const reason = expect.stringContaining('1.5 GiB are held by the model “a” (kept loaded)');
       expect([stream.end, probe.end]).toMatchObject([undefined, { code: 'UNREACHABLE' }]);
       expect((await reportOf(world, 'b')).unserved).toMatchObject([{ scope: { tenant: 'default' }, waiting: 1, refused: 1, reason }]);
+      const scoped = await world.stream(5, { model: 'b', modelScopes: ['b'] });
       await world.host.advance(295_000);
+      expect(scoped.end).toMatchObject({ message: expect.stringContaining('held by another model (kept loaded)') });
       expect(stream.end).toMatchObject({ code: 'UNREACHABLE', message: reason });
       await world.configure({ keepLoaded: false }, 61_000, 'a');
       expect([loads, (await reportOf(world, 'b')).unserved]).toEqual([[], []]);
@@ -136,6 +139,78 @@ describe('models that do not fit together', () => {
       { seed },
     ),
   );
+});
+
+it('a wait sums up the holders that it does not name', () => {
+  expect(holdersText([1, 2, 3, 4, 5, 6].map((n) => [`m${n}`, n * 1024 ** 3]))).toMatch(/by m6, .* by m3, 3(.0)? GiB by 2 others$/);
+});
+
+describe('a split model and a whole one on its machines', () => {
+  const MACHINES = { m: SMALL, n: {}, o: {} };
+
+  it('take turns under constant load', () =>
+    SplitWorld.run(async (world) => {
+      for (const machine of await world.add(MACHINES)) machine.slowdown = 30;
+      const loads = loadsIn(world);
+      const clients = [{}, {}, { model: 'a' }, { model: 'a' }].map((options) => ({
+        options,
+        sent: 0,
+        stream: undefined as Stream | undefined,
+      }));
+      for (let step = 0; step < 600 && loads.length < 3; step++) {
+        for (const [n, client] of clients.entries()) {
+          if (client.stream !== undefined && client.stream.end === undefined) continue;
+          expect(client.stream?.end ?? 'length').toBe('length');
+          client.sent += 1;
+          client.stream = await world.stream(3 + n, client.options);
+        }
+        await world.host.advance(100);
+      }
+      expect(loads).toEqual(['a', 'a', 'a']);
+      expect(Math.min(...clients.map(({ sent }) => sent))).toBeGreaterThan(4);
+    }));
+
+  it.each([
+    ['split', {}, { model: 'a' }],
+    ['whole', { model: 'a' }, {}],
+  ])('interrupt a batch of the %s one for a chat', (_, ofBatch, ofChat) =>
+    SplitWorld.run(async (world) => {
+      await world.add(MACHINES);
+      await world.expectComplete(await world.stream(1, { ...ofBatch, ...BATCH }), 1);
+      await world.host.advance(1_000);
+      const line = await world.stream(200, { ...ofBatch, ...BATCH });
+      await world.until(() => line.text !== '');
+      await world.expectComplete(await world.stream(5, ofChat), 5);
+      await world.host.advance(20_000);
+      expect(line.end).toBeUndefined();
+      await world.expectComplete(line, 200);
+    }),
+  );
+
+  it('wait for a completion that outlasts the claims of the stages', () =>
+    SplitWorld.run(async (world) => {
+      const [machine = expect.unreachable()] = await world.add(MACHINES);
+      machine.slowdown = 30;
+      const long = await world.stream(40, { model: 'a' });
+      await world.until(() => long.text !== '');
+      machine.slowdown = 1_000;
+      const stream = await world.stream(5);
+      await world.host.advance(90_000);
+      expect([long.end, stream.end]).toEqual([undefined, undefined]);
+      machine.slowdown = 1;
+      await world.expectComplete(stream, 5);
+    }));
+
+  it('name the one that is kept loaded while the other waits', () =>
+    SplitWorld.run(async (world) => {
+      await world.add(MACHINES);
+      await world.configure({ keepLoaded: true }, 3_000, 'a');
+      const stream = await world.stream(5);
+      await world.host.advance(280_000);
+      expect(stream.end).toBeUndefined();
+      await world.host.advance(15_000);
+      expect(stream.end).toMatchObject({ code: 'UNREACHABLE', message: expect.stringContaining('the model “a” (kept loaded)') });
+    }));
 });
 
 it('a request waits for a paused machine, and is told why if the pause lasts', () =>

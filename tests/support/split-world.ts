@@ -73,7 +73,7 @@ export interface Watcher {
 }
 
 interface StreamOptions extends Partial<
-  Pick<GenerationArgs, 'quorum' | 'notOn' | 'tenant' | 'model' | 'pools' | 'priority' | 'isProbe' | 'deviceLimits'>
+  Pick<GenerationArgs, 'quorum' | 'notOn' | 'tenant' | 'model' | 'pools' | 'priority' | 'isProbe' | 'deviceLimits' | 'modelScopes'>
 > {
   readonly at?: string;
   readonly seed?: number;
@@ -364,6 +364,7 @@ export class SplitWorld {
       notOn,
       isProbe: options.isProbe === true,
       deviceLimits: options.deviceLimits,
+      modelScopes: options.modelScopes,
     });
     return stream;
   }

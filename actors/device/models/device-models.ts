@@ -88,7 +88,7 @@ export class DeviceModels {
         },
         askToGo: (key, to) => {
           const stage = modelOfStageKey(key);
-          if (stage !== undefined) return this.#stages?.askToGo(stage);
+          if (stage !== undefined) return this.#stages?.askToGo(stage, to);
           const pool = this.#served.get(key)?.pool;
           // Loaded for an earlier session and not requested since, or no requester is left.
           if (pool === undefined || pool.makeRoom({ device, to }) === 'closed') this.unload(key);
@@ -111,8 +111,9 @@ export class DeviceModels {
     this.limit(vitals);
   }
 
-  /** Applies the machine's memory limit to further loads. */
-  limit({ limits }: Vitals): void {
+  /** Applies the machine's memory limit, and its GPUs without an engine, to further loads. */
+  limit({ limits, gpuUnused }: Vitals): void {
+    for (const pool of this.#memories) pool.hasNoEngine = typeof gpuUnused?.[pool.gpu ?? -1] === 'string';
     this.#limitBytes = ceilingsOf(limits).memoryMiB * MIB;
     this.#memory.limit(this.#limitBytes);
   }

@@ -1,3 +1,4 @@
+import type { Claimant } from '#actors/services/scheduling/memory-rule.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AgentHello, ToAgent } from '#contract/agent/agent-link.ts';
@@ -129,7 +130,7 @@ export class DeviceStages {
     this.#cached = stages?.cached ?? [];
     ({ memory: this.#memory, pools: this.#pools } = args.models.shareLedger({
       load: (model, gpus) => this.#granted(model, gpus),
-      askToGo: (model) => this.#evict(model),
+      askToGo: (model, to) => this.#evict(model, to),
       refuse: (model, reason) => this.#refused(model, reason),
     }));
     for (const { spec, memoryBytes, gpus, route } of this.#isSupported ? (stages?.loaded ?? []) : []) {
@@ -210,7 +211,7 @@ export class DeviceStages {
   handlers(): StageHandlers {
     const { context, command } = this.#args;
     return (this.#handlers ??= {
-      stageCapacity: ({ model, table }) => this.#capacity(model, table),
+      stageCapacity: ({ model, table, claimant }) => this.#capacity(model, table, claimant),
       reserveStage: (order) => context.answerLater<StageStatus>((reply) => this.#reserve(order, reply)),
       loadStage: ({ slice, readBytes, ...claim }) => {
         const stage = this.#claimed(claim);
@@ -264,14 +265,19 @@ export class DeviceStages {
     });
   }
 
-  #capacity(model: string, table: string | undefined): StageCapacity {
+  #capacity(model: string, table: string | undefined, claimant: Claimant | undefined): StageCapacity {
     const stage = this.#stages.get(model);
-    const backends = this.#backends(this.#memory.reclaimable([model, stageKeyOf(model)]));
+    const backends = this.#backends(this.#memory.reclaimable([model, stageKeyOf(model)], claimant));
     const { gpus, features } = this.#args.hello.capabilities;
     const [gpuBytes, mainBytes] = [backends.length > 1 ? (backends[0]?.freeBytes ?? 0) : 0, backends.at(-1)?.freeBytes ?? 0];
     const offloadBytes = features?.includes(LOAD_PLANS) === true ? Math.min(gpuBytes / MIN_GPU_SHARE, gpuBytes + mainBytes) : 0;
     return {
       backends: this.#isSupported && !this.#args.condition().isDisconnected ? backends : [],
+      later: {
+        turn: this.#backends(this.#memory.roomLater(claimant)),
+        other: this.#backends(this.#memory.roomLater(claimant, 'anything')),
+      },
+      holders: this.#memory.holders(claimant),
       wholeBytes: Math.max(gpuBytes, mainBytes, offloadBytes),
       isTaken: stage !== undefined && stage.owner !== null,
       orphan: stage?.owner === null ? { spec: stage.spec, engine: engineOn(gpus, stage.gpus) } : null,
@@ -283,7 +289,8 @@ export class DeviceStages {
     return backendsOf(this.#args.hello.capabilities.gpus, this.#pools, free, this.#speeds);
   }
 
-  #reserve({ spec, pool, pipeline, bytes, devicePools }: Parameters<DeviceRef['reserveStage']>[0], reply: Reply<StageStatus>): void {
+  #reserve(order: Parameters<DeviceRef['reserveStage']>[0], reply: Reply<StageStatus>): void {
+    const { spec, pool, pipeline, bytes, devicePools, waits } = order;
     const { context, condition } = this.#args;
     const known = this.#stages.get(spec.model);
     if (!this.#isSupported || condition().draining)
@@ -300,7 +307,7 @@ export class DeviceStages {
     stage.owner = { pool, pipeline, unwatch, reply };
     stage.since = context.clock.now();
     if (isLoaded) this.#granted(spec.model, stage.gpus);
-    else this.#memory.want(stageKeyOf(spec.model), { bytes, layers: spec.to - spec.from });
+    else this.#memory.want(stageKeyOf(spec.model), { bytes, layers: spec.to - spec.from, ...(waits && { claimant: 'request', waits }) });
   }
 
   #granted(model: string, gpus: readonly number[]): void {
@@ -318,10 +325,10 @@ export class DeviceStages {
     if (stage !== undefined) this.#remove(stage, reason);
   }
 
-  #evict(model: string): void {
+  #evict(model: string, to: Claimant | undefined): void {
     const stage = this.#stages.get(model);
     if (stage?.owner === null) this.#unload(stage);
-    else if (stage !== undefined) this.#tell(stage, { type: 'evict' });
+    else if (stage !== undefined) this.#tell(stage, { type: 'evict', to });
   }
 
   #add(spec: StageSpec): Stage {

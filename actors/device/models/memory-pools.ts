@@ -12,6 +12,8 @@ export interface MemoryPool {
   readonly engine: string;
   /** The memory that each engine process needs in this pool, in addition to its model. */
   readonly overheadBytes: number;
+  /** The agent has found that the GPU's engine does not work, so only jobs get its memory. */
+  hasNoEngine?: boolean;
 }
 
 /** The GPU memory that drivers reserve per process; 0.3 to 0.5 GiB are reported for CUDA. Later readings correct the estimate. */
@@ -42,7 +44,7 @@ export function poolsOf({ gpus, memoryBytes }: Pick<Capabilities, 'gpus' | 'memo
 /** Groups of pool indexes that a model may be split over: GPU groups first, and among them the largest total first. */
 export function groupsOf(pools: readonly MemoryPool[]): number[][] {
   const groups = new Map<string, number[]>();
-  for (const [at, { engine }] of pools.entries()) groups.set(engine, [...(groups.get(engine) ?? []), at]);
+  for (const [at, { engine, hasNoEngine }] of pools.entries()) if (!hasNoEngine) groups.set(engine, [...(groups.get(engine) ?? []), at]);
   const sizeOf = (group: readonly number[]): number => group.reduce((sum, at) => sum + (pools[at]?.totalBytes ?? 0), 0);
   const isOfGpus = (group: readonly number[]): boolean => group.some((at) => pools[at]?.gpu !== null);
   return [...groups.values()].sort((a, b) => Number(isOfGpus(b)) - Number(isOfGpus(a)) || sizeOf(b) - sizeOf(a));

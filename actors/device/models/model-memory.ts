@@ -1,4 +1,4 @@
-import type { Claimant, Hold, Standing, Urgency } from '#actors/services/scheduling/memory-rule.ts';
+import type { Claimant, Hold, Holders, Standing, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
 import { ForeignUse } from './foreign-use.ts';
 import { type Grant, type LoadChoice, loadChoicesOf, type LoadNeed } from './load-choices.ts';
@@ -106,11 +106,14 @@ export class ModelMemory {
   }
 
   /** As `free`, after the eviction of all idle models and of those in `own`. */
-  reclaimable(own: readonly string[]): number[] {
-    const evictable = [...this.#held].filter(([model, { state, busy, stays }]) =>
-      state === 'ready' ? (busy === 0 && !stays) || own.includes(model) : state !== 'loading' || own.includes(model),
+  reclaimable(own: readonly string[], claimant?: Claimant): number[] {
+    // A model without a standing has just been loaded, probably for a request.
+    const isIdle = (held: Held): boolean =>
+      !held.stays && (held.standing ? !held.standing.fixed : claimant !== 'batch') && mayEvict(held, { claimant });
+    const evictable = [...this.#held].filter(
+      ([model, held]) => own.includes(model) || (held.state === 'ready' ? isIdle(held) : held.state !== 'loading'),
     );
-    return this.#room().map((bytes, at) => Math.max(0, bytes + sum(evictable.map(([, held]) => this.#takenBy(held, at)))));
+    return this.#room(claimant).map((bytes, at) => Math.max(0, bytes + sum(evictable.map(([, held]) => this.#takenBy(held, at)))));
   }
 
   /** As `free`, but negative for an overcommitted pool. */
@@ -127,7 +130,7 @@ export class ModelMemory {
   }
 
   /** The free memory once the turns of the loaded models are over, and `without` jobs, or without anything at all. */
-  #roomLater(claimant: Claimant | undefined, without?: 'jobs' | 'anything'): number[] {
+  roomLater(claimant: Claimant | undefined, without?: 'jobs' | 'anything'): number[] {
     const all = [...this.#held.values()];
     const isSettled = this.#now() - this.#loadedAt >= UNSETTLED_MS && all.every(({ isLoaded }) => isLoaded);
     const fixed = without === 'anything' ? [] : all.filter(({ standing }) => standing?.fixed !== undefined);
@@ -370,9 +373,9 @@ export class ModelMemory {
   #defer(model: string, need: Wanted, next: string | undefined): void {
     const { claimant, waits = false } = need;
     const fits = (without?: 'jobs' | 'anything'): boolean =>
-      this.#choices(need).some((choice) => choice(this.#roomLater(claimant, without)) !== null);
+      this.#choices(need).some((choice) => choice(this.roomLater(claimant, without)) !== null);
     const hold = fits() ? 'turn' : fits('anything') ? 'other' : undefined;
-    const reason = this.#shortage(need) + (next === undefined ? '' : `; ${next} is loaded first`);
+    const reason = this.#shortage(need) + (next === undefined ? '' : `; ${holderName(next)} is loaded first`);
     if (!waits || hold === undefined) {
       this.#wanted.delete(model);
       return this.#events.refuse(model, reason, hold);
@@ -390,7 +393,7 @@ export class ModelMemory {
     const free = this.#room(need.claimant).map((bytes) => Math.max(0, bytes));
     let getsGpus = false;
     for (const choice of this.#choices(need)) {
-      const later = need.claimant === undefined ? null : choice(this.#roomLater(need.claimant));
+      const later = need.claimant === undefined ? null : choice(this.roomLater(need.claimant));
       const isOnGpus = later !== null && later.gpuBytes === undefined && this.#gpusOf(later.debit).length > 0;
       // Waiting for a turn on the GPUs is quicker than computing on the CPU.
       if (getsGpus && !isOnGpus) return null;
@@ -452,12 +455,16 @@ export class ModelMemory {
     return true;
   }
 
-  #shortage(need: Wanted): string {
-    const holders = [
+  holders(claimant?: Claimant): Holders {
+    return [
       ...Array.from(this.#held, ([model, { debit, standing }]) => [holderName(model, standing), sum(debit)] as const),
-      ['jobs', sum(this.#pools.map((_, at) => this.#ofJobs(at, need.claimant)))] as const,
-      ['other programs', sum(this.#foreign.map(({ bytes }) => bytes))] as const,
+      ['jobs', sum(this.#pools.map((_, at) => this.#ofJobs(at, claimant)))],
+      ['other programs', sum(this.#foreign.map(({ bytes }) => bytes))],
     ];
+  }
+
+  #shortage(need: Wanted): string {
+    const holders = this.holders(need.claimant);
     const { bytes: needsBytes } = need.fewer?.at(-1) ?? need;
     return shortageText({ needsBytes, holders, pools: this.#pools, free: this.free, limitBytes: this.#limitBytes });
   }

@@ -1,23 +1,22 @@
-import type { Standing } from '#actors/services/scheduling/memory-rule.ts';
+import { type Holders, holdersText, type Standing } from '#actors/services/scheduling/memory-rule.ts';
 import { mibWords } from '#contract/agent/machine-limits.ts';
 import { gib } from '#contract/gib.ts';
+import { mentionOf } from '#contract/inference/hidden-models.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { Debit, MemoryPool } from './memory-pools.ts';
 import { modelOfStageKey } from './stage-claim.ts';
-
-const MAX_HOLDERS = 4;
 
 interface Shortage {
   readonly needsBytes: number;
   readonly pools: readonly MemoryPool[];
   readonly free: Debit;
   readonly limitBytes: number;
-  readonly holders: readonly (readonly [name: string, bytes: number])[];
+  readonly holders: Holders;
 }
 
-export function holderName(key: string, standing: Standing | undefined): string {
-  return `the model ${modelOfStageKey(key) ?? key}${standing?.fixed === undefined ? '' : ` (${standing.fixed})`}`;
+export function holderName(key: string, standing?: Standing): string {
+  return `${mentionOf(modelOfStageKey(key) ?? key)}${standing?.fixed === undefined ? '' : ` (${standing.fixed})`}`;
 }
 
 /** Why a model does not fit, and what holds the memory. */
@@ -25,7 +24,5 @@ export function shortageText({ needsBytes, pools, free, limitBytes, holders }: S
   const parts = pools.map(({ gpu }, at) => `${gib(free[at] ?? 0)} ${gpu === null ? 'of main memory' : `on GPU ${gpu}`}`);
   const isFree = free.length === 1 ? `${gib(free[0] ?? 0)} are free` : `the free memory is ${parts.join(', ')}`;
   const limit = limitBytes === Infinity ? '' : ` (its user or its pool limits the memory to ${mibWords(limitBytes / MIB)})`;
-  const largest = holders.filter(([, bytes]) => bytes > 0).sort(([, a], [, b]) => b - a);
-  const held = largest.slice(0, MAX_HOLDERS).map(([name, bytes], n) => `${n === 0 ? `; ${gib(bytes)} are held` : gib(bytes)} by ${name}`);
-  return `it needs about ${gib(needsBytes)} of memory, and ${isFree}${limit}${held.join(', ')}`;
+  return `it needs about ${gib(needsBytes)} of memory, and ${isFree}${limit}${holdersText(holders)}`;
 }

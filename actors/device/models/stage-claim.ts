@@ -1,3 +1,4 @@
+import type { Claimant, Hold, Holders } from '#actors/services/scheduling/memory-rule.ts';
 import type { StageSpec } from '#contract/agent/stage-link.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import type { StagePart } from '#contract/inference/split-plan.ts';
@@ -24,6 +25,9 @@ export interface Backend {
 /** What a device can give to a model now. Its free memory includes what idle models would release. */
 export interface StageCapacity {
   readonly backends: readonly Backend[];
+  /** The same after the turns of the loaded models, and if the grid ran nothing else there. */
+  readonly later: Readonly<Record<Hold, readonly Backend[]>>;
+  readonly holders: Holders;
   /** The largest whole replica that it could load. */
   readonly wholeBytes: number;
   /** The device's stage of this model belongs to a pipeline. */
@@ -57,7 +61,7 @@ export type StageEvent =
   | { readonly type: 'failed'; readonly reason: string }
   | { readonly type: 'routeFailed'; readonly route: number; readonly code: 'BAD_FRAME' | 'ROUTE_SILENT'; readonly reason: string }
   /** Another model needs the memory. The pool unloads the stage or replies with `keepStage`. */
-  | { readonly type: 'evict' };
+  | { readonly type: 'evict'; readonly to?: Claimant | undefined };
 
 export interface RouteStage extends StagePart {
   readonly engine: ModelEngine | null;

@@ -53,7 +53,8 @@ export function explainPending({ job, shard, pending, running = 0, devices, rule
 
 /** Continues the reason for waiting, with what could let a shard start now. */
 export function remediesText(blocks: Blocks | null): string {
-  const models = [...new Set(blocks?.models)].slice(0, 3);
+  const models = [...new Set(blocks?.models)];
+  if (models.length > 4) models.splice(3, Infinity, `${models.length - 3} other models`);
   return (models.length === 0 ? '' : `; memory is held for ${models.join(' and ')}`) + idleSystemsText(blocks);
 }
 

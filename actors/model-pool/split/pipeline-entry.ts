@@ -1,3 +1,5 @@
+import { turnMs } from '#actors/services/scheduling/memory-rule.ts';
+
 import type { ReplicaReport, StageHost } from '../model-pool.protocol.ts';
 import type { Entry } from '../replica-entry.ts';
 import { downloadedShare, type Member, stageReport } from './pipeline.state.ts';
@@ -50,7 +52,7 @@ export class PipelineEntry {
   }
 
   update({ chain, isReady, sequences, isStranded }: PipelineView): void {
-    const { replicas, model } = this.#pool;
+    const { context, replicas, model } = this.#pool;
     const head = chain.at(-1);
     if (head !== undefined) this.headedBy(head.host);
     const entry = this.#entry;
@@ -60,6 +62,9 @@ export class PipelineEntry {
     const devices = chain.length === 0 ? [entry.device] : chain.map(({ plan }) => plan.device);
     const avoided = chain.some(({ status }) => status?.avoided === true);
     const draining = isStranded || this.#pool.isClosed();
+    const now = context.clock.now();
+    if (entry.loadingAt === 0 || state === 'downloading' || chain.some(({ status }) => status === null)) entry.loadingAt = now;
+    if (isReady) entry.turnEndsAt ||= now + turnMs(now - entry.loadingAt);
     const shown = [state, share, devices, avoided, draining].join();
     if (shown === this.#shown) return;
     this.#shown = shown;

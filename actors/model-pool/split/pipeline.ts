@@ -21,6 +21,8 @@ export interface PipelineEnd {
 
 /** Includes the time in which a device evicts idle models. */
 const RESERVE = { timeoutMs: 30_000 };
+/** Includes the turns of other models, and ends before the requests' own wait. */
+const RESERVE_IN_TURN = { timeoutMs: 270_000 };
 const TICK_MS = 250;
 /** The interval of the status requests that renew the claims and make up for lost events. */
 const RENEW_MS = 10_000;
@@ -79,10 +81,6 @@ export class Pipeline {
   /** Whether it is not live, or is replacing a stage. */
   get isChanging(): boolean {
     return this.#traffic !== 'live' || this.#isPlanning || this.#target !== this.#routed;
-  }
-
-  get isBusy(): boolean {
-    return this.isChanging || this.#entry.isBusy;
   }
 
   has(device: string): boolean {
@@ -229,6 +227,8 @@ export class Pipeline {
   }
 
   #renew(): void {
+    // The claim of a stage that still waits for its memory would expire too.
+    for (const { host, status } of this.#members.values()) if (status === null) host.ref.stageStatus(this.#claim, ASK).catch(() => {});
     this.#poll(() => this.#step());
   }
 
@@ -342,11 +342,12 @@ export class Pipeline {
     this.#isPlanning = true;
     this.#isStranded = false;
     log.info({ model: model.name, stages: added.map(({ plan: stage }) => `${stage.device} ${layersText(stage)}`) }, 'loading stages');
+    const deadline = plan.waits === true ? RESERVE_IN_TURN : RESERVE;
     let open = added.length;
     for (const member of added) {
-      const order = { spec: this.#pool.specOf(member.plan, plan.sequences), pool: context.self, pipeline: this.id };
+      const order = { spec: this.#pool.specOf(member.plan, plan.sequences), pool: context.self, pipeline: this.id, waits: plan.waits };
       context.pipe(
-        member.host.ref.reserveStage({ ...order, bytes: member.plan.memoryBytes, devicePools: this.#devicePools }, RESERVE),
+        member.host.ref.reserveStage({ ...order, bytes: member.plan.memoryBytes, devicePools: this.#devicePools }, deadline),
         (result) => {
           if (this.#isEnded) return;
           if (result.ok) this.#setStatus(member, result.value);

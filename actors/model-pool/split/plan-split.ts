@@ -45,6 +45,8 @@ export interface SplitPlan {
   /** In the order of their layers; the last one is the head. */
   readonly stages: readonly PlannedStage[];
   readonly sequences: number;
+  /** Requests are queued, so its stages wait for the turns of other models to end. */
+  readonly waits?: boolean;
 }
 
 export interface PlanRequest {

@@ -20,7 +20,7 @@ export interface PoolAccess {
   readonly replicas: Replicas;
   readonly failures: StageFailures;
   /** Asks the devices of all coordinators, among them those in `include`. `limits` defaults to the model's. */
-  survey(include: readonly string[], only?: Partial<Pick<HostQuery, 'limits' | 'scope' | 'devicePools'>>): Promise<readonly StageHost[]>;
+  survey(include: readonly string[], only?: Partial<HostQuery>): Promise<readonly StageHost[]>;
   /** The hosts that can take a stage of this pipeline now, or of a new one. */
   machinesOf(hosts: readonly StageHost[], pipeline?: string): StockedMachine[];
   /** False for a device in quarantine, and for one outside the model's limits. */

@@ -1,3 +1,4 @@
+import { type Claimant, type Hold, holdersText } from '#actors/services/scheduling/memory-rule.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { isSameStage } from '#contract/agent/stage-link.ts';
@@ -10,6 +11,7 @@ import type { ModelHosts } from '../model-hosts.ts';
 import type { ModelPoolProtocol, ModelPoolRef, ModelsRef, ReplicaReport, StageHost } from '../model-pool.protocol.ts';
 import { RETRY_MS } from '../model-pool.state.ts';
 import { cannotLoadError } from '../no-replica.ts';
+import type { GiveWay } from '../replica-entry.ts';
 import type { Replicas } from '../replicas.ts';
 import { bySamePools, planNew, SAME_POOLS, whyNoPlan } from './choose-plan.ts';
 import { Pipeline, type PipelineEnd } from './pipeline.ts';
@@ -28,20 +30,21 @@ export interface SplitsArgs extends Pick<PoolAccess, 'hasQueue' | 'changed'> {
   readonly allModels: () => ModelsRef;
 }
 
-/** The result of an attempt to start a pipeline: it runs here, in the pool of another coordinator, or nowhere. */
-type Outcome = 'loading' | 'nowhere' | ModelPoolRef;
+/** Where a new pipeline runs: here, in the pool of another coordinator, or nowhere. `held`: other work has the memory. */
+type Outcome = 'loading' | 'held' | 'nowhere' | ModelPoolRef;
 
 interface Attempt {
   /** Devices that get no stage. */
   readonly exclude: readonly string[];
   /** The work for which it is started. Without it, any device pools will do. */
   readonly scope?: WorkScope | undefined;
+  readonly claimant?: Claimant | undefined;
   /** It starts a pipeline only if no coordinator has one. */
   readonly isFirst?: boolean;
 }
 
-function keyOf({ exclude, scope }: Attempt): string {
-  return `${exclude.join()} ${scope === undefined ? '' : keyOfScope(scope)}`;
+function keyOf({ exclude, scope, claimant }: Attempt): string {
+  return `${exclude.join()} ${claimant} ${scope === undefined ? '' : keyOfScope(scope)}`;
 }
 
 function poolsOfHead({ stages }: SplitPlan, hosts: readonly StageHost[]): readonly string[] {
@@ -110,15 +113,15 @@ export class Splits {
   }
 
   /** For a waiting request that no whole replica can serve. */
-  loadFor(exclude: readonly string[], scope: WorkScope): Outcome {
+  loadFor(exclude: readonly string[], scope: WorkScope, claimant?: Claimant): Outcome {
     const now = this.#now;
-    if (this.#attempts > 0 || this.#isChanging) return 'loading';
+    if (this.#attempts > 0 || this.#isChanging || this.#args.replicas.all.some((r) => r.split && r.isYielding)) return 'loading';
     if (this.#handedOver !== null && now - this.#handedOver.at < OUTCOME_MS) return this.#handedOver.pool;
-    const known = this.#outcomes.get(keyOf({ exclude, scope }));
+    const known = this.#outcomes.get(keyOf({ exclude, scope, claimant }));
     if (known !== undefined && now - known.at < OUTCOME_MS) return known.outcome;
     // A pipeline that keeps failing must not be started again at once for the same requests.
     if (now - this.#abandoned.at < OUTCOME_MS && ['', this.#abandoned.exclude].includes(exclude.join())) return 'nowhere';
-    return this.#attempt({ exclude, scope }) ? 'loading' : 'nowhere';
+    return this.#attempt({ exclude, scope, claimant }) ? 'loading' : 'nowhere';
   }
 
   /** Adds a replica that no request is waiting for, if there are machines for one. With `isFirst`, only if no coordinator has one. */
@@ -169,12 +172,13 @@ export class Splits {
     if (!permits(settings, {})) this.#unloadOrphans((host) => !permits(settings, host));
   }
 
-  onEvent({ pipeline: id, device, event }: Parameters<ModelPoolRef['stage']>[0]): void {
+  onEvent({ pipeline: id, device, event }: Parameters<ModelPoolRef['stage']>[0], giveWay: GiveWay): void {
     const pipeline = [...this.#pipelines].find((one) => one.id === id);
     if (event.type !== 'evict') return pipeline?.onEvent(device, event);
     if (pipeline === undefined) return;
-    if (pipeline.isBusy || this.#args.hasQueue()) pipeline.keep(device);
-    else pipeline.end(false);
+    const entry = this.#args.replicas.at(pipeline.report.device);
+    if (pipeline.isChanging || entry === undefined) pipeline.keep(device);
+    else giveWay(entry, event.to, () => pipeline.keep(device));
   }
 
   suspect(devices: readonly string[]): void {
@@ -223,7 +227,7 @@ export class Splits {
   }
 
   /** Returns false, and does not call `done`, if the model cannot be split here. */
-  #attempt({ exclude, scope, isFirst = false }: Attempt, done: (outcome: Outcome) => void = () => {}): boolean {
+  #attempt({ exclude, scope, claimant, isFirst = false }: Attempt, done: (outcome: Outcome) => void = () => {}): boolean {
     const { context, changed } = this.#args;
     const pool = this.#pool();
     if (pool === null) return false;
@@ -233,15 +237,16 @@ export class Splits {
     const finish = (outcome: Outcome): void => {
       this.#attempts -= 1;
       for (const [key, { at }] of this.#outcomes) if (this.#now - at >= OUTCOME_MS) this.#outcomes.delete(key);
-      if (outcome !== 'loading') this.#outcomes.set(keyOf({ exclude, scope }), { at: this.#now, outcome });
+      if (outcome !== 'loading') this.#outcomes.set(keyOf({ exclude, scope, claimant }), { at: this.#now, outcome });
       done(outcome);
       changed();
     };
-    context.pipe(pool.survey([], { scope }), (result) => {
+    context.pipe(pool.survey([], { scope, claimant }), (result) => {
       const hosts = result.ok ? result.value : [];
       // The outcome `loading` is not cached, so a request that is still queued makes a new attempt.
       if (this.#isChanging || this.#unloads !== unloads || (isFirst && hosts.some(({ isTaken }) => isTaken))) return finish('loading');
-      const plan = this.#isClosed ? null : this.#plan(pool, hosts, exclude);
+      const plan = this.#isClosed ? null : this.#plan(pool, hosts, { exclude, claimant });
+      if (plan === 'held') return finish(plan);
       const owner = hosts.find(({ device }) => device === plan?.stages.at(-1)?.device)?.pool;
       if (plan === null || owner === undefined) return finish('nowhere');
       if (owner !== context.self)
@@ -252,20 +257,25 @@ export class Splits {
     return true;
   }
 
-  #plan(pool: PoolAccess, hosts: readonly StageHost[], exclude: readonly string[]): SplitPlan | null {
+  #plan(pool: PoolAccess, hosts: readonly StageHost[], { exclude, claimant }: Attempt): SplitPlan | 'held' | null {
     const { minBytes } = this.#args.hosts;
     this.#refusal = '';
     if (pool.need.count === null && hosts.some((host) => host.wholeBytes >= minBytes && !host.draining && pool.allows(host))) return null;
-    const groups = bySamePools(hosts)
-      .map((group) => pool.machinesOf(group).filter(({ device }) => !exclude.includes(device)))
-      .sort((a, b) => b.length - a.length);
-    for (const machines of groups) {
+    const groupsAfter = (hold?: Hold) =>
+      bySamePools(hosts.map((host) => (hold && host.backends.length > 0 ? { ...host, backends: host.later[hold] } : host)))
+        .map((group) => pool.machinesOf(group).filter(({ device }) => !exclude.includes(device)))
+        .sort((a, b) => b.length - a.length);
+    // A stage keeps its memory while the others wait. So only requests wait in the ledgers, and only for turns, which end soon.
+    const [groups, waits] = [groupsAfter(), claimant === 'request'];
+    for (const machines of waits ? [...groups, ...groupsAfter('turn')] : groups) {
       const plan = planNew(pool.need, machines);
-      if (plan !== null) return plan;
+      if (plan !== null) return { ...plan, waits };
     }
     const apart = groups.length > 1 ? `; ${SAME_POOLS}` : '';
     if (hosts.length > 1 || pool.need.count !== null) this.#refusal = whyNoPlan(pool.need, groups[0] ?? []) + apart;
-    return null;
+    if (claimant === undefined || groupsAfter('other').every((machines) => planNew(pool.need, machines) === null)) return null;
+    this.#refusal += holdersText(hosts.flatMap(({ holders }) => holders));
+    return 'held';
   }
 
   /** @param exclude of the requests for which it is started */

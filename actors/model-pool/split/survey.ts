@@ -8,7 +8,7 @@ const ASK = { timeoutMs: 1_000 };
 
 /** Asks this coordinator's most suitable devices what they can give to a model. One that does not reply is left out. */
 export async function surveyHosts(serving: Iterable<ServingDevice>, pool: ModelPoolRef, query: HostQuery): Promise<StageHost[]> {
-  const { model, table, limits, scope, devicePools, include } = query;
+  const { model, table, limits, scope, devicePools, include, claimant } = query;
   const permitted = [...serving].filter(
     (device) =>
       permits(limits, device) &&
@@ -19,7 +19,7 @@ export async function surveyHosts(serving: Iterable<ServingDevice>, pool: ModelP
     include.includes(device) || stages?.includes(model) === true ? 3 : draining ? 0 : avoided ? 1 : 2,
   );
   const hosts = asked.map(async ({ device, name, ref, site = null, trusted = false, pools = [], avoided, draining, bar }) => {
-    const capacity = await ref.stageCapacity({ model, table }, ASK).catch(() => null);
+    const capacity = await ref.stageCapacity({ model, table, claimant }, ASK).catch(() => null);
     return capacity === null
       ? []
       : [{ device, name, ref, pool, site, trusted, pools, avoided, draining: draining || bar !== undefined, ...capacity }];

@@ -1,3 +1,5 @@
+import { gib } from '#contract/gib.ts';
+
 /**
  * Who gets a machine's memory. A model's pool applies the rule, the device's ledger evicts by its result, and placement
  * counts on the models that give way to jobs. A running shard gives way to nobody.
@@ -20,7 +22,7 @@ export type Hold = 'turn' | 'other';
 export interface Standing {
   readonly givesWayTo: readonly Claimant[];
   /** Why its turn does not end. */
-  readonly fixed?: 'kept loaded' | 'split' | undefined;
+  readonly fixed?: 'kept loaded' | undefined;
 }
 
 export interface ModelUse {
@@ -42,4 +44,15 @@ export function givesWayTo({ serves, sinceRequestMs, isTurnOver }: ModelUse): Cl
 /** Models that take turns spend at most a sixth of the time on loads, unless that would make a turn longer than a minute. */
 export function turnMs(loadMs: number): number {
   return Math.min(Math.max(5 * loadMs, 5_000), 60_000);
+}
+
+export type Holders = readonly (readonly [name: string, bytes: number])[];
+const MAX_HOLDERS = 5;
+
+/** Continues a reason. Empty if nothing holds memory. */
+export function holdersText(holders: Holders): string {
+  const named = holders.filter(([, bytes]) => bytes > 0).sort(([, a], [, b]) => b - a);
+  const rest = named.length > MAX_HOLDERS ? named.splice(MAX_HOLDERS - 1) : [];
+  if (rest.length > 0) named.push([`${rest.length} others`, rest.reduce((sum, [, bytes]) => sum + bytes, 0)]);
+  return named.map(([name, bytes], n) => `${n === 0 ? `; ${gib(bytes)} are held` : gib(bytes)} by ${name}`).join(', ');
 }

@@ -66,12 +66,21 @@ describe('the load of a model', () => {
     expect(seen.taken).toEqual({
       vramMiB: [7_512],
       memoryMiB: 1_900,
-      holders: ['the model x'],
+      holders: ['the model “x”'],
       isAwaited: false,
       models: { vramMiB: [7_512], memoryMiB: 1_900 },
     });
     models.state({ type: 'modelState', model: 'x', state: 'unloaded', memoryBytes: 0 });
     expect(seen.taken).toEqual({ vramMiB: [0], memoryMiB: 0, holders: [], isAwaited: false });
+  });
+
+  it('gets no GPU whose engine has failed, until the engine works', () => {
+    const { models, sent, load } = device(64, [24]);
+    models.limit({ ...VITALS, gpuUnused: ['no driver'] });
+    load();
+    expect([sent, models.gpuBytes]).toMatchObject([[{ gpus: [] }], 0]);
+    models.limit(VITALS);
+    expect(models.gpuBytes).toBe(23.5 * GIB);
   });
 
   it('is refused if main memory cannot take the rest', () => {

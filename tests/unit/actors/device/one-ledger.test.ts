@@ -154,7 +154,7 @@ describe.each(['GPU', 'machine'] as const)('the memory of a %s', (memory) => {
         await host.advance(10_000);
         const blocks = placement.blocks({ job: 'job', shard: null, machineClass: null, barred: [] }, { timeoutMs: 1_000 });
         await host.settle();
-        expect([unloads(), (await blocks)?.models]).toEqual([[], ['the model a', 'the model b']]);
+        expect([unloads(), (await blocks)?.models]).toEqual([[], ['the model “a”', 'the model “b”']]);
         for (const model of 'ab') device.modelStanding({ model, standing: { givesWayTo: ['job'] }, isStage: false });
         await host.advance(5_000);
         expect(unloads()).toEqual(['a']);
