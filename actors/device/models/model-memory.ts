@@ -107,6 +107,7 @@ export class ModelMemory {
 
   /** As `free`, after the eviction of all idle models and of those in `own`. */
   reclaimable(own: readonly string[], claimant?: Claimant): number[] {
+    if (claimant === 'batch' && this.#wanted.size > 0) return this.#pools.map(() => 0);
     // A model without a standing has just been loaded, probably for a request.
     const isIdle = (held: Held): boolean =>
       !held.stays && (held.standing ? !held.standing.fixed : claimant !== 'batch') && mayEvict(held, { claimant });
