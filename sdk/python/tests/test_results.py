@@ -179,3 +179,9 @@ def test_an_exception_with_an_attribute_that_is_not_data_keeps_its_message() -> 
     copy = travel(QuotaError(3, owner=Model(2.5)))
     assert isinstance(copy, QuotaError)
     assert (type(copy).__name__, str(copy), copy.owner) == ("QuotaError", "3 used by 2.5", "Model(weight=2.5)")
+
+
+def test_a_result_of_a_known_class_does_not_list_all_loaded_classes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr("corpgrid._decode.classes._descendants")
+    point, color, error = decode(bytes(encode((Point(1, 2), Color.RED, KeyError("a")), 2**20)))
+    assert (type(point), color, type(error)) == (Point, Color.RED, KeyError)

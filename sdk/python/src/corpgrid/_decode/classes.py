@@ -8,7 +8,9 @@ from __future__ import annotations
 import contextlib
 import enum
 import functools
+import importlib
 import re
+import sys
 import types
 from collections.abc import Iterator
 from typing import Any
@@ -32,10 +34,30 @@ def _descendants(root: type) -> Iterator[type]:
         yield from _descendants(child)
 
 
+def in_usual_place(module: str, qualified: str, tracked: str | None) -> Any:
+    """The class that was pickled with this id, or else the one in its module, or None. Listing all loaded classes takes milliseconds."""
+    kind: Any = sys.modules.get(module)
+    for part in qualified.split("."):
+        # Any ordinary access would load a lazy module.
+        with contextlib.suppress(AttributeError):
+            kind = (vars(kind) if issubclass(type(kind), type) else object.__getattribute__(kind, "__dict__")).get(part)
+    kind = importlib.import_module("cloudpickle.cloudpickle")._DYNAMIC_CLASS_TRACKER_BY_ID.get(tracked or "", kind)
+    return kind if issubclass(type(kind), type) else None
+
+
+def _is_allowed(kind: type) -> bool:
+    """A finalizer would run without being asked to, on attributes that the worker chose."""
+    return not any("__del__" in vars(base) or "_corpgrid_substitute" in vars(base) for base in kind.__mro__)
+
+
 def loaded(root: type, name: Any) -> Any:
     """The subclass of `root` that `class_name` described, or the newest of that name; None if there is none."""
     module, short, tracked = exact(name, tuple)
     require(type(module) is type(short) is str and (tracked is None or type(tracked) is str), "the name of a class is invalid")
+    kind = in_usual_place(module, short, tracked)
+    is_named = kind is not None and issubclass(kind, root) and kind.__module__ == module and short in (kind.__name__, kind.__qualname__)
+    if is_named and _is_allowed(kind):
+        return kind
     known = scope.get().classes
     if root not in known:
         known[root] = {}
@@ -43,9 +65,7 @@ def loaded(root: type, name: Any) -> Any:
             for each in {kind.__name__, kind.__qualname__}:
                 known[root].setdefault((str(kind.__module__), each), []).append(kind)
     # A class that was pickled by value has lost the first parts of its qualified name.
-    found = sorted(known[root].get((module, short), []), key=lambda kind: kind.__qualname__ == short)
-    # A finalizer would run without being asked to, on attributes that the worker chose.
-    found = [kind for kind in found if not any("__del__" in vars(base) or "_corpgrid_substitute" in vars(base) for base in kind.__mro__)]
+    found = sorted(filter(_is_allowed, known[root].get((module, short), [])), key=lambda kind: kind.__qualname__ == short)
     return next((kind for kind in found if tracked and class_name(kind)[2] == tracked), found[-1] if found else None)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import importlib
 import sys
 from typing import Any
@@ -11,23 +10,15 @@ from .._errors import not_data
 from .._worker.objects import ARRAY_MODULES, CONSTANTS, CONTAINERS, container_of, may_set, slots_of
 from .._worker.scientific import UnsupportedError
 from .checks import Builders, exact, require, scope
-from .classes import loaded
+from .classes import in_usual_place, loaded
 
 _SCIPY_PACKAGES = ("scipy.optimize", "scipy.stats", "scipy.integrate")
 
 
 def _class(name: Any) -> Any:
-    """Listing all loaded classes takes milliseconds, so the usual places are tried first."""
-    module, qualified, tracked = name
-    if (package := ".".join(module.split(".")[:2])) in _SCIPY_PACKAGES:
+    if (package := ".".join(name[0].split(".")[:2])) in _SCIPY_PACKAGES:
         importlib.import_module(package)
-    kind: Any = sys.modules.get(module)
-    for part in qualified.split("."):
-        # Any ordinary access would load a lazy module.
-        with contextlib.suppress(AttributeError):
-            kind = (vars(kind) if issubclass(type(kind), type) else object.__getattribute__(kind, "__dict__")).get(part)
-    kind = importlib.import_module("cloudpickle.cloudpickle")._DYNAMIC_CLASS_TRACKER_BY_ID.get(tracked or "", kind)
-    return kind if issubclass(type(kind), type) else loaded(object, name)
+    return loaded(object, name) if (kind := in_usual_place(*name)) is None else kind
 
 
 def _object(name: Any, content: Any, attributes: Any, slots: Any) -> object:
