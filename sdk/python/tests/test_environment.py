@@ -101,6 +101,20 @@ def test_pure_packages_travel_as_files_and_native_ones_are_built_with_their_depe
     assert client.plan()["request"] == plan["request"], "the programs of a small installation share one build"
 
 
+def test_the_first_build_leaves_out_what_only_an_import_can_reach(client: Client) -> None:
+    client.install("used", "Requires-Dist: helper", tag=MANYLINUX)
+    for name in ("helper", "mentioned", "unused"):
+        client.install(name, tag=MANYLINUX)
+    for name, file in {"command": "../../bin/command", "hook": "hook.pth", "shared": "helper/more.so"}.items():
+        client.install(name, tag=MANYLINUX, files=[f"{name}/fast.so", file])
+    plan = client.plan("import used\nname = 'mentioned'", more=((), (), False, (), True))
+    assert plan["request"]["pip"] == [f"{name}==1.0" for name in ("command", "helper", "hook", "mentioned", "shared", "used")]
+    assert (plan["stubs"], plan["copied"]) == (["unused"], {"corpgrid"})
+    assert "unused-1.0.dist-info/METADATA" in plan["package_files"]
+    whole = {*plan["request"]["pip"], "unused==1.0"}
+    assert client.plan("import used", more=((), [whole], False, (), True))["stubs"] == [], "a stub would hide the built package"
+
+
 def test_a_large_installation_sends_what_the_program_uses(client: Client) -> None:
     for name in ("lazy", "unused", "mentioned", "by_library"):
         client.install(name, tag=MANYLINUX, size=100 * 2**20)

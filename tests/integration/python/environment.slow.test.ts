@@ -38,6 +38,20 @@ with corpgrid.Executor() as grid:
     files = grid.submit(lambda: sorted(name for name in __import__("os").listdir() if name != "__pycache__")).result()
     missing = str(grid.submit(__import__, "native").exception())
     print(json.dumps({"here": look(), "there": grid.submit(look).result(), "files": files, "missing": missing}))`,
+  // No string of this program names the package orjson.
+  'hidden.py': `
+import subprocess, sys, corpgrid
+name = "nosjro"[::-1]
+def optional():
+    try:
+        return __import__(name).dumps([1]).decode()
+    except Exception:
+        return "absent"
+def in_child():
+    return subprocess.run([sys.executable, "-c", f"import {name}"], capture_output=True).returncode
+for call, options in (optional, {}), (in_child, {"durable": False}), (int, {"initializer": __import__, "initargs": (name,)}):
+    with corpgrid.Executor(**options) as grid:
+        print(grid.submit(call).result())`,
   'more.py': `
 import corpgrid
 with corpgrid.Executor(pip=["six==1.17.0", "cffi"]) as grid:
@@ -62,7 +76,7 @@ beforeAll(async () => {
   execFileSync('sh', ['-c', commit], { cwd: path.join(folder, 'sources/git') });
   venv = await createVenv(folder);
   const sources = [PYTHON_CLIENT, './sources/fork', './sources/native', '-e', './sources/lab', `git+file://${folder}/sources/git`];
-  await venv.install('--no-compile', 'numpy==2.1.3', 'cffi', 'six==1.16.0', ...sources);
+  await venv.install('--no-compile', 'numpy==2.1.3', 'cffi', 'orjson', 'six==1.16.0', ...sources);
   // This version asks for a NumPy below 2.
   await venv.install('--no-deps', '--only-binary', ':all:', 'contourpy==1.2.0');
 });
@@ -78,6 +92,13 @@ it('workers get the client’s packages and modules, and no private name is look
   expect(missing).toContain('corpgrid-test-native was not sent to the workers');
   expect(await locks()).toEqual([expect.stringContaining('numpy==2.1.3')]);
   expect((await locks()).join()).not.toMatch(/pycparser|corpgrid/);
+});
+
+it('a package that the program does not import is left out of the build, until a call needs it', async () => {
+  expect((await locks()).join()).not.toContain('orjson');
+  const { stdout, stderr } = await run('hidden.py');
+  expect(stdout).toBe('[1]\n0\n0\n');
+  expect(stderr).toContain('a call needs a package that the program had not imported');
 });
 
 it('`pip` replaces the version of an installed package', async () => {

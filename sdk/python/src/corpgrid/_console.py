@@ -116,8 +116,10 @@ class Console:
                 self.note(printable(line))
         self._notes = notes
 
-    def running(self) -> None:
+    def running(self, is_starting: bool = False) -> None:
         self._erase()
+        if is_starting and "is building the environment" in self._shown[0]:
+            self.note("the environment is built; the machines unpack it and start their workers")
         self._since, self._shown = None, ("", 0.0)
 
     def _erase(self) -> None:

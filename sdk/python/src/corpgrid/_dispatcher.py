@@ -29,7 +29,7 @@ from ._called_job import CalledJob
 from ._connection import Connection
 from ._console import Console, printable
 from ._decode import malformed
-from ._errors import ConflictError, GridError, ResultError, StartError
+from ._errors import ConflictError, GridError, ResultError
 from ._failures import MAX_REPEATS, Failure, options_fix
 from ._futures import STEP_SECONDS
 from ._open_job import JobState, OpenJob
@@ -181,7 +181,7 @@ class Dispatcher:
     def current_spec(self) -> dict[str, Any]:
         """With all that the program has imported by now, for a job that cannot be replaced later."""
         session = self.session()
-        earlier = session.spec
+        earlier, session.defers = session.spec, False
         session.describe()
         if session.spec != earlier:
             self._is_outdated = True
@@ -345,7 +345,7 @@ class Dispatcher:
         if "waiting" in answer and job.batches and not answer["results"]:
             self._explain_wait(answer["waiting"])
         else:
-            self._console.running()
+            self._console.running(is_starting=bool(job.batches) and not answer["results"] and not answer["ended"])
             self._stop_shards(job, list(job.stopping))
         if answer["results"] and len(self._options.systems) > 1:
             for line in job.first_warnings():
@@ -470,21 +470,12 @@ class Dispatcher:
         """Result, exception, and whether a new environment may help. It never raises, because no other thread would finish the call."""
         try:
             value, error = ending_of(record, self._options, device)
-            return value, error, error is not None and self._needs_new_environment(error)
+            assert self._session is not None
+            if is_lacking := error is not None and self._session.needs_new_environment(record.outcome, error):
+                self._is_outdated = True
+            return value, error, is_lacking
         except BaseException as unexpected:
             return None, malformed(f"reading it raised {type(unexpected).__name__}"), False
-
-    def _needs_new_environment(self, error: BaseException) -> bool:
-        """If a new environment would not bring a missing module either, the error gets the reason as a note."""
-        error = error.__cause__ if isinstance(error, StartError) and error.__cause__ else error
-        if self._session is None or type(error) is not ModuleNotFoundError or type(error.name) is not str:
-            return False
-        if self._session.has_imported_since(error.name):
-            self._is_outdated = True
-            return True
-        if type(error.msg) is str and (note := self._session.environment.explain(error.name)):
-            error.msg = f"{error.msg}. {note}"
-        return False
 
     def _crashed(self, batch: list[Call], failure: Failure) -> None:
         if any(call.receiver.done() for call in batch):

@@ -12,14 +12,16 @@ from pathlib import Path
 from typing import Any
 
 from ._connection import Connection
+from ._console import notice
 from ._environment import describe
+from ._errors import StartError
 from ._file_set import upload_bundles, upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
 from ._options import Options
 from ._pickling import Packed, Packer
 from ._program.changes import Changes
-from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Settings
+from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Outcome, Settings
 
 _MOUNTED_BYTES = 256 * 2**20
 """An older agent mounts larger `files` read-only instead of copying them for each worker."""
@@ -40,6 +42,8 @@ class Session:
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
+        self.defers = True
+        """Packages that the program does not import are left out of the build, until a call needs one."""
         self.default_system: str | None = None
         """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
@@ -62,7 +66,7 @@ class Session:
         with self._lock:
             self._modules = set(sys.modules)
             self.environment = describe(
-                self.connection, pip=options.pip, conda=options.conda, gpu=options.gpus > 0, systems=options.systems
+                self.connection, pip=options.pip, conda=options.conda, gpu=options.gpus > 0, systems=options.systems, defers=self.defers
             )
             own = self.environment.own_files
             self._changes.note_sent(own)
@@ -112,9 +116,22 @@ class Session:
             self._settings = settings
         return settings, has_edits
 
-    def has_imported_since(self, module: str) -> bool:
-        """Whether the client has imported the module after the workers' environment was described, as happens in a notebook."""
-        return module in sys.modules and module not in self._modules
+    def needs_new_environment(self, outcome: int, error: BaseException) -> bool:
+        """If a new environment would not bring a missing module either, the error gets the reason as a note."""
+        if outcome == Outcome.NEEDS_PACKAGES:
+            if self._options.progress:
+                notice("a call needs a package that the program had not imported, and runs again with more of the installed packages")
+            self.defers = False
+            return True
+        error = error.__cause__ if isinstance(error, StartError) and error.__cause__ else error
+        if type(error) is not ModuleNotFoundError or type(error.name) is not str:
+            return False
+        # The client has imported it after the environment was described, as happens in a notebook.
+        if error.name in sys.modules and error.name not in self._modules:
+            return True
+        if type(error.msg) is str and (note := self.environment.explain(error.name)):
+            error.msg = f"{error.msg}. {note}"
+        return False
 
 
 def _versions_of(files: Iterable[Path]) -> dict[Path, tuple[int, int] | None]:

@@ -19,6 +19,7 @@ from .._connection import Connection
 from .._errors import NotReproducibleError, NotReproducibleWarning, grid_error
 from .._file_set import upload_file_set
 from .._program.imports import loaded_sources
+from .._worker.messages import STUB
 from .installed import Package, installed_packages
 from .origin import WELL_KNOWN, private_reason
 from .own_code import OwnCode
@@ -39,6 +40,8 @@ class Plan:
     package_files: dict[str, Path]
     added_files: dict[str, Path]
     """Of the packages that would be built, if the grid did not have an environment with the others."""
+    stubs: list[str]
+    """The modules of the packages that are built only once a call imports one of them."""
     own_files: dict[str, Path]
     problems: dict[str, str]
     """The packages and modules to warn of, with the reason."""
@@ -65,22 +68,25 @@ def describe(
     conda: str | Iterable[str] | None = None,
     gpu: bool = False,
     systems: Sequence[str] = (),
+    defers: bool = False,
 ) -> Environment:
     """Uploads the files that the workers need, and warns with NotReproducibleWarning of what they will lack.
 
-    `pip` and `conda` add packages, or replace the installed ones of the same names. The job runs `python -m corpgrid._worker`.
+    `pip` and `conda` add packages, or replace the installed ones of the same names. The job runs `python -m corpgrid._worker`. With
+    `defers`, the caller must handle `Outcome.NEEDS_PACKAGES`.
     """
     given, from_conda = read_pip(pip), read_conda(conda)
     is_plain = not (given.packages or given.constraints or from_conda or gpu or set(systems) - {"linux"})
     built, is_alike = built_environments(connection, _python_package([])) if is_plain else ([], False)
-    plan = make_plan(given.packages, from_conda, given.constraints, built, is_alike, systems)
+    plan = make_plan(given.packages, from_conda, given.constraints, built, is_alike, systems, defers)
     if plan.problems:
         lines = "".join(f"\n  {name}: {why}" for name, why in sorted(plan.problems.items()))
         fix = 'Calls that import one of them will fail. If the grid\'s own index has it, name it: Executor(pip=["NAME==VERSION"]).'
         warnings.warn(f"the workers will not have:{lines}\n{fix}", NotReproducibleWarning, stacklevel=2)
     loaded = loaded_sources()
+    stubs = {f"{module}/__init__.py": STUB for module in plan.stubs}
     # Separate sets, so that the machines download the large one once.
-    parts: list[Mapping[str, Path | bytes]] = [plan.package_files, plan.added_files, bytecode_of(plan.added_files)]
+    parts: list[Mapping[str, Path | bytes]] = [plan.package_files, plan.added_files, bytecode_of(plan.added_files) | stubs]
     sets: list[Mapping[str, Path | bytes]] = [
         *({f"{_PACKAGES}/{path}": file for path, file in part.items()} for part in parts),
         {path: loaded.get(str(file), file) for path, file in plan.own_files.items()},
@@ -101,6 +107,7 @@ def make_plan(
     built: Sequence[set[str]] = (),
     is_alike: bool = False,
     systems: Sequence[str] = (),
+    defers: bool = False,
 ) -> Plan:
     """Reads only this machine. `limits` are pip's constraints; `built` and `is_alike` are the result of `built_environments`."""
     python = _python_package(conda)
@@ -122,11 +129,14 @@ def make_plan(
     selector.add([*own, *(code.used - {packages.get("ipython"), packages.get("ipykernel")}), *loaded_by_libraries])
     for package, extras in asked:
         selector.add([package], extras)
+    chosen = selector.chosen
+    needed = chosen.named | chosen.copied | code.mentioned
     if not pip and not conda:
         # Their files would hide the versions that the given packages need.
         selector.add_spare(code.mentioned)
-    chosen = selector.chosen
+    deferred = selector.defer(needed) if defers else set()
     added = set() if chosen.extra else selector.reuse(built, is_alike)
+    deferred -= chosen.named
     code.add_editable(chosen.copied)
     code.add_unimported()
 
@@ -165,7 +175,8 @@ def make_plan(
         note = f"{package.name} was not sent to the workers: {why}. {fix}."
         absent.update((module, note) for module in package.modules if package.name not in replaced)
     problems = {**{f"{package.name} {package.version}": why for package, why in missing.items()}, **chosen.unknown, **code.problems}
-    return Plan(request, {**_files_of(chosen.copied - added), **_client_files(replaced)}, _files_of(added), code.files, problems, absent)
+    files = {**_files_of(chosen.copied - added, deferred), **_client_files(replaced)}
+    return Plan(request, files, _files_of(added), [name for each in deferred for name in each.modules], code.files, problems, absent)
 
 
 def _python_package(conda: list[str]) -> str:
@@ -221,11 +232,11 @@ def _unmet(limits: Mapping[str, str], packages: Mapping[str, Package]) -> list[s
     return [limits[name] for name, need in needs.items() if not need.specifier.contains(packages[name].version, prereleases=True)]
 
 
-def _files_of(packages: Iterable[Package]) -> dict[str, Path]:
+def _files_of(packages: set[Package], metadata_only: Iterable[Package] = ()) -> dict[str, Path]:
     files: dict[str, Path] = {}
-    for package in sorted(packages, key=lambda package: package.name):
+    for package in sorted([*packages, *metadata_only], key=lambda package: package.name):
         site = package.info.parent
-        files.update((path, site / path) for path in package.files if not path.endswith(".pyc"))
+        files.update((path, site / path) for path in package.files if package in packages and not path.endswith(".pyc"))
         # direct_url.json may hold a password, and RECORD differs between equal installations.
         for name in ("METADATA", "PKG-INFO", "entry_points.txt", "top_level.txt"):
             files[f"{package.info.name}/{name}"] = package.info / name

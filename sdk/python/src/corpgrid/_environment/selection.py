@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import sys
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
@@ -16,7 +18,7 @@ from .reuse import cheapest_base
 SPARE_FILE_BYTES = 32 * 2**20
 """The room for files of packages that the program does not import. It may import them later, or by a computed name."""
 SPARE_BUILD_BYTES = 256 * 2**20
-"""If all such packages for the builder fit into this, they are built, and all programs of an installation share one environment."""
+"""If all such packages for the builder fit into this, calls can import all of them."""
 CROWDED_BUILD_BYTES = 32 * 2**20
 """The room in the build if they do not."""
 _INSTALLERS = ("pip", "setuptools", "wheel", "uv", "conda", "mamba", "libmambapy", "ruff", "mypy")
@@ -81,6 +83,19 @@ class Selector:
             if is_safe and fits:
                 self._merge(more)
                 file_room, build_room = file_room - to_copy, max(0, build_room - to_build)
+
+    def defer(self, needed: set[Package]) -> set[Package]:
+        """Takes out of the build the spare packages that a call can use only by importing them, and returns those."""
+        named, sent = self.chosen.named, self.chosen.named | self.chosen.copied
+        owners = Counter([*sys.stdlib_module_names, *(module for package in sent for module in package.modules)])
+
+        def can_wait(package: Package) -> bool:
+            acts_without_import = package.conda or re.search(r"^\.\.|\.pth,", package.text("RECORD"), re.M)
+            return not acts_without_import and {owners[module] for module in package.modules} == {1}
+
+        kept = self._closure((needed & sent) | {package for package in named if not can_wait(package)})
+        self.chosen.named = named & {*kept.named, *kept.copied, *kept.missing}
+        return named - self.chosen.named
 
     def reuse(self, built: Iterable[set[str]], is_alike: bool) -> set[Package]:
         """Names the packages of one of these environments instead, if the others can be copied. Returns those others."""

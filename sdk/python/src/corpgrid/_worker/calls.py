@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import pickle
 import sys
 import time
@@ -16,7 +17,7 @@ import cloudpickle
 from .encode import OversizeError, encode
 from .files import WorkFolder
 from .hints import add_hint
-from .messages import BATCH_BYTES, RECORD, Control, Outcome, Pickled, Settings
+from .messages import BATCH_BYTES, RECORD, STUB_MARK, Control, Outcome, Pickled, Settings
 from .paths import arguments_to_worker, check_result, take_may_differ, to_client
 from .scientific import UnsupportedError
 from .settings import AppliedSettings
@@ -27,6 +28,7 @@ BATCH_SECONDS = 0.5
 """A batch that takes longer was sized by faster calls. The worker then returns the rest, so that other workers can share it."""
 _ERROR_BYTES = 2**20
 _TRACEBACK_CHARACTERS = 50_000
+_STUB_MARK = os.path.abspath(f"{__file__}/../../../{STUB_MARK}")
 
 Ending = tuple[Outcome, bytes | bytearray]
 
@@ -57,6 +59,8 @@ class Runner:
         for item, (function, arguments, settings, control) in enumerate(calls):
             mark(item)
             outcome, payload = self._failed_start or self._call(function, arguments, settings, control, files)
+            if os.access(_STUB_MARK, os.F_OK):
+                outcome, payload = self._failed_start = Outcome.NEEDS_PACKAGES, b""
             if outcome in (Outcome.VALUE, Outcome.PICKLE):
                 check_result(payload)
             outputs: dict[str, bytes] = {}

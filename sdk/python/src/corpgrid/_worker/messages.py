@@ -93,6 +93,12 @@ class Layout(NamedTuple):
     """To be created. Like `outputs`, they are relative to `cwd`."""
 
 
+STUB_MARK = ".stub-imported"
+STUB = f"""open(__path__[0] + "/../{STUB_MARK}", "w").close()
+raise RuntimeError(__name__ + " is not installed yet, so corpgrid will repeat this call")""".encode()
+"""Stands in for a package that is not built yet. The file tells the worker of an import in a child process or a `try` block too."""
+
+
 class Outcome(enum.IntEnum):
     VALUE = 0
     """The payload is the encoded result."""
@@ -109,3 +115,5 @@ class Outcome(enum.IntEnum):
     FILES = 8
     """It belongs to the preceding call. The payload encodes its outputs by name, other written files, searches that found nothing,
     the outputs' earlier hashes, the outputs that were appended to or read first, and whether translated paths may have changed a result."""
+    NEEDS_PACKAGES = 9
+    """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
