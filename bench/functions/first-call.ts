@@ -1,22 +1,46 @@
 import { execFile } from 'node:child_process';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
+import { mirrorOfCondaForge, readCondaSources } from '#agent/builds/sources/conda-sources.ts';
+import { builderMachine } from '#agent/builds/sources/settings.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import { installProgram } from '#runtime/programs/programs.js';
 import { readLogs } from '#sdk/client/read-logs.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { createVenv } from '#tests/support/python-venv.ts';
 
-import { pythonWith } from '../../scripts/python.ts';
+import { PYTHON_CLIENT, pythonWith } from '../../scripts/python.ts';
 import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from '../benchmark.ts';
 import { CORES, loginTo } from './contender.ts';
 
-/**
- * scikit-learn loads pandas and pyarrow, and the rest of the `dev` installation fits the room for spare packages. So `FULL` builds nearly all
- * of it, and only `QUICK` lacks the package of its further import.
- */
+/** scikit-learn also loads pandas and pyarrow. */
 const FULL = { first: ['sklearn.linear_model'], more: 'pandas' };
 const QUICK = { first: ['numpy'], more: 'scipy.linalg' };
+
+/** The README's example, which here also runs on battery power. */
+const SQUARES = `import corpgrid
+with corpgrid.Executor(power="any") as grid:
+    assert list(grid.map(lambda x: x * x, range(5))) == [0, 1, 4, 9, 16]`;
+
+function toolPath(name: 'uv' | 'micromamba'): string {
+  const folder = installProgram(name);
+  if (folder === undefined) throw new Error(`${name} could not be installed`);
+  return path.join(folder, 'bin', name);
+}
+
+/** A new grid of one machine, whose builder has its tools but no packages. */
+async function onNewGrid<T>(measure: (grid: Grid) => Promise<T>): Promise<T> {
+  const grid = await startGrid();
+  try {
+    const { device } = await grid.startAgent('machine-0', { slots: CORES, dedicated: true });
+    await grid.client.put(`/api/builders/${device}`, {});
+    return await measure(grid);
+  } finally {
+    await grid.end();
+  }
+}
 
 async function secondsOf(program: string, args: readonly string[], env: Readonly<Record<string, string>>): Promise<number> {
   const started = performance.now();
@@ -24,12 +48,15 @@ async function secondsOf(program: string, args: readonly string[], env: Readonly
   return (performance.now() - started) / 1000;
 }
 
-/** uv installs the locked packages without its cache, as the builder does. It neither fetches a Python nor compiles bytecode. */
+/**
+ * uv installs and compiles the same packages with an empty cache. It omits installing Python, packing, storing and unpacking the
+ * environment, and the program with its imports on both sides. Unlike the builder, it also compiles the packages' tests.
+ */
 async function uvSeconds(uv: string, grid: Grid, environment: string): Promise<number> {
   const { pip = [] } = EnvironmentLock.parse(await grid.client.get(`/api/environments/${environment}/lock`));
-  const env = { UV_NATIVE_TLS: '1', UV_NO_CACHE: '1', VIRTUAL_ENV: path.join(grid.folder, 'venv') };
+  const env = { UV_NATIVE_TLS: '1', UV_CACHE_DIR: path.join(grid.folder, 'uv'), VIRTUAL_ENV: path.join(grid.folder, 'venv') };
   const created = await secondsOf(uv, ['venv', '--python', pythonWith('dev'), env.VIRTUAL_ENV], env);
-  return created + (await secondsOf(uv, ['pip', 'install', ...pip.map((line) => line.replace(/ .*/, ''))], env));
+  return created + (await secondsOf(uv, ['pip', 'install', '--compile-bytecode', ...pip.map((line) => line.replace(/ .*/, ''))], env));
 }
 
 /** The times that the builder has logged, as in `solveSeconds`. */
@@ -41,14 +68,29 @@ async function stepSeconds(grid: Grid, build: string): Promise<Record<string, nu
   return Object.fromEntries(Array.from(line.matchAll(/(\w+) ([\d.]+) s/g), ([, step, seconds]) => [`${step}Seconds`, Number(seconds)]));
 }
 
+/**
+ * In the baseline, micromamba solves and installs the same Python with an empty cache. It omits compiling the standard library, packing,
+ * storing and unpacking the environment, and the program.
+ */
+async function measureExample(grid: Grid, micromamba: string): Promise<{ seconds: number; baseline: number }> {
+  const venv = await createVenv(path.join(grid.folder, 'example'));
+  await venv.install(PYTHON_CLIENT);
+  const script = path.join(grid.folder, 'example', 'squares.py');
+  await writeFile(script, SQUARES);
+  const seconds = await secondsOf(venv.python, [script], { ...loginTo(grid), PYTHONPATH: '' });
+  const { stdout: python } = await venv.run(['-c', 'import sys; print("python=%d.%d" % sys.version_info[:2], end="")']);
+  const [root, channel] = [path.join(grid.folder, 'mamba'), mirrorOfCondaForge(readCondaSources(builderMachine())) ?? 'conda-forge'];
+  const args = ['create', '--no-rc', '--yes', '--prefix', `${root}/env`, '--override-channels', '--channel', channel, python];
+  const empty = { HOME: root, XDG_CACHE_HOME: root, MAMBA_ROOT_PREFIX: root, CONDA_PKGS_DIRS: `${root}/pkgs` };
+  return { seconds, baseline: await secondsOf(micromamba, args, empty) };
+}
+
 async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
   const { first, more } = quick ? QUICK : FULL;
-  const [python, uv] = [pythonWith('dev'), installProgram('uv')];
-  if (uv === undefined) throw new Error('uv could not be installed');
-  const grid = await startGrid();
-  try {
-    const { device } = await grid.startAgent('machine-0', { slots: CORES, dedicated: true });
-    await grid.client.put(`/api/builders/${device}`, {});
+  const [python, uv, micromamba] = [pythonWith('dev'), toolPath('uv'), toolPath('micromamba')];
+  note('the README’s example on a new grid');
+  const example = await onNewGrid((grid) => measureExample(grid, micromamba));
+  return onNewGrid(async (grid) => {
     const env = { ...loginTo(grid), PYTHONDONTWRITEBYTECODE: '', PYTHONPYCACHEPREFIX: path.join(grid.folder, 'bytecode') };
     // An installation that has been used has bytecode. Without it, the client's own imports take seconds.
     await secondsOf(python, ['-c', `import corpgrid, ${[...first, more].join(', ')}`], env);
@@ -61,7 +103,7 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     note('one more import');
     const [oneMore, again] = [await program(...first, more), await program(...first)];
     note('uv');
-    const baseline = await uvSeconds(path.join(uv, 'bin', 'uv'), grid, built.id);
+    const baseline = await uvSeconds(uv, grid, built.id);
     return {
       figures: {
         firstCallSeconds: rounded(firstCall),
@@ -70,18 +112,22 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
         oneMoreImportSeconds: rounded(oneMore),
         sameImportsSeconds: rounded(again),
         uvSeconds: rounded(baseline),
+        exampleSeconds: rounded(example.seconds),
+        pythonInstallSeconds: rounded(example.baseline),
         builds: (await grid.client.environments()).length,
       },
-      ratios: { oneMoreImportToFirstCall: rounded(oneMore / firstCall), firstCallToUv: rounded(firstCall / baseline) },
-      targets: { firstCallSeconds: { atMost: 30 }, oneMoreImportToFirstCall: { atMost: 0.333 } },
+      ratios: {
+        oneMoreImportToFirstCall: rounded(oneMore / firstCall),
+        firstCallToUv: rounded(firstCall / baseline),
+        exampleToPythonInstall: rounded(example.seconds / example.baseline),
+      },
+      targets: { firstCallToUv: { atMost: 2.5 }, exampleToPythonInstall: { atMost: 2 }, oneMoreImportToFirstCall: { atMost: 0.333 } },
       absent: {},
     };
-  } finally {
-    await grid.end();
-  }
+  });
 }
 
 export const firstCall: Benchmark = {
-  about: 'a Python program with one call on a new grid, and after one more import, against uv; also a part of `functions`',
+  about: 'a Python program with one call on a new grid, and after one more import, against uv and micromamba; also a part of `functions`',
   run,
 };
