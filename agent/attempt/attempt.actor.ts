@@ -17,7 +17,7 @@ import { AttemptFiles } from './attempt-files.ts';
 import { createAttemptReporter } from './attempt-reporter.ts';
 import { AttemptProtocol, type AttemptOwner, type FinishedAttempt, type OnlyReport } from './attempt.protocol.ts';
 import { createCheckpointUploader } from './checkpoint-uploader.ts';
-import { execute, type ExecutionArgs } from './execution.ts';
+import { buildCacheOf, execute, type ExecutionArgs } from './execution.ts';
 import { FailedFilesUpload } from './failed-files-upload.ts';
 import { resourceMeter } from './resource-meter.ts';
 import { Suspension, type SuspensionArgs } from './suspension.ts';
@@ -150,7 +150,9 @@ export const attemptActor = defineActor({
     }
 
     async function finish(): Promise<FinishedAttempt> {
+      const buildCache = buildCacheOf(args, transfer, () => context.clock.wall());
       const result = await execute(args, {
+        buildCache,
         files,
         transfer,
         outgoing,
@@ -184,6 +186,7 @@ export const attemptActor = defineActor({
       isHashing = true;
       const made = await files.describeOutput(result.bytes, outgoing);
       isHashing = false;
+      if (command.process?.build !== undefined) await buildCache?.keep(made.output.sha256, files.outputPath, made.output.sha256);
       const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output: made.output };
       const signed = await args.signer.sign(job, voteBytes(claim));
       const vote: VoteMessage = { type: 'vote', fence, job, shard, ...made, seconds: result.seconds, ...signed };

@@ -1,6 +1,7 @@
 import { mkdir, open } from 'node:fs/promises';
 import path from 'node:path';
 
+import { type BuildCache, openBuildCache } from '#agent/bundle/build-cache.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
@@ -33,7 +34,7 @@ export interface ExecutionArgs {
   readonly cacheFolder: string;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
-  readonly jobData?: { readonly holdings: Pick<Holdings, 'use'> } | undefined;
+  readonly jobData?: { readonly holdings: Pick<Holdings, 'use' | 'addObject'> } | undefined;
   readonly seats?: Pick<WorkerSeats, 'take'> | undefined;
   /** Present if the attempt is the lease of a worker. */
   readonly calls?: LeasedCalls | undefined;
@@ -44,7 +45,7 @@ export interface ExecutionArgs {
 }
 
 /** What an execution gets from its actor. */
-interface Surroundings extends Required<Pick<PreparedAttempt, 'log' | 'started'>> {
+interface Surroundings extends Required<Pick<PreparedAttempt, 'buildCache' | 'log' | 'started'>> {
   readonly files: AttemptFiles;
   readonly transfer: Transfer;
   readonly outgoing: Transfer;
@@ -57,13 +58,22 @@ interface Surroundings extends Required<Pick<PreparedAttempt, 'log' | 'started'>
   readonly refuse: (from: Body, reason: string) => void;
 }
 
+/** Undefined if the attempt has no use for it, or if an older coordinator does not name the tenant. */
+export function buildCacheOf(args: ExecutionArgs, transfer: Transfer, now: () => number): BuildCache | undefined {
+  const { job, terms, process } = args.command;
+  if (terms === undefined || (process?.build ?? process?.environment) === undefined) return undefined;
+  return openBuildCache({ folder: args.cacheFolder, now }, terms.scope, transfer, (name) =>
+    args.jobData?.holdings.addObject(job, terms, name),
+  );
+}
+
 /** Fetches what an attempt needs, waits for its turn and for its worker's seat, and runs it. */
 export async function execute(args: ExecutionArgs, around: Surroundings): Promise<DriverResult> {
   const { command, bundles, environments, onCollect } = args;
   const { job, kind, limits, kernel, gpus, process: order } = command;
-  const { files, transfer, log, warn, started } = around;
+  const { files, transfer, log, warn, started, outgoing, buildCache } = around;
   const { folder, inputPath, outputPath, failedPath } = files;
-  const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing: around.outgoing, onCollect };
+  const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing, buildCache, onCollect };
 
   async function runInTurn(process?: PreparedProcess): Promise<DriverResult> {
     await around.turn;
@@ -115,6 +125,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
       log,
       signal: transfer.signal,
       bulk: transfer.pace?.bulk,
+      buildCache,
       started,
     };
     return runWithCheckpoints(request, args, around);

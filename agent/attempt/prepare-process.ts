@@ -1,6 +1,7 @@
 import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 
+import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cache.ts';
 import { isListed } from '#agent/bundle/fetch-listed.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -28,6 +29,7 @@ export interface ProcessPlace {
   readonly limits: Limits;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
+  readonly buildCache?: BuildCache | undefined;
   readonly transfer: Transfer;
   /** For the outputs. */
   readonly outgoing?: Transfer | undefined;
@@ -75,13 +77,11 @@ function withBundles<T>(
 
 function withEnvironment<T>(
   order: EnvironmentOrder,
-  { environments, bundles, transfer }: ProcessPlace,
+  { environments, bundles, buildCache, transfer }: ProcessPlace,
   use: (environment: Environment) => Promise<T>,
 ): Promise<T> {
-  return environments.with(
-    { ...order, archive: remoteArchive(order.archive, transfer, bundles), signal: transfer.signal, pace: transfer.pace },
-    use,
-  );
+  const archive = remoteArchive(order.archive, transfer, bundles, buildCache);
+  return environments.with({ ...order, archive, signal: transfer.signal, pace: transfer.pace }, use);
 }
 
 /** Keeps what a worker has mounted in the caches until it has closed. Call it while its first attempt has them in use. Never rejects. */

@@ -16,33 +16,25 @@ import {
   PIP_OVERRIDES,
 } from '#contract/environments/environment-request.ts';
 import { explainIssues } from '#contract/explain.ts';
-import { removeTree } from '#runtime/os/remove-tree.ts';
+import { removeLargeTree } from '#runtime/os/remove-tree.ts';
 
 import { BuildFailure } from './build-failure.ts';
 import { type BuildStep, progressAfter, stepTimesLine } from './build-progress.ts';
-import { BuildWorkspace } from './build-workspace.ts';
+import { BuildWorkspace, SCRATCH_PATH } from './build-workspace.ts';
 import { activate, installConda, solveConda } from './conda.ts';
 import { finishCrossBuild, startCrossBuild } from './cross-build.ts';
 import { pullImage } from './image.ts';
-import { installNpm, resolveNpm } from './npm.ts';
+import { COMPILE, installInterpreter } from './interpreter.ts';
+import { installNpm } from './npm.ts';
 import { packBuild } from './pack-build.ts';
-import { installPip, resolvePip } from './pip.ts';
+import { installPip } from './pip.ts';
 import { builderMachine, type Machine, SettingsError } from './sources/settings.ts';
 
 export const BUILD_FEATURES: readonly string[] = [ENVIRONMENT_BUILDS, PIP_OVERRIDES, CROSS_BUILDS];
 
-/**
- * The files of an environment have a fixed time, so Python would take its bytecode for stale and compile it at every start. Packages ship
- * tests and templates that do not compile, and pip cannot change a finished environment. The history has the time of the build, which
- * would change the environment's hash.
- */
-const FINISH = `
-cd ${ENVIRONMENT_PATH} || exit
-if [ -x bin/python ]; then
-  echo 'corpgrid: compiling the Python modules' >&2
-  library=$(bin/python -I -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
-  bin/python -I -B -W ignore -m compileall -qq -f -j 4 --invalidation-mode unchecked-hash -x '/(tests?|idlelib|lib2to3|site-packages/pip)/' "$library" 2>/dev/null
-fi
+/** The history has the time of the build, which would change the environment's hash. */
+const FINISH = `${COMPILE}
+rm -rf ${SCRATCH_PATH} 2>/dev/null || { chmod -R u+rwX ${SCRATCH_PATH} && rm -rf ${SCRATCH_PATH}; } || exit
 : >conda-meta/history
 chmod -R a+rX .`;
 
@@ -77,6 +69,7 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
       workspace.note('packing the environment');
       await packBuild(context, request, folder, { ...target, ...contents, lock: lockText({ version: 1, platform, ...lock }) });
       workspace.note(stepTimesLine(wanted, ends.set('pack', performance.now() - started)));
+      workspace.note('storing the environment in the grid');
       return { ok: true, seconds: workspace.seconds };
     } catch (error) {
       if (request.signal.aborted) return { ok: false, reason: 'stopped' };
@@ -86,7 +79,7 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
       if (error instanceof Error && 'syscall' in error) throw error;
       return { ok: false, reason: oneLine(`a package manager printed what this agent cannot read: ${String(error)}`) };
     } finally {
-      await Promise.all([removeTree(folder), standIn?.remove()]);
+      await Promise.all([removeLargeTree(folder), standIn?.remove(), request.buildCache?.trim()]);
     }
   }
 
@@ -115,20 +108,17 @@ async function installPackages(
 ): Promise<{ lock: object; variables?: Record<string, string> }> {
   const conda = request.lock?.conda ?? (await solveConda(workspace, request));
   done('solve');
+  const isInterpreter = request.lock === undefined && (request.conda ?? []).every((name) => /^(python|nodejs)(?![\w.-])/.test(name));
   const variables = workspace.isCross
     ? await startCrossBuild(workspace, conda)
-    : await installConda(workspace, conda).then(() => activate(workspace));
+    : await (isInterpreter ? installInterpreter : installConda)(workspace, conda).then(() => activate(workspace));
   done('conda');
   const active = { ...variables, PATH: `${variables['PATH']}:/usr/bin:/bin:/usr/local/bin` };
-  const pip = request.lock?.pip ?? (request.pip && (await resolvePip(workspace, request, active)));
-  if (pip !== undefined && pip.length > 0) await installPip(workspace, pip, active);
+  const pip = (request.lock?.pip ?? request.pip) && (await installPip(workspace, request, active));
   done('pip');
-  const npm = request.lock?.npm ?? (request.npm && (await resolveNpm(workspace, request.npm, active)));
-  if (npm !== undefined) {
-    await installNpm(workspace, npm, active);
-    variables['PATH'] += `:${ENVIRONMENT_PATH}/node_modules/.bin`;
-    done('npm');
-  }
+  const npm = (request.lock?.npm ?? request.npm) && (await installNpm(workspace, request, active));
+  if (npm !== undefined) variables['PATH'] += `:${ENVIRONMENT_PATH}/node_modules/.bin`;
+  done('npm');
   if (workspace.isCross) return { lock: { conda, pip, npm }, variables: await finishCrossBuild(workspace) };
   await workspace.run({ tool: 'micromamba', goal: 'finish the environment', argv: ['/bin/sh', '-c', FINISH] });
   return { lock: { conda, pip, npm }, variables };

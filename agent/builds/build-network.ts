@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
+import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import { type Handler, type ProxyOptions, proxyVariables } from '#agent/network/proxy.ts';
 import type { Bind } from '#agent/sandbox/process-tree.ts';
 import { canonicalPattern, covers, namesHost } from '#contract/jobs/host-pattern.ts';
@@ -9,7 +10,7 @@ import type { AddressScope } from '#runtime/net/address-scope.ts';
 import { type ProxySettings, readProxySettings } from '#runtime/net/proxy.ts';
 import { allAuthorities } from '#runtime/net/system-authorities.ts';
 
-import { createRelay } from './source-relay.ts';
+import { createRelay, decodedPath, type RelayOptions } from './source-relay.ts';
 import { type Machine, SettingsError, words } from './sources/settings.ts';
 import { type Connection, hasCredentials, type Source } from './sources/source.ts';
 
@@ -35,9 +36,12 @@ export class BuildNetwork {
   readonly #handlers = new Map<string, Handler>();
   /** The real origin of each made-up one. */
   readonly #origins = new Map<string, string>();
+  readonly #downloads: RelayOptions['downloads'];
   #folders = 0;
 
-  constructor(machine: Machine, { proxy, noProxy, authorities }: Connection) {
+  /** With `cache`, public sources are relayed too, so that their files can be kept. */
+  constructor(machine: Machine, { proxy, noProxy, authorities }: Connection, cache?: BuildCache) {
+    this.#downloads = cache && { cache, hashes: new Map() };
     const { env } = machine;
     const files = [...authorities, ...AUTHORITY_VARIABLES.map((name) => env[name])];
     // Only the certificates: such a file may also hold a private key.
@@ -62,17 +66,27 @@ export class BuildNetwork {
     const fileHost = FILE_HOSTS[target];
     if (fileHost !== undefined) this.allow(fileHost);
     if (!isRelayed) this.allow(target);
-    return `${isRelayed ? this.#relay(source, hasLinks) : url.origin}${url.pathname}`.replace(/\/$/, '');
+    // uv knows by the name of PyTorch's index that its status 403 means a missing package.
+    const isOptional = !isRelayed && this.#downloads !== undefined && url.hostname !== 'download.pytorch.org';
+    const other = isOptional && hasLinks && fileHost !== undefined ? new URL(`https://${fileHost}`) : undefined;
+    const files = other && { origin: other.origin, alias: this.#relay({ url: other }, { hasLinks: false, isOptional }) };
+    const origin = isRelayed || isOptional ? this.#relay(source, { hasLinks, isOptional, files }) : url.origin;
+    return `${origin}${url.pathname}`.replace(/\/$/, '');
+  }
+
+  /** Lets the relay keep the file at this address, if it has this hash. */
+  expect(address: string, sha256: string): void {
+    this.#downloads?.hashes.set(decodedPath(address), sha256);
   }
 
   allow(pattern: string): void {
     this.#hosts.push(canonicalPattern(pattern) ?? pattern);
   }
 
-  #relay(source: Source, hasLinks: boolean): string {
+  #relay(source: Source, how: Pick<RelayOptions, 'hasLinks' | 'isOptional' | 'files'>): string {
     const host = `source-${this.#origins.size + 1}.invalid`;
     const alias = `http://${host}`;
-    const relay = createRelay({ source, alias, hasLinks, proxy: this.#proxy, authorities: this.authorities });
+    const relay = createRelay({ source, alias, ...how, downloads: this.#downloads, proxy: this.#proxy, authorities: this.authorities });
     // crane tries TLS first. Its handshake fails quietly, whereas a refusal would be logged.
     for (const port of [80, 443]) this.#handlers.set(`${host}:${port}`, relay);
     this.#origins.set(alias, source.url.origin);

@@ -26,12 +26,12 @@ import type { Machine } from './sources/settings.ts';
 /** The start of a mounted path, but not a part of another path or of a web address. */
 const MOUNTED = /(?<=(?:^|[^\w.-])(?:-[A-Za-z]+)?)\/corpgrid(?=\/(?:env|build|tools|sources)\b)/g;
 const FILES_PATH = '/corpgrid/build';
-/** What a cross build needs only while it runs. */
+/** What a build needs only while it runs. */
 export const SCRATCH_PATH = `${ENVIRONMENT_PATH}/.corpgrid-cross`;
 /** The builder's own Python and Node in a cross build, in the versions of the environment. */
 export const HOST_PATH = `${SCRATCH_PATH}/host`;
 const MAX_STDERR_LENGTH = 64 * 1024;
-const MAX_STDOUT_MIB = 64;
+const MAX_STDOUT_MIB = { text: 64, kept: 1024 };
 
 /** For the log of a build, as in "1 conda package". */
 export function countOf(count: number, noun: string): string {
@@ -48,6 +48,9 @@ export interface Step {
   readonly network?: BuildNetwork;
   /** The step's standard output is data, and is not logged. */
   readonly isQuery?: boolean;
+  readonly inputPath?: string;
+  /** Its standard output goes into the cache under this key. */
+  readonly keepAs?: string;
   /** The error messages that a failed command wrote to its standard output. */
   readonly errorsIn?: (stdout: string) => string;
 }
@@ -69,6 +72,8 @@ export class BuildWorkspace {
   readonly tmp: string;
   readonly platform: EnvironmentPlatform;
   readonly machine: Machine;
+  readonly cache: PreparedAttempt['buildCache'];
+  readonly hasMounts: boolean;
   readonly #options: BuildOptions;
   readonly #files: string;
   readonly #binds: Bind[];
@@ -78,6 +83,8 @@ export class BuildWorkspace {
     this.#options = options;
     this.platform = options.platform;
     this.machine = options.machine;
+    this.cache = options.request.buildCache;
+    this.hasMounts = options.standIn === undefined;
     this.tree = path.join(options.standIn ?? options.folder, 'env');
     this.tmp = `${options.standIn ?? ''}/tmp`;
     this.#files = path.join(options.standIn ?? options.folder, 'build');
@@ -124,7 +131,7 @@ export class BuildWorkspace {
   }
 
   /** Resolves to what the command wrote. @throws BuildFailure */
-  async run({ tool, goal, argv, env, network, isQuery = false, errorsIn }: Step): Promise<{ stdout: string; stderr: string }> {
+  async run({ tool, goal, argv, env, network, isQuery, inputPath, keepAs, errorsIn }: Step): Promise<{ stdout: string; stderr: string }> {
     const { folder, request, run } = this.#options;
     const outputPath = path.join(folder, 'stdout');
     const printed = { stdout: [] as Uint8Array[], stderr: '' };
@@ -136,9 +143,9 @@ export class BuildWorkspace {
     const result = await run({
       modulePath: '',
       args: [],
-      inputPath: request.inputPath,
+      inputPath: inputPath ?? request.inputPath,
       outputPath,
-      limits: { ...request.limits, outputMiB: MAX_STDOUT_MIB },
+      limits: { ...request.limits, outputMiB: MAX_STDOUT_MIB[keepAs === undefined ? 'text' : 'kept'] },
       signal: request.signal,
       bulk: request.bulk,
       explain: ({ cause }) => (hasEndedItself = cause === 'exit' || cause === 'signal'),
@@ -165,7 +172,8 @@ export class BuildWorkspace {
     });
     this.#seconds += result.seconds ?? 0;
     if (result.ok) {
-      const stdout = await readFile(outputPath, 'utf8');
+      if (keepAs !== undefined) await this.cache?.keep(keepAs, outputPath);
+      const stdout = keepAs === undefined ? await readFile(outputPath, 'utf8') : '';
       await rm(outputPath);
       return { stdout: this.#asMounted(stdout), stderr: this.#asMounted(printed.stderr) };
     }

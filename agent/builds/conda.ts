@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import { ENVIRONMENT_PATH, type EnvironmentPlatform } from '#contract/environments/built-environment.ts';
 import type { LockedCondaPackage } from '#contract/environments/environment-lock.ts';
 import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
@@ -62,12 +63,12 @@ export function mambaErrors(stdout: string): string {
 }
 
 /** The network for these channels, and their addresses in the sandbox by name. */
-function openChannels({ machine }: BuildWorkspace, namesOf: (own: readonly string[]) => readonly string[]) {
+function openChannels({ machine }: BuildWorkspace, namesOf: (own: readonly string[]) => readonly string[], cache?: BuildCache) {
   const sources = readCondaSources(machine);
   const names = [...new Set(namesOf(sources.channels))];
   const refusal = names.map((name) => sources.refusalOf(name)).find(Boolean);
   if (refusal !== undefined) throw new BuildFailure(refusal);
-  const network = new BuildNetwork(machine, sources);
+  const network = new BuildNetwork(machine, sources, cache);
   const addresses = new Map(names.map((name) => [name, network.add(sources.channel(name))]));
   return { network, addresses };
 }
@@ -82,22 +83,13 @@ export async function solveConda(
   const { network, addresses } = openChannels(workspace, (own) => [...(request.channels ?? []), ...own, ...named]);
   const micromamba = await workspace.tool('micromamba');
   workspace.note(`solving ${countOf(packages.length, 'conda package')} for ${platform} with ${[...addresses.keys()].join(', ')}`);
+  const channels = ['--override-channels', ...[...addresses.values()].flatMap((address) => ['--channel', address])];
+  const specs = packages.map(([channel, name = '']) => (channel === undefined ? name : `${addresses.get(channel)}::${name}`));
   const { stdout } = await workspace.run({
     tool: 'micromamba',
     goal: 'solve the packages',
-    argv: [
-      micromamba,
-      ...CREATE,
-      // It would refuse a folder that has files.
-      `${workspace.tmp}/solved`,
-      '--dry-run',
-      '--json',
-      '--platform',
-      SUBDIRS[platform],
-      '--override-channels',
-      ...[...addresses.values()].flatMap((address) => ['--channel', address]),
-      ...packages.map(([channel, name = '']) => (channel === undefined ? name : `${addresses.get(channel)}::${name}`)),
-    ],
+    // It would refuse a folder that has files.
+    argv: [micromamba, ...CREATE, `${workspace.tmp}/solved`, '--dry-run', '--json', '--platform', SUBDIRS[platform], ...channels, ...specs],
     env: {
       ...mambaOf(workspace),
       ...OLDEST_SYSTEM,
@@ -123,25 +115,17 @@ export async function installConda(
   packages: readonly LockedCondaPackage[],
   { prefix = ENVIRONMENT_PATH, cache }: { readonly prefix?: string; readonly cache?: string } = {},
 ): Promise<void> {
-  const { network, addresses } = openChannels(workspace, () => packages.map(({ channel }) => channel));
+  const { network, addresses } = openChannels(workspace, () => packages.map(({ channel }) => channel), workspace.cache);
+  for (const { channel, file, sha256 } of packages) if (sha256 !== undefined) network.expect(`${addresses.get(channel)}/${file}`, sha256);
   const lines = packages.map(({ channel, file, sha256 }) => `${addresses.get(channel)}/${file}${sha256 === undefined ? '' : `#${sha256}`}`);
   const explicit = await workspace.write('explicit.txt', ['@EXPLICIT', ...lines, ''].join('\n'));
   const micromamba = await workspace.tool('micromamba');
+  const mode = cache === undefined ? '--always-copy' : '--download-only';
   workspace.note(`installing ${countOf(packages.length, 'conda package')}`);
   await workspace.run({
     tool: 'micromamba',
     goal: 'install the packages',
-    argv: [
-      micromamba,
-      ...CREATE,
-      prefix,
-      cache === undefined ? '--always-copy' : '--download-only',
-      '--no-pyc',
-      '--log-level',
-      'error',
-      '--file',
-      explicit,
-    ],
+    argv: [micromamba, ...CREATE, prefix, mode, '--no-pyc', '--log-level', 'error', '--file', explicit],
     env: { ...mambaOf(workspace), ...(cache !== undefined && { CONDA_PKGS_DIRS: cache }) },
     network,
   });

@@ -6,12 +6,14 @@ import type { EnvironmentRequest } from '#contract/environments/environment-requ
 import { type NpmManifest, NpmPackages, withoutRegistry } from '#contract/environments/packages.ts';
 
 import { BuildNetwork } from './build-network.ts';
-import { type BuildWorkspace, countOf } from './build-workspace.ts';
+import { type BuildWorkspace, countOf, SCRATCH_PATH } from './build-workspace.ts';
 import { readNpmSources } from './sources/npm-sources.ts';
 
 type NpmLock = NonNullable<EnvironmentLock['npm']>;
 
 const SETTINGS = [
+  `cache=${SCRATCH_PATH}/npm`,
+  'prefer-offline=true',
   'audit=false',
   'fund=false',
   'omit-lockfile-registry-resolved=true',
@@ -55,29 +57,21 @@ export function npmLockOf(manifest: NpmManifest, packages: NpmPackages): NpmLock
   return { manifest: { ...own, ...(overrides && { overrides }) }, packages: { ...withoutRegistry(packages), '': own } };
 }
 
-export async function resolveNpm(
-  workspace: BuildWorkspace,
-  wanted: NonNullable<EnvironmentRequest['npm']>,
-  variables: Record<string, string>,
-): Promise<NpmLock> {
-  const { manifest, packages } = wanted;
-  if (packages !== undefined) return npmLockOf(manifest, packages);
-  const npm = await openNpm(workspace, variables);
-  workspace.note('resolving the npm packages');
-  const { stdout } = await npm('resolve the packages', RESOLVE, [await workspace.write('package.json', JSON.stringify(manifest))], true);
-  return npmLockOf(manifest, z.object({ packages: NpmPackages }).parse(JSON.parse(stdout)).packages);
-}
-
-export async function installNpm(
-  workspace: BuildWorkspace,
-  { manifest, packages }: NpmLock,
-  variables: Record<string, string>,
-): Promise<void> {
-  const npm = await openNpm(workspace, variables);
+/** Returns the lock of what it has installed. Resolving and installing share one cache. */
+export async function installNpm(workspace: BuildWorkspace, request: EnvironmentRequest, env: Record<string, string>): Promise<NpmLock> {
+  const npm = await openNpm(workspace, env);
+  async function resolve({ manifest, packages }: EnvironmentRequest['npm'] = { manifest: {} }): Promise<NpmLock> {
+    if (packages !== undefined) return npmLockOf(manifest, packages);
+    workspace.note('resolving the npm packages');
+    const { stdout } = await npm('resolve the packages', RESOLVE, [await workspace.write('package.json', JSON.stringify(manifest))], true);
+    return npmLockOf(manifest, z.object({ packages: NpmPackages }).parse(JSON.parse(stdout)).packages);
+  }
+  const { manifest, packages } = request.lock?.npm ?? (await resolve(request.npm));
   const files = [
     await workspace.write('package.json', JSON.stringify(manifest)),
     await workspace.write('package-lock.json', JSON.stringify({ lockfileVersion: 3, requires: true, packages })),
   ];
   workspace.note(`installing ${countOf(Object.keys(packages).length - 1, 'npm package')}`);
   await npm('install the packages', INSTALL, files);
+  return { manifest, packages };
 }

@@ -38,14 +38,9 @@ export async function packBuild(
   const code = [MAIN, path.join(ROOT, 'package.json'), path.join(ROOT, 'runtime'), ...['zod', 'tar'].map(packagesAround)];
   const reads = [...new Set(code), 'folder' in options ? options.folder : options.ociLayout];
   const program = { file: process.execPath, args: ['--no-warnings', MAIN, file], cwd, reads, writes: [cwd, options.output] };
-  const {
-    code: exitCode,
-    because,
-    how,
-    stderr,
-    machineFailed,
-  } = await runConfined(place, program, request, (child) => child.stdout?.resume());
-  if (exitCode === 0 && because === undefined) return;
+  const ended = await runConfined(place, program, request, (child) => child.stdout?.resume());
+  const { because, how, stderr, machineFailed } = ended;
+  if (ended.code === 0 && because === undefined) return;
   if (because !== undefined) throw new BuildFailure(because);
   request.log?.('stderr', Buffer.from(stderr));
   throw new BuildFailure(explainPackFailure(stderr, how), machineFailed);

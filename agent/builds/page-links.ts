@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 /** The JSON pages of a Python index (PEP 691) and of an npm registry. Their other fields are written by the authors of packages. */
 const JsonPage = z.object({
-  files: z.array(z.object({ url: z.string() })).catch([]),
+  files: z.array(z.object({ url: z.string(), hashes: z.object({ sha256: z.string() }).optional().catch(undefined) })).catch([]),
   versions: z
     .record(
       z.string(),
@@ -16,7 +16,7 @@ const JsonPage = z.object({
 
 const HREF = /<a\s[^<>]*?\bhref\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s"'>]+))/gi;
 
-/** The addresses of the files that an index page lists, as they are written there. */
+/** The addresses of the files that an index page lists, with `#sha256=HASH` if it gives one. */
 export function pageLinks(page: string, contentType: string): string[] {
   if (!contentType.includes('json')) {
     return Array.from(page.matchAll(HREF), ([, double, single, bare]) =>
@@ -27,7 +27,8 @@ export function pageLinks(page: string, contentType: string): string[] {
   }
   try {
     const { files, versions } = JsonPage.parse(JSON.parse(page));
-    return [...files.map(({ url }) => url), ...Object.values(versions).flatMap((version) => version?.dist.tarball ?? [])];
+    const wheels = files.map(({ url, hashes }) => (hashes === undefined ? url : `${url}#sha256=${hashes.sha256}`));
+    return [...wheels, ...Object.values(versions).flatMap((version) => version?.dist.tarball ?? [])];
   } catch {
     return [];
   }

@@ -4,7 +4,7 @@ import type { EnvironmentRequest } from '#contract/environments/environment-requ
 
 import { BuildFailure } from './build-failure.ts';
 import { BuildNetwork } from './build-network.ts';
-import { type BuildWorkspace, countOf, HOST_PATH, type Step } from './build-workspace.ts';
+import { type BuildWorkspace, countOf, HOST_PATH, SCRATCH_PATH } from './build-workspace.ts';
 import { readPythonSources } from './sources/python-sources.ts';
 import { warnOfSystemLibraries } from './system-libraries.ts';
 
@@ -17,19 +17,15 @@ const PLATFORMS = {
   'darwin-x64': 'x86_64-apple-darwin',
 };
 
-/**
- * Runs a command with uv's cache inside the environment, and removes the cache afterwards. uv can then link the unpacked files instead of
- * copying them, which it cannot do from /tmp, another mount.
- */
-const WITH_LINKED_FILES = `
-export UV_CACHE_DIR=${ENVIRONMENT_PATH}/.corpgrid-uv-cache UV_LINK_MODE=hardlink
-"$@" || exit
-chmod -R u+rwX "$UV_CACHE_DIR" && rm -rf "$UV_CACHE_DIR"`;
+/** All steps of a build share this cache. It is inside the environment, because uv cannot link files from another mount. */
+const CACHE = { UV_CACHE_DIR: `${SCRATCH_PATH}/uv`, UV_LINK_MODE: 'hardlink', UV_CONCURRENT_DOWNLOADS: '16' };
+
+type Uv = (goal: string, args: readonly string[], isQuery?: boolean) => ReturnType<BuildWorkspace['run']>;
 
 /** Returns a function that runs `uv pip` on the environment's Python, with the builder's indexes. */
-async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<string, string>>) {
+async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<string, string>>): Promise<Uv> {
   const sources = readPythonSources(workspace.machine);
-  const network = new BuildNetwork(workspace.machine, sources);
+  const network = new BuildNetwork(workspace.machine, sources, workspace.cache);
   const indexes = sources.indexes.map((source) => network.add(source, { hasLinks: true }));
   const options = [
     '--python',
@@ -46,18 +42,13 @@ async function openUv(workspace: BuildWorkspace, variables: Readonly<Record<stri
       network.add(source, { hasLinks: true }) + (/\/$/.exec(source.url.pathname)?.[0] ?? ''),
     ]),
   ];
-  const env = { ...variables, UV_NO_CONFIG: '1', UV_NO_PROGRESS: '1', UV_NO_WRAP: '1', UV_PYTHON_DOWNLOADS: 'never', UV_LINK_MODE: 'copy' };
+  const env = { ...variables, UV_NO_CONFIG: '1', UV_NO_PROGRESS: '1', UV_NO_WRAP: '1', UV_PYTHON_DOWNLOADS: 'never', ...CACHE };
   const target = workspace.isCross ? ['--prefix', ENVIRONMENT_PATH] : [];
   const uv = await workspace.tool('uv');
-  return (goal: string, args: readonly string[], { wrapper = [], ...more }: Partial<Step> & { wrapper?: readonly string[] } = {}) =>
-    workspace.run({
-      tool: 'uv',
-      goal,
-      argv: [...wrapper, uv, 'pip', ...args, ...(args[0] === 'install' ? target : []), ...options],
-      env,
-      network,
-      ...more,
-    });
+  return (goal, args, isQuery = false) => {
+    const argv = [uv, 'pip', ...args, ...(args[0] === 'install' ? target : []), ...options];
+    return workspace.run({ tool: 'uv', goal, argv, env, network, isQuery });
+  };
 }
 
 /** The requirements in the output of `uv pip compile`, each on one line. */
@@ -78,13 +69,8 @@ export function plannedRequirements(output: string): string[] {
  * Pins what has to be installed in addition to the conda packages, which are kept where they satisfy a requirement. Requirements with
  * hashes are a lock already.
  */
-export async function resolvePip(
-  workspace: BuildWorkspace,
-  request: EnvironmentRequest,
-  variables: Record<string, string>,
-): Promise<string[]> {
+async function resolvePip(workspace: BuildWorkspace, request: EnvironmentRequest, uv: Uv): Promise<string[]> {
   const { pip = [], pipConstraints = [], pipOverrides = [], cuda } = request;
-  const uv = await openUv(workspace, variables);
   const wanted = await workspace.write('requirements.txt', pip.join('\n'));
   const overrides = pipOverrides.length === 0 ? [] : ['--overrides', await workspace.write('overrides.txt', pipOverrides.join('\n'))];
   const hasHashes = pip.some((line) => line.includes(' --hash'));
@@ -92,15 +78,8 @@ export async function resolvePip(
   const goal = 'resolve the requirements';
   async function plan(file: string, constraints: readonly string[]): Promise<string[]> {
     const limited = constraints.length === 0 ? [] : ['-c', await workspace.write(file, constraints.join('\n'))];
-    const { stderr } = await uv(goal, [
-      'install',
-      '--dry-run',
-      '-r',
-      wanted,
-      ...limited,
-      ...overrides,
-      ...(hasHashes ? ['--require-hashes'] : []),
-    ]);
+    const checked = hasHashes ? ['--require-hashes'] : [];
+    const { stderr } = await uv(goal, ['install', '--dry-run', '-r', wanted, ...limited, ...overrides, ...checked]);
     return plannedRequirements(stderr);
   }
   let pins = await plan('constraints.txt', pipConstraints);
@@ -118,21 +97,19 @@ export async function resolvePip(
   }
   if (pins.length === 0) return [];
   const compile = ['compile', '--quiet', '--no-deps', '--generate-hashes', '--no-header', '--no-annotate'];
-  const { stdout } = await uv(goal, [...compile, await workspace.write('pins.txt', pins.join('\n'))], { isQuery: true });
+  const { stdout } = await uv(goal, [...compile, await workspace.write('pins.txt', pins.join('\n'))], true);
   return compiledRequirements(stdout);
 }
 
-export async function installPip(
-  workspace: BuildWorkspace,
-  requirements: readonly string[],
-  variables: Record<string, string>,
-): Promise<void> {
-  const uv = await openUv(workspace, variables);
+/** Returns the lock of what it has installed. Only the first step resolves dependencies, and the others find its pages in the cache. */
+export async function installPip(workspace: BuildWorkspace, request: EnvironmentRequest, env: Record<string, string>): Promise<string[]> {
+  const uv = await openUv(workspace, env);
+  const requirements = request.lock?.pip ?? (await resolvePip(workspace, request, uv));
+  if (requirements.length === 0) return [];
   workspace.note(`installing ${countOf(requirements.length, 'Python package')}`);
   const locked = await workspace.write('locked.txt', requirements.join('\n'));
   // Not quiet: the log must say which source distribution is being compiled, which may take many minutes.
-  const { stderr } = await uv('install the packages', ['install', '--no-deps', '-r', locked], {
-    wrapper: ['/bin/sh', '-c', WITH_LINKED_FILES, 'sh'],
-  });
-  if (/^ *Built /m.test(stderr)) await warnOfSystemLibraries(workspace, variables);
+  await uv('install the packages', ['install', '--no-deps', '-r', locked]);
+  if (!workspace.isCross) await warnOfSystemLibraries(workspace, env);
+  return requirements;
 }

@@ -1,9 +1,13 @@
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
+import { createSecureContext } from 'node:tls';
 
 import type { Dispatcher, Response } from 'undici';
 
 import { limited } from '#agent/bulk/paced.ts';
+import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import type { Handler } from '#agent/network/proxy.ts';
 import { MIB } from '#contract/primitives.ts';
 import { proxyFor, type ProxySettings } from '#runtime/net/proxy.ts';
@@ -14,13 +18,15 @@ import { hasCredentials, type Source } from './sources/source.ts';
 /**
  * Serves a source under a made-up host name, and adds its credentials on the way. The credentials never enter the sandbox, where the code of
  * packages runs. That code can read what is below the source's path, and the files that its pages list. The same host and login may
- * serve other teams' archives, which stay out of reach.
+ * serve other teams' archives, which stay out of reach. A file with a known SHA-256 is downloaded once for the tenant's builds.
  */
 
 const MAX_REDIRECTS = 5;
 const MAX_PAGE_BYTES = 128 * MIB;
 const REQUEST_HEADERS = ['accept', 'user-agent'];
 const RESPONSE_HEADERS = ['content-type', 'content-range', 'accept-ranges', 'docker-content-digest'];
+/** uv's cache lasts for one build, whose later steps need not ask again. */
+const FRESH = { 'cache-control': 'max-age=86400' };
 const PACKAGE_FILE = /\.(whl|whl\.metadata|tar\.gz|tar\.bz2|tgz|zip|conda)$/;
 
 type Body = AsyncIterable<Uint8Array>;
@@ -33,9 +39,15 @@ export interface RelayOptions {
   readonly hasLinks: boolean;
   readonly proxy: ProxySettings | undefined;
   readonly authorities: readonly string[];
+  /** The sandbox can reach the source too, and is sent there for whatever is not a plain download. */
+  readonly isOptional?: boolean;
+  /** Another relayed host, to which its pages link. */
+  readonly files?: { readonly origin: string; readonly alias: string } | undefined;
+  /** `hashes` has the SHA-256 of files by their decoded address in the sandbox. The relay adds those that pages list. */
+  readonly downloads?: { readonly cache: BuildCache; readonly hashes: Map<string, string> } | undefined;
 }
 
-function decodedPath(pathname: string): string {
+export function decodedPath(pathname: string): string {
   return pathname.replaceAll(/%([0-9a-f]{2})/gi, (_, hex: string) => String.fromCodePoint(Number.parseInt(hex, 16)));
 }
 
@@ -54,57 +66,70 @@ export function mayRelay({ url }: Source, pathname: string, linked: ReadonlySet<
 }
 
 export function createRelay(options: RelayOptions): Handler {
-  const { source, alias, hasLinks } = options;
+  const { source, alias, hasLinks, isOptional = false, files, downloads } = options;
   const { url: base, token = '', tokenAt = 0 } = source;
   const linked = new Set<string>();
+  const dispatchers = new Map<string | undefined, Dispatcher>();
   return async (request, response, { path, note, paced }) => {
     const [pathname = ''] = path.split('?');
-    if ((request.method !== 'GET' && request.method !== 'HEAD') || !mayRelay(source, pathname, linked)) {
+    if ((request.method !== 'GET' && request.method !== 'HEAD') || !(isOptional || mayRelay(source, pathname, linked))) {
       note(`a request to ${base.host} was refused: a build may only download the packages of its source there`);
       return void response.writeHead(403).end();
     }
     const left = new AbortController();
     response.once('close', () => left.abort());
-    const dispatchers: Dispatcher[] = [];
+    const redirect = (): void => void response.writeHead(307, { location: base.origin + path }).end();
     try {
+      const isWhole = request.method === 'GET' && request.headers.range === undefined && PACKAGE_FILE.test(pathname);
+      const sha256 = isWhole ? downloads?.hashes.get(decodedPath(alias + pathname)) : undefined;
+      const kept = sha256 && (await downloads?.cache.find(sha256));
+      if (kept) response.writeHead(200, { ...FRESH, 'content-length': (await stat(kept)).size });
+      if (kept) return await pipeline(createReadStream(kept, { highWaterMark: MIB }), response);
       const url = new URL(base.origin + path.slice(0, tokenAt) + token + path.slice(tokenAt));
       const reply = await fetchSource(url, request, options, { signal: left.signal, dispatchers });
+      if (isOptional && !reply.ok && reply.status !== 404) return redirect();
       if (reply.status === 401) note(`${base.host} refused the builder’s credentials`);
       const body = limited(paced, 'download', reply.body ?? []);
+      if (sha256 && downloads) return await sendFile(reply, downloads.cache.keeping(sha256, body), response, source);
       if (!hasLinks || !isPage(reply, request)) return await sendFile(reply, body, response, source);
-      const [page, type] = [await readPage(body, base.origin, alias), reply.headers.get('content-type') ?? ''];
+      const [text, type] = [await readPage(body, base.origin, alias), reply.headers.get('content-type') ?? ''];
+      const page = files === undefined ? text : text.replaceAll(`${files.origin}/`, `${files.alias}/`);
       for (const link of pageLinks(page, type)) {
         const target = URL.parse(link, alias + pathname);
         if (target?.origin === alias) linked.add(decodedPath(target.pathname));
+        const listed = /#sha256=([0-9a-f]{64})$/.exec(link)?.[1];
+        if (target && listed) downloads?.hashes.set(decodedPath(target.origin + target.pathname), listed);
       }
-      response.writeHead(200, { 'content-type': type }).end(page);
+      response.writeHead(200, { ...FRESH, 'content-type': type }).end(page);
     } catch (error) {
-      const { cause, name } = error as Error & { cause?: NodeJS.ErrnoException };
-      if (!left.signal.aborted) note(`cannot reach ${base.host}: ${cause?.code ?? name}`);
+      if (isOptional && !response.headersSent) return redirect();
+      const { cause, code, name } = error as NodeJS.ErrnoException & { cause?: NodeJS.ErrnoException };
+      if (!left.signal.aborted) note(`cannot reach ${base.host}: ${cause?.code ?? code ?? name}`);
       if (response.headersSent) response.destroy();
       else response.writeHead(502).end();
-    } finally {
-      await Promise.all(dispatchers.map((dispatcher) => dispatcher.destroy()));
     }
   };
 }
 
-/** Follows redirects, as to a storage service, and sends the credentials only to the source's own origin. */
+/** Follows redirects, as to a storage service, and sends the credentials only to the source's own origin. Idle connections close by themselves. */
 async function fetchSource(
   first: URL,
   { method = 'GET', headers: given }: IncomingMessage,
-  { source, proxy: settings, authorities }: RelayOptions,
-  { signal, dispatchers }: { readonly signal: AbortSignal; readonly dispatchers: Dispatcher[] },
+  { source, proxy: settings, authorities, isOptional }: RelayOptions,
+  { signal, dispatchers }: { readonly signal: AbortSignal; readonly dispatchers: Map<string | undefined, Dispatcher> },
 ): Promise<Response> {
   const { Agent, fetch, ProxyAgent } = await import('undici');
-  const tls = { ca: [...authorities] };
   const headers = Object.fromEntries(REQUEST_HEADERS.flatMap((name) => (typeof given[name] === 'string' ? [[name, given[name]]] : [])));
   // Never a range of a page: `readPage` removes credentials only from a whole one.
   if (PACKAGE_FILE.test(first.pathname)) Object.assign(headers, { 'accept-encoding': 'identity' }, given.range && { range: given.range });
   for (let [url, hops] = [first, 0]; ; hops++) {
     const proxy = settings && proxyFor(url, settings);
-    const dispatcher = proxy === undefined ? new Agent({ connect: tls }) : new ProxyAgent({ uri: proxy, requestTls: tls, proxyTls: tls });
-    dispatchers.push(dispatcher);
+    let dispatcher = dispatchers.get(proxy);
+    if (dispatcher === undefined) {
+      const tls = { secureContext: createSecureContext({ ca: [...authorities] }) };
+      dispatcher = proxy === undefined ? new Agent({ connect: tls }) : new ProxyAgent({ uri: proxy, requestTls: tls, proxyTls: tls });
+      dispatchers.set(proxy, dispatcher);
+    }
     const { authorization } = url.origin === source.url.origin ? source : {};
     const reply = await fetch(url, {
       method,
@@ -114,7 +139,7 @@ async function fetchSource(
       signal,
     });
     const location = reply.headers.get('location');
-    if (location === null || reply.status < 300 || reply.status > 399 || hops === MAX_REDIRECTS) return reply;
+    if (isOptional || location === null || reply.status < 300 || reply.status > 399 || hops === MAX_REDIRECTS) return reply;
     await reply.body?.cancel();
     url = new URL(location, url);
   }
@@ -147,6 +172,7 @@ async function sendFile({ status, ok, headers }: Response, body: Body, response:
   if (!ok && hasCredentials(source)) return void response.writeHead(status).end();
   // `fetch` has decompressed an encoded body.
   const names = headers.has('content-encoding') ? RESPONSE_HEADERS : [...RESPONSE_HEADERS, 'content-length'];
-  response.writeHead(status, Object.fromEntries(names.flatMap((name) => (headers.has(name) ? [[name, headers.get(name) ?? '']] : []))));
+  const passed = Object.fromEntries(names.flatMap((name) => (headers.has(name) ? [[name, headers.get(name) ?? '']] : [])));
+  response.writeHead(status, { ...(ok && FRESH), ...passed });
   await pipeline(body, response);
 }

@@ -21,6 +21,8 @@ export interface ObjectCache {
 const MAX_BYTES = 1024 ** 3;
 /** A file that was used this recently is not evicted, because its attempt may not have opened it yet. */
 const HELD_MS = 600_000;
+/** In the names of the files of build-cache.ts. They only save time, so they are never held. */
+export const OF_BUILD = '.build-';
 /** For this long, attempts share one hash of a file whose size and times stay the same. */
 const SHARED_CHECK_MS = 1_000;
 
@@ -52,7 +54,7 @@ export async function cachedObject(body: Body, cache: ObjectCache, transfer: Tra
   return file;
 }
 
-async function isIntact(file: string, sha256: string, now: Date, transfer: Transfer): Promise<boolean> {
+export async function isIntact(file: string, sha256: string, now: Date, transfer: Transfer): Promise<boolean> {
   using _need = transfer.pace?.bulk.need(transfer.pace, file);
   for (const [known, { at }] of checks) if (Math.abs(now.getTime() - at) >= SHARED_CHECK_MS) checks.delete(known);
   const shared = checks.get(file);
@@ -98,7 +100,8 @@ async function filesIn(folder: string): Promise<CachedFile[]> {
 }
 
 /** The clock may have been set back in the meantime. */
-const isHeld = ({ usedAt }: CachedFile, now: number): boolean => Math.abs(now - usedAt) < HELD_MS;
+const isHeld = ({ file, usedAt }: CachedFile, now: number): boolean =>
+  !path.extname(file).startsWith(OF_BUILD) && Math.abs(now - usedAt) < HELD_MS;
 
 /** Returns false if another attempt has started to use the file since it was listed. */
 async function removeUnused({ file, usedAt }: CachedFile): Promise<boolean> {
@@ -107,7 +110,7 @@ async function removeUnused({ file, usedAt }: CachedFile): Promise<boolean> {
   return true;
 }
 
-async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: ObjectCache): Promise<void> {
+export async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: ObjectCache): Promise<void> {
   const files = await filesIn(folder);
   let taken = files.reduce((sum, { size }) => sum + size, bytes);
   await evictUntilFits({

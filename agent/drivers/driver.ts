@@ -1,4 +1,5 @@
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
+import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import type { ProxyOptions } from '#agent/network/proxy.ts';
 import type { MachineGpus } from '#agent/sandbox/gpu-access.ts';
 import type { EnvironmentTree, ProcessTree, TreeFiles, TreeOptions, TreeUsage } from '#agent/sandbox/process-tree.ts';
@@ -73,6 +74,7 @@ export interface JobRunner {
 export interface PreparedAttempt {
   /** Limits the bandwidth of its connections. */
   readonly bulk?: BulkWork | undefined;
+  readonly buildCache?: BuildCache | undefined;
   /** The id of the job. A driver may keep a sandbox or a runner warm for further attempts of the same job, and for no other job. */
   job?: string | undefined;
   /** The module or the program. Empty if `process.argv` is given. */

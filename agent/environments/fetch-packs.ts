@@ -1,3 +1,7 @@
+import { open } from 'node:fs/promises';
+
+import { onDisk } from '#agent/bulk/paced.ts';
+import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { NoRoomError } from '#agent/bundle/disk-room.ts';
 import { type Listed, listedOf, receive } from '#agent/bundle/fetch-listed.ts';
@@ -9,7 +13,7 @@ import { type ArchiveHead, type ArchiveSource, openPack, PACK_BYTES } from '#run
 const MAX_QUEUED_PACKS = 4;
 
 /** An object of the grid's store as an archive. A machine that serves peers first downloads all of it into `cache`, and reads it there. */
-export function remoteArchive(body: Body, transfer: Transfer, cache?: Pick<BundleCache, 'seed'>): ArchiveSource {
+export function remoteArchive(body: Body, transfer: Transfer, cache?: Pick<BundleCache, 'seed'>, built?: BuildCache): ArchiveSource {
   async function prepare(): Promise<Listed | null> {
     const listed = await listedOf(body, transfer);
     if (listed === null || transfer.peers?.isServing !== true) return listed;
@@ -19,9 +23,18 @@ export function remoteArchive(body: Body, transfer: Transfer, cache?: Pick<Bundl
     return listed;
   }
   let prepared: Promise<Listed | null> | undefined;
+  let own: Promise<string | undefined> | undefined;
   return {
     size: body.size,
     async read(start, end, take) {
+      // Its builder has the archive, unless that was evicted meanwhile.
+      const kept = (await (own ??= built?.find(body.sha256))) ?? '';
+      await using file = await open(kept).catch(() => null);
+      if (file !== null) {
+        const bytes = file.createReadStream({ start, end: end - 1, highWaterMark: PACK_BYTES });
+        for await (const chunk of onDisk(transfer, bytes, [kept])) await take(chunk);
+        return;
+      }
       await receive({ body, listed: await (prepared ??= prepare()), span: { start, end } }, transfer, async (bytes) => {
         let missing = end - start;
         for await (const chunk of bytes) {

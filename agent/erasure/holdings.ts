@@ -106,6 +106,11 @@ export class Holdings {
     return this.#begin(this.#hold(job, terms, own), entries);
   }
 
+  /** Adds a file of the object cache while an attempt of the job runs. */
+  addObject(job: string, terms: DataTerms, name: string): void {
+    this.#hold(job, terms, [`modules/${name}`]);
+  }
+
   /** Call it before an object of the job is fetched for peers. */
   seed(job: string, terms: DataTerms, object: ObjectRef): EndUse {
     const entries = [entryOf(object)];

@@ -20,18 +20,23 @@ export interface Resource {
 
 export interface Source extends AsyncDisposable {
   readonly url: URL;
+  /** The path of each GET that it has answered with a resource. */
+  readonly served: string[];
 }
 
 /** Serves the resources by their paths. */
 export async function serve(resources: ReadonlyMap<string, Resource>): Promise<Source> {
-  const server = createServer(({ url = '', headers: given }, response) => {
+  const served: string[] = [];
+  const server = createServer(({ method, url = '', headers: given }, response) => {
     const { type, bytes, headers, authorization } = resources.get(url) ?? {};
     if (bytes === undefined) return void response.writeHead(404).end();
     if (authorization !== given.authorization) return void response.writeHead(401).end();
+    if (method === 'GET') served.push(url);
     response.writeHead(200, { ...headers, 'content-type': type, 'content-length': bytes.length }).end(bytes);
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
   return {
+    served,
     url: new URL(`http://127.0.0.1:${(server.address() as AddressInfo).port}`),
     [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
   };

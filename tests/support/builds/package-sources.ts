@@ -1,15 +1,14 @@
 import { execFileSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { crc32, gzipSync } from 'node:zlib';
+import { crc32, gzipSync, zstdCompressSync } from 'node:zlib';
 
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { CACHE_FOLDER } from '#runtime/programs/locations.js';
+import { installProgram } from '#runtime/programs/programs.js';
 import { tarOf } from '#tests/support/environments.ts';
 import { type Resource, serve } from '#tests/support/image-registry.ts';
-
-import { installedTool } from './build-grid.ts';
 
 /**
  * One server on loopback with a Python index, an npm registry and a mirror of conda-forge. Everything below `/private` needs credentials.
@@ -26,7 +25,7 @@ type Access = 'public' | 'private';
 type Files = Readonly<Record<string, string>>;
 
 /** A ZIP archive without compression. */
-function zipOf(files: Files): Buffer {
+function zipOf(files: Readonly<Record<string, string | Buffer>>): Buffer {
   const numbers = (...values: number[]): Buffer => Buffer.from(Uint16Array.from(values).buffer);
   const long = (value: number): number[] => [value & 0xffff, value >>> 16];
   let [body, directory] = [Buffer.alloc(0), Buffer.alloc(0)];
@@ -53,6 +52,48 @@ function wheelOf(name: string, version: string, requires: readonly string[]): Bu
   return zipOf({ ...files, [`${info}/RECORD`]: record });
 }
 
+export const SMALL_PYTHON_BYTES = 1024 ** 2;
+
+/**
+ * Sources for a build of a second or two. `/channel` has a `python` that is a virtual environment of the system's Python, with
+ * `SMALL_PYTHON_BYTES` that do not compress. `/simple` has `base`, and `first` and `second`, which depend on it.
+ */
+export function smallSources(): Map<string, Resource> {
+  const resources = new Map<string, Resource>();
+  const add = (location: string, type: string, bytes: Buffer | string) => resources.set(location, { type, bytes: Buffer.from(bytes) });
+  const packed = (files: Files): Buffer =>
+    zstdCompressSync(tarOf(Object.entries(files).map(([file, text]) => ({ path: file, text, mode: 0o755 }))));
+  const python = {
+    'bin/python': '#!/bin/bash\nexec -a "$0" /usr/bin/python3 "$@"\n',
+    'pyvenv.cfg': 'home = /usr/bin\ninclude-system-site-packages = false\n',
+    filler: randomBytes(SMALL_PYTHON_BYTES).toString('base64'),
+  };
+  const subdir = process.arch === 'arm64' ? 'linux-aarch64' : 'linux-64';
+  const packages: Record<string, object> = {};
+  for (const [name, files] of Object.entries<Files>({ python, pip: { 'pip.txt': 'micromamba adds pip to Python' } })) {
+    const record = { name, version: '3.12.0', build: '0', build_number: 0, depends: [], subdir };
+    const paths = Object.entries(files).map(([_path, text]) => ({ _path, path_type: 'hardlink', size_in_bytes: text.length }));
+    const bytes = zipOf({
+      'metadata.json': '{"conda_pkg_format_version":2}',
+      [`info-${name}-3.12.0-0.tar.zst`]: packed({
+        'info/index.json': JSON.stringify(record),
+        'info/paths.json': JSON.stringify({ paths, paths_version: 1 }),
+      }),
+      [`pkg-${name}-3.12.0-0.tar.zst`]: packed(files),
+    });
+    packages[`${name}-3.12.0-0.conda`] = { ...record, sha256: sha256Hex(bytes), size: bytes.length };
+    add(`/channel/${subdir}/${name}-3.12.0-0.conda`, 'application/zip', bytes);
+  }
+  add(`/channel/${subdir}/repodata.json`, 'application/json', JSON.stringify({ info: { subdir }, packages }));
+  add('/channel/noarch/repodata.json', 'application/json', '{"info":{"subdir":"noarch"},"packages":{}}');
+  for (const name of ['base', 'first', 'second']) {
+    const [file, bytes] = [`${name}-1.0-py3-none-any.whl`, wheelOf(name, '1.0', name === 'base' ? [] : ['base'])];
+    add(`/files/${file}`, 'application/zip', bytes);
+    add(`/simple/${name}/`, 'text/html', `<a href="/files/${file}#sha256=${sha256Hex(bytes)}">${file}</a>`);
+  }
+  return resources;
+}
+
 interface CondaRecord {
   readonly fn: string;
   readonly subdir: string;
@@ -66,7 +107,7 @@ function mirroredPackages(): CondaRecord[] {
     const options = ['--yes', '--json', '--download-only', '--override-channels', '--channel', 'conda-forge', '--prefix', `${root}/env`];
     const env = { ...process.env, MAMBA_ROOT_PREFIX: root, CONDA_PKGS_DIRS: `${root}/pkgs`, CONDA_OVERRIDE_GLIBC: '2.28' };
     mkdirSync(root, { recursive: true });
-    const report = execFileSync(`${installedTool('micromamba')}/bin/micromamba`, ['create', ...options, ...MIRRORED], {
+    const report = execFileSync(`${installProgram('micromamba')}/bin/micromamba`, ['create', ...options, ...MIRRORED], {
       env,
       encoding: 'utf8',
     });

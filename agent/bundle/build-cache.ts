@@ -1,0 +1,61 @@
+import { createHash } from 'node:crypto';
+import { link, open, readdir, rm } from 'node:fs/promises';
+import path from 'node:path';
+
+import { type DataScope, scopeText } from '#contract/agent/erasure-link.ts';
+import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
+
+import { hashFile } from './fetch-object.ts';
+import { isIntact, makeRoom, type ObjectCache, OF_BUILD } from './object-cache.ts';
+import type { Transfer } from './transfer.ts';
+
+export type BuildCache = ReturnType<typeof openBuildCache>;
+
+/**
+ * What a builder keeps for one tenant and its pools: downloads, interpreters and finished archives. They are files of the object cache,
+ * which no sandbox can write. A file's name ends in its SHA-256, which is checked before each use.
+ *
+ * @param hold records an entry as data of the job, so that it is erased and expires with that
+ */
+export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: Transfer, hold: (entry: string) => void) {
+  const entryOf = (key: string): string => cacheKeyOf(scopeText(scope), key);
+
+  /** The path of the intact file with this key, if there is one. */
+  async function find(key: string): Promise<string | undefined> {
+    const start = entryOf(key) + OF_BUILD;
+    const name = (await readdir(cache.folder)).find((each) => each.startsWith(start));
+    if (name === undefined) return undefined;
+    hold(entryOf(key));
+    const file = path.join(cache.folder, name);
+    return (await isIntact(file, name.slice(start.length), new Date(cache.now()), transfer).catch(() => false)) ? file : undefined;
+  }
+
+  async function keep(key: string, file: string, sha256?: string): Promise<void> {
+    hold(entryOf(key));
+    const name = entryOf(key) + OF_BUILD + (sha256 ?? (await hashFile(file, transfer)));
+    // Another build may have been first, and some file systems have no links.
+    await link(file, path.join(cache.folder, name)).catch(() => undefined);
+  }
+
+  /** Passes a download on, and keeps it under `sha256` if that is its hash. */
+  async function* keeping(sha256: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    const [partial, hash] = [path.join(cache.folder, `${entryOf(sha256)}.${process.hrtime.bigint()}`), createHash('sha256')];
+    hold(entryOf(sha256));
+    // The last chunk waits until the file is kept, because its reader leaves at once.
+    let last: Uint8Array = new Uint8Array();
+    try {
+      await using file = await open(partial, 'wx', 0o600);
+      for await (const chunk of bytes) {
+        yield last;
+        hash.update((last = chunk));
+        await file.writeFile(chunk);
+      }
+      if (hash.digest('hex') === sha256) await keep(sha256, partial, sha256);
+    } finally {
+      await rm(partial, { force: true });
+    }
+    yield last;
+  }
+
+  return { find, keep, keeping, trim: () => makeRoom(0, cache) };
+}

@@ -1,0 +1,31 @@
+import { globSync } from 'node:fs';
+
+import { expect, it, onTestFinished } from 'vitest';
+
+import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
+import { SMALL_PYTHON_BYTES, smallSources } from '#tests/support/builds/package-sources.ts';
+import { serve } from '#tests/support/image-registry.ts';
+import { startProxy } from '#tests/support/proxy.ts';
+import { userFolder } from '#tests/support/user-folder.ts';
+
+it('a builder does not download its own archive, and erases what it has kept with the build', async () => {
+  await using source = await serve(smallSources());
+  const grid = await startTestGrid();
+  const proxy = await startProxy(grid.url);
+  onTestFinished(() => proxy.close());
+  const environment = { CONDA_CHANNELS: `${source.url.origin}/channel`, UV_DEFAULT_INDEX: `${source.url.origin}/simple` };
+  const { device } = await grid.startAgent('builder', { url: proxy.url, environment });
+  await untilPresent(grid, [device]);
+  await grid.client.put(`/api/builders/${device}`, {});
+  const { corpgrid } = await userFolder(grid, {});
+
+  const run = await corpgrid('run', '--pip', 'first', '--no-workdir', '--', 'python', '-c', 'import base; base.main()');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'base 1.0\n' });
+  expect(proxy.received).toBeLessThan(SMALL_PYTHON_BYTES / 2);
+
+  const kept = (): string[] => globSync('**/cache/*.build-*', { cwd: grid.folder });
+  expect(kept(), 'four packages, the interpreter and the archive').toHaveLength(6);
+  const [built] = await grid.client.environments();
+  await grid.client.delete(`/api/jobs/${built?.build}`);
+  await expect.poll(kept, { timeout: 60_000 }).toEqual([]);
+});
