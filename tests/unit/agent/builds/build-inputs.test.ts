@@ -94,6 +94,18 @@ test.each([
   expect(statuses).toEqual([403, 200, 200, 200, 403, 403]);
 });
 
+test('the relay of a public source leaves redirects and failures to the sandbox, whose proxy checks each host', async () => {
+  const origin = await serve(({ url }, response) =>
+    url === '/cut' ? response.destroy() : response.writeHead(302, { location: '/cut' }).end(),
+  );
+  const options = { alias: 'http://source-1.invalid', hasLinks: true, isOptional: true, proxy: undefined, authorities: [] };
+  const handler = createRelay({ ...options, source: { url: new URL(origin) } });
+  const context = { note: () => undefined, paced: { signal: new AbortController().signal } };
+  const relay = await serve((request, response) => void handler(request, response, { ...context, path: request.url ?? '' }));
+  for (const path of ['/moved', '/cut'])
+    expect((await fetch(relay + path, { redirect: 'manual' })).headers.get('location')).toBe(origin + path);
+});
+
 describe('locks', () => {
   test('a Python package from a URL is not replaced by the index’s package of that name', () => {
     const output =

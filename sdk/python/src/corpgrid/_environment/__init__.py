@@ -130,7 +130,7 @@ def make_plan(
     for package, extras in asked:
         selector.add([package], extras)
     chosen = selector.chosen
-    needed = chosen.named | chosen.copied | code.mentioned
+    needed = chosen.named | chosen.copied | code.mentioned | loaded
     if not pip and not conda:
         # Their files would hide the versions that the given packages need.
         selector.add_spare(code.mentioned)
