@@ -209,6 +209,9 @@ def test_an_exception_cannot_command_the_terminal_but_a_result_keeps_its_text() 
 
 
 def test_the_loaded_classes_are_listed_once_for_each_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Local(Exception):
+        """Its module does not have it, so only the list does."""
+
     roots: list[type] = []
     descendants = classes._descendants
 
@@ -218,5 +221,5 @@ def test_the_loaded_classes_are_listed_once_for_each_result(monkeypatch: pytest.
 
     monkeypatch.setattr(classes, "_descendants", counted)
     for _ in range(2):
-        decode(bytes(encode([KeyError(), OSError()] * 10, 2**20)))
+        decode(bytes(encode([Local(), OSError()] * 10, 2**20)))
     assert roots.count(BaseException) == 2

@@ -1,4 +1,5 @@
-import { globSync } from 'node:fs';
+import { globSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
 
@@ -26,6 +27,13 @@ it('a builder does not download its own archive, and erases what it has kept wit
   const kept = (): string[] => globSync('**/cache/*.build-*', { cwd: grid.folder });
   expect(kept(), 'four packages, the interpreter and the archive').toHaveLength(6);
   const [built] = await grid.client.environments();
-  await grid.client.delete(`/api/jobs/${built?.build}`);
+  const lock = path.join(grid.folder, 'environment.lock');
+  writeFileSync(lock, (await corpgrid('environments', 'lock', built?.id ?? '')).stdout);
+  source.served.length = 0;
+  const locked = await corpgrid('run', '--lock', lock, '--no-workdir', '--', 'python', '-c', 'import first');
+  expect(locked.code, locked.stderr).toBe(0);
+  expect(source.served.toSorted(), 'a build from the lock needs only pages').toEqual(['/simple/base/', '/simple/first/']);
+
+  for (const { build } of await grid.client.environments()) await grid.client.delete(`/api/jobs/${build}`);
   await expect.poll(kept, { timeout: 60_000 }).toEqual([]);
 });
