@@ -153,12 +153,6 @@ exec env -i PATH=/usr/bin:/bin HOME=/tmp "$shell" -c '{ . ./activate.sh; } >&2; 
 /** Runs the packages' activation scripts once, so that jobs need no shell. */
 export async function activate(workspace: BuildWorkspace): Promise<Record<string, string>> {
   const argv = ['/bin/sh', '-c', ACTIVATE, 'sh', await workspace.tool('micromamba'), ENVIRONMENT_PATH];
-  const { stdout } = await workspace.run({
-    tool: 'micromamba',
-    goal: 'activate the environment',
-    argv,
-    env: mambaOf(workspace),
-    isQuery: true,
-  });
-  return activatedVariables(stdout);
+  const step = { tool: 'micromamba', goal: 'activate the environment', argv, env: mambaOf(workspace), isQuery: true } as const;
+  return activatedVariables((await workspace.run(step)).stdout);
 }

@@ -113,10 +113,12 @@ async function removeUnused({ file, usedAt }: CachedFile): Promise<boolean> {
 export async function makeRoom(bytes: number, { folder, now, maxBytes = MAX_BYTES }: ObjectCache): Promise<void> {
   const files = await filesIn(folder);
   let taken = files.reduce((sum, { size }) => sum + size, bytes);
+  // One very large file goes first, instead of all the others.
+  const ranked = files.map((file) => ({ file, usedAt: file.size > MAX_BYTES / 4 ? 0 : file.usedAt }));
   await evictUntilFits({
-    idle: () => files.filter((file) => !isHeld(file, now())),
+    idle: () => ranked.filter(({ file }) => !isHeld(file, now())),
     fits: () => taken <= maxBytes,
-    async evict(file) {
+    async evict({ file }) {
       if (await removeUnused(file)) taken -= file.size;
     },
   });

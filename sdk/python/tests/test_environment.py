@@ -112,7 +112,8 @@ def test_the_first_build_leaves_out_what_only_an_import_can_reach(client: Client
     assert (plan["stubs"], plan["copied"]) == (["unused"], {"corpgrid"})
     assert "unused-1.0.dist-info/METADATA" in plan["package_files"]
     whole = {*plan["request"]["pip"], "unused==1.0"}
-    assert client.plan("import used", more=((), [whole], False, (), True))["stubs"] == [], "a stub would hide the built package"
+    assert client.plan("import used", more=((), [whole - {"unused==1.0"}, whole], False, (), True))["stubs"] == [], "it is built already"
+    assert client.plan("import used, subprocess", more=((), (), False, (), True))["stubs"] == []
 
 
 def test_a_large_installation_sends_what_the_program_uses(client: Client) -> None:

@@ -40,7 +40,7 @@ with corpgrid.Executor() as grid:
     print(json.dumps({"here": look(), "there": grid.submit(look).result(), "files": files, "missing": missing}))`,
   // No string of this program names the package orjson.
   'hidden.py': `
-import subprocess, sys, corpgrid
+import multiprocessing, corpgrid
 name = "nosjro"[::-1]
 def optional():
     try:
@@ -48,7 +48,8 @@ def optional():
     except Exception:
         return "absent"
 def in_child():
-    return subprocess.run([sys.executable, "-c", f"import {name}"], capture_output=True).returncode
+    with multiprocessing.get_context("fork").Pool(1, __import__, (name,)) as pool:
+        return pool.apply(int)
 for call, options in (optional, {}), (in_child, {"durable": False}), (int, {"initializer": __import__, "initargs": (name,)}):
     with corpgrid.Executor(**options) as grid:
         print(grid.submit(call).result())`,

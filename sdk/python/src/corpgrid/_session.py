@@ -42,8 +42,8 @@ class Session:
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
-        self.defers = True
-        """Packages that the program does not import are left out of the build, until a call needs one."""
+        self.defers = job.keys().isdisjoint(("network", "mounts", "secrets"))
+        """Packages that the program does not import are left out of the build, unless repeating a call could have outside effects."""
         self.default_system: str | None = None
         """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
@@ -119,8 +119,7 @@ class Session:
     def needs_new_environment(self, outcome: int, error: BaseException) -> bool:
         """If a new environment would not bring a missing module either, the error gets the reason as a note."""
         if outcome == Outcome.NEEDS_PACKAGES:
-            if self._options.progress:
-                notice("a call needs a package that the program had not imported, and runs again with more of the installed packages")
+            notice("a call needs a package that the program had not imported, so it runs again; import its packages first to avoid that")
             self.defers = False
             return True
         error = error.__cause__ if isinstance(error, StartError) and error.__cause__ else error

@@ -134,8 +134,9 @@ def make_plan(
     if not pip and not conda:
         # Their files would hide the versions that the given packages need.
         selector.add_spare(code.mentioned)
-    deferred = selector.defer(needed) if defers else set()
-    added = set() if chosen.extra else selector.reuse(built, is_alike)
+    # A child process with its own variables would not find the stubs.
+    deferred = selector.defer(needed) if defers and not code.uses_subprocess and "win32" not in systems else set()
+    added = set() if chosen.extra else selector.reuse(built, is_alike, deferred)
     deferred -= chosen.named
     code.add_editable(chosen.copied)
     code.add_unimported()

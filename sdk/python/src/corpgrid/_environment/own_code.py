@@ -40,6 +40,7 @@ class OwnCode:
     def __init__(self, packages: Collection[Package]) -> None:
         self.files: dict[str, Path] = {}
         """The own modules and the data files of their packages, by their path in the worker's folder."""
+        self.uses_subprocess = False
         self.used: set[Package] = set()
         self.mentioned: set[Package] = set()
         """Named in a string, as for `importlib.import_module`."""
@@ -61,6 +62,7 @@ class OwnCode:
     def find(self) -> None:
         main = sys.modules.get("__main__")
         statements, strings = _main_imports(main)
+        self.uses_subprocess = "subprocess" in statements
         self.add([*statements, *(name for name in list(sys.modules) if not self.owners_of(name))], strings)
         # A later cell may import a module that no cell names yet.
         if not getattr(main, "__file__", None) and Path.cwd() not in (Path(os.path.expanduser("~")), Path(Path.cwd().anchor)):
@@ -130,6 +132,7 @@ class OwnCode:
 
     def _note(self, modules: Iterable[str], strings: Iterable[str], is_needed: bool) -> None:
         self._pending += [(name, is_needed) for name in modules]
+        self.uses_subprocess |= is_needed and "subprocess" in modules
         for name in strings:
             owners = self.owners_of(name)
             self.mentioned.update(owners)

@@ -63,13 +63,13 @@ def bytecode_of(files: Mapping[str, Path]) -> dict[str, bytes]:
     return found
 
 
-def cheapest_base(needed: set[Package], bases: Iterable[set[Package]], is_alike: bool) -> set[Package] | None:
+def cheapest_base(needed: set[Package], bases: Iterable[set[Package]], is_alike: bool, spare: set[Package]) -> set[Package] | None:
     """The packages of the environment to which the fewest bytes must be added; None if a new build is needed."""
 
     def cost(base: set[Package]) -> int:
         return sum(package.size for package in needed - base)
 
-    for base in sorted(bases, key=lambda base: (cost(base), len(base), sorted(package.name for package in base))):
+    for base in sorted(bases, key=lambda base: (cost(base), len(spare - base), len(base), sorted(package.name for package in base))):
         # Packages that install into one folder, such as PyQt5 and PyQt5-sip, do not find each other in two places.
         is_apart = all(added.modules.isdisjoint(built.modules) for added in needed - base for built in base)
         if cost(base) <= MAX_COPIED_BYTES and is_apart and all(can_be_copied(package, is_alike) for package in needed - base):

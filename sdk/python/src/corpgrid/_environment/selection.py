@@ -97,13 +97,13 @@ class Selector:
         self.chosen.named = named & {*kept.named, *kept.copied, *kept.missing}
         return named - self.chosen.named
 
-    def reuse(self, built: Iterable[set[str]], is_alike: bool) -> set[Package]:
+    def reuse(self, built: Iterable[set[str]], is_alike: bool, deferred: set[Package]) -> set[Package]:
         """Names the packages of one of these environments instead, if the others can be copied. Returns those others."""
         by_pin = {pip_pin(package): package for package in self._packages.values() if package.conda is None}
         locks = [{by_pin[pin] for pin in pins} for pins in built if pins <= by_pin.keys()]
         # A lock lacks the dependencies that came with conda's Python.
         bases = [named for lock in locks if lock <= (named := self._closure(lock).named)]
-        if (base := cheapest_base(self.chosen.named, bases, is_alike)) is None:
+        if (base := cheapest_base(self.chosen.named, bases, is_alike, deferred)) is None:
             return set()
         added = self.chosen.named - base
         self.chosen.named, self.chosen.copied = base, (self.chosen.copied | added) - base

@@ -56,6 +56,7 @@ def main(result_limit: str, results: str) -> None:
     layout, settings = pickle.loads(setup) if setup else (Layout(), Settings())
     if Path(TIMES_FILE).exists():
         set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
+    os.environ["STUB_WORKER_PID"] = str(os.getpid())
     script.install()
     runner = Runner(int(result_limit), results == "pickle", WorkFolder(layout))
     if initializer:

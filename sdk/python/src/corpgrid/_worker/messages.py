@@ -94,9 +94,11 @@ class Layout(NamedTuple):
 
 
 STUB_MARK = ".stub-imported"
-STUB = f"""open(__path__[0] + "/../{STUB_MARK}", "w").close()
+STUB = f"""import os, signal
+open(__path__[0] + "/../{STUB_MARK}", "x").close()
+os.kill(int(os.environ["STUB_WORKER_PID"]), signal.SIGINT)
 raise RuntimeError(__name__ + " is not installed yet, so corpgrid will repeat this call")""".encode()
-"""Stands in for a package that is not built yet. The file tells the worker of an import in a child process or a `try` block too."""
+"""Stands in for a package that is not built yet. Its first import leaves a file and interrupts the call, also from a child process."""
 
 
 class Outcome(enum.IntEnum):
