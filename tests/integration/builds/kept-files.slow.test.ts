@@ -34,6 +34,6 @@ it('a builder does not download its own archive, and erases what it has kept wit
   expect(locked.code, locked.stderr).toBe(0);
   expect(source.served.toSorted(), 'a build from the lock needs only pages').toEqual(['/simple/base/', '/simple/first/']);
 
-  for (const { build } of await grid.client.environments()) await grid.client.delete(`/api/jobs/${build}`);
+  for (const { build } of await grid.client.environments()) await grid.client.deleteJob(build);
   await expect.poll(kept, { timeout: 60_000 }).toEqual([]);
 });
