@@ -84,6 +84,9 @@ export async function shortCommands(scene: Scene): Promise<Part> {
   const near = { atLeast: 0.9 };
   const targets = {
     trivialCpuMs: { atMost: 4 },
+    trivialOfHyperQueue: { atLeast: 1.2 },
+    tenthOfHyperQueue: { atLeast: 1 },
+    busyOfHyperQueue: { atLeast: 1 },
     tenthOfXargs: near,
     busyOfXargs: { atLeast: 0.98 },
     farTrivial: near,

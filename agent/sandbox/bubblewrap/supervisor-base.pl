@@ -34,7 +34,7 @@ sub write_all {
 
 # Protocol
 
-sub report { write_all(\*STDOUT, 'to the agent', pack 'a N/a*', @_) }
+sub report { write_all(\*STDOUT, 'to the agent', pack '(a N/a*)*', @_) }
 
 sub read_exactly {
   my ($size, $bytes) = (shift, '');

@@ -2,12 +2,12 @@
 # command, relays its output, and kills what the command leaves behind. Users can enter further commands beside it.
 # entered-commands.pl serves those. supervisor-link.ts is the other end of the protocol.
 #
-# It is written in Perl because it needs raw system calls and a cheap fork, and Linux distributions ship Perl but no compiler. It loads no
+# It is written in Perl because it needs raw system calls and a cheap start of processes, and Linux distributions ship Perl but no compiler. It loads no
 # module, so a minimal Perl is enough. It must stay so: inside an image, a module would come from the image (host-perl.ts).
 #
 # The command runs as the same user but cannot interfere: process 1 receives no signals from its own namespace, its /proc entries are closed
 # by PR_SET_DUMPABLE, and the seccomp filter refuses to change its resource limits. A change of its scheduling ends the sandbox.
-use v5.14;
+use v5.16;
 
 # kill(-1) and the cleanup of /tmp would be destructive anywhere else.
 $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
@@ -15,11 +15,11 @@ $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
 my %SYSCALLS = (
   x64 => { close => 3, sigprocmask => 14, sendmsg => 46, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
     clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
-    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112,
+    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112, clone => 56, execve => 59, exit_group => 231,
     seccomp => 317, rename => 82, renameat2 => 316, link => 86, linkat => 265 },
   arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
     clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
-    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157,
+    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157, clone => 220, execve => 221, exit_group => 94,
     seccomp => 277, rename => -1, renameat2 => 276, link => -1, linkat => 37 },
 );
 my $NUMBER = $SYSCALLS{ $ARGV[0] };
@@ -35,9 +35,12 @@ my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ, $TIOCGPTN, $TIOCSPTLCK, $IUTF8) =
 my ($SET_MODE_FILTER, $NEW_LISTENER, $WAIT_KILLABLE, $NOTIF_RECV, $NOTIF_SEND, $NOTIF_CONTINUE) = (1, 8, 32, 0xc0502100, 0xc0182101, 1);
 my ($O_PATH, $STATX_BASIC, $RENAME_EXCHANGE, $FICLONE, $EIO, $EACCES, $EXDEV, $ENOTEMPTY) = (0x200000, 0x7ff, 2, 0x40049409, 5, 13, 18, 39);
 my ($NOTIF_SET_FLAGS, $SYNC_WAKE_UP, $OWN_CALL, $STALE_FOLDER) = (0x40082104, 1, 0x63677264, 200);
+my ($SIGCHLD, $CLONE_VM_VFORK, $ENOEXEC, $ENODEV, $ENOTDIR, $ETIMEDOUT, $ESTALE) = (17, 0x4100, 8, 19, 20, 110, 116);
 my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
 my $GRACE_SECONDS = 1;
 my $TICK_SECONDS = 0.1;
+# The pipes are not read for this long after the start and after a small write, so that the agent is not woken for every byte.
+my ($FIRST_REST_SECONDS, $REST_SECONDS) = (0.003, 0.001);
 
 sub now {
   my ($clock, $time) = (shift // $CLOCK_MONOTONIC, "\0" x 16);
@@ -168,19 +171,28 @@ sub reset_folders {
   set_time($_) for @folders;
 }
 
+# For the files that are read after every command, where opening would cost more than reading.
+sub kernel_file {
+  state %files;
+  $files{ $_[0] } or open $files{ $_[0] }, '<', $_[0];
+  sysseek $files{ $_[0] }, 0, 0;
+  sysread $files{ $_[0] }, my $text, 4096;
+  return $text // '';
+}
+
 # What the next command would inherit: priority and policy, cores, I/O priority, and the priority of the session.
 sub scheduling {
   my ($attributes, $cores) = ("\0" x 56, "\0" x 1024);
   syscall $NUMBER->{sched_getattr}, 0, $attributes, 56, 0;
   syscall $NUMBER->{sched_getaffinity}, 0, 1024, $cores;
-  return join ' ', $attributes, $cores, syscall($NUMBER->{ioprio_get}, $IOPRIO_WHO_PROCESS, 0), contents('/proc/self/autogroup');
+  return join ' ', $attributes, $cores, syscall($NUMBER->{ioprio_get}, $IOPRIO_WHO_PROCESS, 0), kernel_file('/proc/self/autogroup');
 }
 
 # Closed TCP connections block their ports, and System V objects outlive their processes.
 sub is_reusable {
   return 0 if scheduling() ne shift;
-  return 0 if contents('/proc/net/sockstat') =~ / tw [1-9]/;
-  return 0 + !grep { contents("/proc/sysvipc/$_") =~ /\n./ } qw(shm sem msg);
+  return 0 if kernel_file('/proc/net/sockstat') =~ / tw [1-9]/;
+  return 0 + !grep { kernel_file("/proc/sysvipc/$_") =~ /\n./ } qw(shm sem msg);
 }
 
 # Processes
@@ -192,26 +204,6 @@ my $main_filter;
 my @worker_pipes;
 
 sub other_processes { grep { /^\d+$/ && $_ != 1 } names('/proc') }
-
-sub start {
-  my ($argv, $environment, $folder, $file_limit, $errors, @streams) = @_;
-  my $pid = fork // die "cannot start a process: $!\n";
-  return $pid if $pid;
-  # A group of its own: the supervisor's group includes processes outside the sandbox.
-  # An entered command, which has no $errors, gets a session, and with it the terminal that it may have been given.
-  if ($errors) { setpgrp 0, 0 } else { call('setsid'); ioctl $streams[0], $TIOCSCTTY, 0 }
-  call('dup3', fileno $streams[$_], 0 + $_, 0) for 0 .. $#streams;
-  call('sigprocmask', $SIG_UNBLOCK, $ONLY_SIGCHLD, 0, 8);
-  set_limit('fsize', $file_limit);
-  call('prctl', $PR_SET_SECCOMP, $SECCOMP_MODE_FILTER, pack('S x6 P', length($main_filter) / 8, $main_filter), 0, 0) if $errors && $main_filter;
-  %ENV = @$environment;
-  $ENV{PWD} = $folder if $folder ne '' && chdir $folder;
-  sleep until @$argv; # Without a command it only keeps the sandbox open.
-  exec { $argv->[0] } @$argv;
-  my $errno = 0 + $!;
-  syswrite $errors // \*STDERR, $errors ? $errno : "corpgrid: cannot run $argv->[0]: $!\n";
-  exit($errors || $errno == $ENOENT ? 127 : 126);
-}
 
 # Entered commands by id: pid, input (a handle), unwritten (bytes), ends_input, outputs (handles by letter), may_report, terminal (its master) and status.
 my %entered;
@@ -241,13 +233,16 @@ sub run {
   if ($stdout_path eq '') { pipe $pipes{o}, $stdout or die "pipe: $!\n" }
   else { open $stdout, '+<', $stdout_path or die "cannot open the output: $!\n" }
   pipe $pipes{e}, my $stderr or die "pipe: $!\n";
+  # The command can read its own output through /proc, and empty a pipe that was ready.
+  fcntl $_, $F_SETFL, $O_NONBLOCK for values %pipes;
   pipe my $start_errors, my $start_errors_end or die "pipe: $!\n";
   my $scheduling = scheduling();
   report('s', '');
   my $main = start(\@argv, \@environment, $folder, $file_limit, $start_errors_end, $stdin, $stdout, $stderr, @worker_pipes);
-  close $_ for $stdin, $stdout, $stderr, $start_errors_end, splice @worker_pipes;
+  # The outputs stay open here too, so that their ends do not wake the supervisor.
+  close $_ for $stdin, $start_errors_end, splice @worker_pipes;
 
-  my ($status, $max_resident, $tasks, $is_empty, $is_stopped, $is_trickling) = (undef, 0, 0, 0, 0, 0);
+  my ($status, $max_resident, $tasks, $is_empty, $is_stopped, $rest) = (undef, 0, 0, 0, 0, $FIRST_REST_SECONDS);
   my $reap = sub {
     while (1) {
       my ($raw, $usage) = ("\0" x 4, "\0" x 144);
@@ -264,25 +259,23 @@ sub run {
       $tasks = 1 + map { names("/proc/$_/task") } other_processes() if kill 0, -1;
     }
   };
-  my $relay = sub {
-    my ($stream) = grep { $pipes{$_} == $_[0] } keys %pipes;
+  my $read_output = sub {
     my $size = sysread $_[0], my $bytes, 65536;
-    $size ? report($stream, $bytes) : delete $pipes{$stream};
-    $is_trickling = $size && $size < 1024;
+    $rest = $size < 1024 && $REST_SECONDS;
+    return ($_[0] == $pipes{e} ? 'e' : 'o', $bytes);
   };
 
   my ($grace, $last) = ($GRACE_SECONDS, undef);
   until ($is_empty || $grace <= 0) {
-    # After a small write the pipes rest for a millisecond, so that the agent is not woken for every byte.
-    my @sources = (\*STDIN, $child_events, $overlay_calls // (), $is_trickling ? () : values %pipes);
+    my @sources = (\*STDIN, $child_events, $overlay_calls // (), $rest ? () : values %pipes);
     my @entered_outputs = map { values %{ $_->{outputs} } } grep { $_->{may_report} > 0 } values %entered;
-    my $timeout = $is_trickling ? 0.001 : $is_stopped || defined $status ? $TICK_SECONDS : undef;
-    $is_trickling = my $must_drain = 0;
+    my $timeout = $rest || ($is_stopped || defined $status ? $TICK_SECONDS : undef);
+    $rest = my $must_drain = 0;
     for my $source (readable($timeout, @sources, @entered_outputs)) {
       next if grep { $_ == $source } @entered_outputs;
       if ($source == $child_events) { sysread $child_events, my $event, 128; $reap->($WNOHANG); next }
       if ($source == $overlay_calls) { receive_call(); next }
-      if ($source != \*STDIN) { $relay->($source); next }
+      if ($source != \*STDIN) { report($read_output->($source)); next }
       my ($command, @fields) = receive();
       if ($command eq 'signal') { kill $fields[0], @fields[1 .. $#fields] }
       elsif ($command eq 'stop') { $is_stopped = 1 }
@@ -296,7 +289,7 @@ sub run {
     serve_calls() unless $is_empty;
     if ($must_drain) {
       # A pipe holds at most 1 MiB. The command may go on writing.
-      for (1 .. 16) { my @full = readable(0, values %pipes) or last; $relay->($_) for @full }
+      for (1 .. 16) { my @full = readable(0, values %pipes) or last; report($read_output->($_)) for @full }
       report('d', '');
     }
     # Repeated, because a process that has not stopped yet can continue another one.
@@ -312,12 +305,14 @@ sub run {
   my $leftovers = $is_empty ? 0 : grep { !is_entered($_) } other_processes();
   end_entered($_) for keys %entered;
   unless ($is_empty) { kill 'KILL', -1; $reap->(0) }
-  while (my @sources = readable(0, values %pipes)) { $relay->($_) for @sources }
+  my @last_output;
+  while (my @sources = readable(0, values %pipes)) { push @last_output, $read_output->($_) for @sources }
+  defined $status or die "the command has ended without a status\n";
   sysread $start_errors, my $errno, 16;
   # A command must not be able to kill the supervisor with a folder that cannot be removed.
   my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable($scheduling) } // 0;
   chdir '/' if $overlay_calls;
-  report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
+  report(@last_output, 'x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
 }
 
 # Listens on the sandbox's loopback and passes the socket to the agent, in the format of Node's IPC channel (network-port.ts).
@@ -361,6 +356,7 @@ sub set_up {
   call('prctl', $PR_SET_PDEATHSIG, $SIGKILL, 0, 0, 0);
   set_limit($_, $limits{$_}) for keys %limits;
   umask 022;
+  $SIG{FPE} = 'DEFAULT'; # Perl ignores this signal, and commands would inherit that.
   watch_calls($overlay_filter) if $overlay_filter;
   call('sigprocmask', $SIG_BLOCK, $ONLY_SIGCHLD, 0, 8);
   open $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC) or die "signalfd: $!\n";

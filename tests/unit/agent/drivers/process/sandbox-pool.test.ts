@@ -17,6 +17,36 @@ describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
     expect(outputs.join('')).toBe('cold\ncold\nwarm\ncold\ncold\n');
   });
 
+  it.runIf(process.platform === 'linux')('starts one process for each shard, and on x64 copies no memory for it', async () => {
+    async function counts() {
+      // The process id, and the page faults of the supervisor. A fork causes about 100 of them.
+      const text = await outputOf({ job: 'counted', run: ['cut', '-d', ' ', '-f', '1,10', '/proc/self/stat', '/proc/1/stat'] });
+      const [pid = NaN, , , faults = NaN] = text.split(/\s/).map(Number);
+      return { pid, faults };
+    }
+    const first = await counts();
+    let last = first;
+    for (let shard = 0; shard < 20; shard++) last = await counts();
+    expect([first.pid, last.pid]).toEqual([2, 22]);
+    if (process.arch === 'x64') expect((last.faults - first.faults) / 20).toBeLessThan(10);
+  });
+
+  it.runIf(process.platform === 'linux')('finds programs as execvp does, and stays warm after a failed start', async () => {
+    const files = { 'denied/tool': 'echo denied', 'denied/only': '', 'bin/tool': 'echo "$0" "$@"', here: 'echo here', file: '' };
+    const layer = writeLayer(folder, files);
+    const entries = layer.entries.map((entry) => ({ ...entry, executable: ['bin/tool', 'here'].includes(entry.path) }));
+    const command = { job: 'search', process: { layers: [{ ...layer, entries }], env: { PATH: '/missing:file:denied:bin:/bin:' } } };
+    expect(await outputOf({ ...command, run: ['tool', '', '0', 'é'] })).toBe('bin/tool  0 é\n');
+    expect(await outputOf({ ...command, run: ['here'] })).toBe('here\n');
+    expect((await run({ ...command, run: ['only'] })).result).toMatchObject({ reason: expect.stringMatching(/not an executable file/) });
+    expect((await run({ ...command, run: ['7'] })).result).toMatchObject({ reason: expect.stringMatching(/not found/) });
+    expect(await outputOf({ ...command, run: WARMTH })).toBe('warm\n');
+  });
+
+  it.runIf(process.platform === 'linux')('starts a command with no signal blocked or ignored', async () => {
+    expect(await outputOf({ run: ['grep', '-E', '^Sig(Blk|Ign)', '/proc/self/status'] })).toMatch(/^SigBlk:\s0+\nSigIgn:\s0+\n$/);
+  });
+
   it('is used by one attempt at a time', async () => {
     await outputOf({ job: 'parallel', run: 'true' });
     const outputs = await Promise.all(['1', '2', '3'].map((input) => outputOf({ job: 'parallel', input, run: 'cat >>file; cat file' })));
