@@ -98,6 +98,10 @@ export const ResultsPage = z.strictObject({
 });
 export type ResultsPage = z.infer<typeof ResultsPage>;
 
+/** With a cursor, an append also waits briefly for results. It is in the URL, where older coordinators ignore it. */
+export const AppendQuery = z.object({ cursor: z.string().optional() });
+export const AppendAnswer = Appended.extend({ page: ResultsPage.optional() });
+
 /**
  * A call of a job with `open.calls`. The client chooses `id`, and repeats the request until it has a result. A call runs again if its
  * worker is lost, if the job restarts, or if the response with its result is lost.

@@ -5,7 +5,7 @@ import { AttemptResourceUse } from '../api/history.ts';
 import type { JobDescription } from '../api/job-description.ts';
 import { type JobUpdate, MAX_UPDATE_WAIT_MS } from '../api/job-update.ts';
 import { type HistoryEntry, JobSummary, ShardDetail } from '../api/live.ts';
-import { Append, Appended, Close, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '../api/open-jobs.ts';
+import { Append, AppendAnswer, AppendQuery, Close, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '../api/open-jobs.ts';
 import { ResultTable } from '../api/result-table.ts';
 import { type JobFiles, RetryChanges } from '../api/retry.ts';
 import { ReuseReport } from '../api/reuse-report.ts';
@@ -90,7 +90,7 @@ export const JOB_ROUTES = {
   'POST /api/jobs/:id/shards/:index/restart': { id: 'restartShard', summary: 'Stop a running shard and run it again, without counting a failure', roles: SUBMITTERS, params: ByShard, response: json<{ id: string; index: number }>(),
     audit: ['jobs', 'restart/restarted a shard of the job {job}'] },
   'GET /api/jobs/:id/shards/:index/resources': { id: 'getShardResources', summary: 'Get the CPU and memory use of a shard’s running attempts over time', roles: VIEWERS, params: ByShard, response: z.array(AttemptResourceUse) },
-  'POST /api/jobs/:id/shards': { id: 'appendShards', summary: 'Append shards to an open job', roles: SUBMITTERS, params: ByJob, body: Append, response: Appended, audit: false,
+  'POST /api/jobs/:id/shards': { id: 'appendShards', summary: 'Append shards to an open job', roles: SUBMITTERS, params: ByJob, query: AppendQuery, body: Append, response: AppendAnswer, audit: false,
     description: 'Idempotent by `first`. See docs/reference/open-jobs.md.' },
   // It only reads, and is a POST because its cursor may be too long for a URL.
   'POST /api/jobs/:id/results': { id: 'awaitResults', summary: 'Wait for the next results of an open job', roles: SUBMITTERS, params: ByJob, body: ResultsQuery, response: ResultsPage, usesCachedKey: true, audit: false },

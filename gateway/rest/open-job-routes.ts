@@ -9,8 +9,11 @@ import { shardsWait } from './shards-wait.ts';
 
 /** A request without results checks this often why the shards wait, and whether its client is still there. */
 const CHECK_MS = 1_000;
+/** How long an append with a cursor waits for results. Its client cannot append more meanwhile. */
+const APPEND_WAIT_MS = 50;
 /** Ends the cursor of a response with `waiting`, so that the client also learns when the wait is over. */
 const WAS_WAITING = '.';
+const withoutMark = (cursor: string): string => (cursor.endsWith(WAS_WAITING) ? cursor.slice(0, -WAS_WAITING.length) : cursor);
 
 /** Appending shards to an open job or calling its workers, receiving the results, and closing it (docs/reference/open-jobs.md). */
 export function openJobRoutes(serve: Serve, args: GatewayArgs): void {
@@ -28,7 +31,13 @@ export function openJobRoutes(serve: Serve, args: GatewayArgs): void {
     }
   }
 
-  serve('POST /api/jobs/:id/shards', ({ params, body, by }) => jobs.append(params.id, body, by));
+  serve('POST /api/jobs/:id/shards', async ({ params: { id }, query: { cursor }, body, by, scope }) => {
+    const appended = await jobs.append(id, body, by);
+    if (cursor === undefined) return appended;
+    // The shards are stored, so an error is left to the client's next request for results.
+    const page = await jobs.results(id, { cursor: withoutMark(cursor), waitMs: APPEND_WAIT_MS }, scope).catch(() => undefined);
+    return page?.results.length ? { ...appended, page } : appended;
+  });
 
   serve('POST /api/jobs/:id/calls', async ({ params: { id }, body: call, by, reply }) => {
     return longPoll<WorkerCallAnswer>(reply, call.waitMs, async (waitMs) => {
@@ -55,7 +64,7 @@ export function openJobRoutes(serve: Serve, args: GatewayArgs): void {
 
   serve('POST /api/jobs/:id/results', async ({ params: { id }, body: query, scope, reply }) => {
     const wasWaiting = query.cursor.endsWith(WAS_WAITING);
-    const cursor = wasWaiting ? query.cursor.slice(0, -WAS_WAITING.length) : query.cursor;
+    const cursor = withoutMark(query.cursor);
     return longPoll<ResultsPage>(reply, query.waitMs, async (waitMs) => {
       const page = await jobs.results(id, { cursor, waitMs }, scope);
       if (page.results.length > 0 || page.ended) return [page, true];

@@ -5,6 +5,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
+import { AppendAnswer, ResultsPage } from '#contract/api/open-jobs.ts';
 import { connect, type Job } from '#sdk/index.ts';
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { runInside, startWaitingJob } from '#tests/support/entered-jobs.ts';
@@ -12,6 +13,7 @@ import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { START_PROBE, startOf } from '#tests/support/start-probe.ts';
+import { fewestStatements } from '#tests/support/sql-statements.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 
@@ -153,6 +155,34 @@ it('runs a command for a program that uses the SDK', async () => {
   const job = await client.run({ run: ['echo', 'hello'], workdir: false });
   expect(await (await job.results())[0]?.text()).toBe('hello\n');
   expect(await job.verify()).toMatchObject({ ok: true });
+});
+
+it('needs a bounded number of SQL statements for a job of one command', async () => {
+  const client = await connect({ url: grid.url, key: grid.adminKey });
+  const run = async (): Promise<unknown> => (await client.run({ run: ['true'], workdir: false })).results();
+  expect(await fewestStatements(grid, run, 70)).toBeLessThanOrEqual(70);
+});
+
+it('needs three SQL statements for an appended shard that its client waits for', async () => {
+  const job = await (await connect({ url: grid.url, key: grid.adminKey })).open({ run: ['true'], workdir: false });
+  onTestFinished(async () => void (await job.cancel()));
+  let [first, cursor] = [0, ''];
+  const append = async () =>
+    AppendAnswer.parse(await grid.client.post(`/api/jobs/${job.id}/shards?cursor=${cursor}`, { first, shards: [{}] }));
+  async function call(): Promise<void> {
+    let { page } = await append();
+    while (!page?.results.length) page = ResultsPage.parse(await grid.client.post(`/api/jobs/${job.id}/results`, { cursor }));
+    expect(page.results).toMatchObject([{ shard: first, state: 'done' }]);
+  }
+  // The repeated append finds the result however slow the machine is.
+  await call();
+  expect(await append()).toMatchObject({ shards: 1, unfinished: 0, page: { cursor: '0', results: [{ shard: 0 }] } });
+  async function next(): Promise<void> {
+    [first, cursor] = [first + 1, `0-${first}`];
+    await call();
+  }
+  // The key, the append with its lease, and the vote.
+  expect(await fewestStatements(grid, next, 3)).toBe(3);
 });
 
 it('delivers results in shard order while a later shard still runs, and the rest after the end', async () => {

@@ -43,6 +43,7 @@ class Grid:
         self.polled = threading.Semaphore(0)
         self.own_files: dict[str, Path] = {}
         self.jobs = 0
+        self.ends_at_once = False
         self._changed = threading.Condition()
         self._results: list[dict[str, Any]] = []
         self._shards = 0
@@ -51,16 +52,22 @@ class Grid:
         with self._changed:
             if path == "/api/jobs":
                 self.jobs, self._shards, self._results = self.jobs + 1, 0, []
-            elif path.endswith("/shards"):
+            elif path.partition("?")[0].endswith("/shards"):
                 self._shards += len(body["shards"])
                 for shard in range(body["first"], self._shards):
                     self.appended.put(shard)
+                if "?cursor=" in path and self.ends_at_once:
+                    self.end(self.appended.get(), ONE)
+                    return {"page": self._page(int(path.partition("=")[2] or 0))}
             elif path.endswith("/results"):
                 self.polled.release()
                 seen = int(body["cursor"] or 0)
                 self._changed.wait_for(lambda: self._results[seen:], body["waitMs"] / 1000)
-                return {"results": self._results[seen:], "cursor": str(len(self._results)), "shards": self._shards, "ended": False}
+                return self._page(seen)
         return {"entries": [], "next": "", "warning": "it does not run on win32-x64"}
+
+    def _page(self, seen: int) -> dict[str, Any]:
+        return {"results": self._results[seen:], "cursor": str(len(self._results)), "shards": self._shards, "ended": False}
 
     def end(self, shard: int, result: dict[str, Any]) -> None:
         with self._changed:
@@ -97,6 +104,28 @@ def executor(grid: Grid) -> Iterator[corpgrid.Executor]:
     with corpgrid.Executor(2) as executor:
         yield executor
         executor._dispatcher.abort()
+
+
+def test_an_append_brings_its_result_unless_another_has_followed(grid: Any) -> None:
+    job, grid.ends_at_once = _open_job.OpenJob(grid, print), True
+    for shard in range(3):
+        job.append(shard, [(b"", [])], is_awaited=True)
+        assert job.results(0)["results"] == [{"shard": shard, **ONE}]
+    assert not grid.polled.acquire(blocking=False)
+    job.append(3, [(b"", [])], is_awaited=True)
+    job.append(4, [(b"", [])])
+    assert job.results(0) == {"results": [{"shard": 3, **ONE}], "cursor": "4", "shards": 5, "ended": False}
+
+
+def test_short_calls_finish_if_the_coordinator_ignores_the_cursor_of_an_append(
+    grid: Grid, executor: corpgrid.Executor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Batcher, "is_short", lambda *_: True)
+    monkeypatch.setattr(_dispatcher, "_POLL_SECONDS", 600)
+    for _ in range(3):
+        future = executor.submit(abs, 1)
+        grid.end_next(ONE)
+        assert future.result() == 1
 
 
 def test_an_error_while_reading_a_result_fails_only_its_call(

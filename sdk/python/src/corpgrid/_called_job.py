@@ -52,7 +52,7 @@ class CalledJob(OpenJob):
             fix = "Upgrade the coordinator, or leave out durable=False."
             raise GridError(error.code, "The coordinator is too old for durable=False.", path="durable", fix=fix) from None
 
-    def append(self, first: int, shards: list[tuple[bytes, list[Reference]]]) -> None:
+    def append(self, first: int, shards: list[tuple[bytes, list[Reference]]], is_awaited: bool = False) -> None:
         # Once a call is sent, the end of the job fails it. Before that, another job can take it.
         was_idle = first > 0 and len(self.batches) == len(shards) and time.time() - self._answered_at > _IDLE_SECONDS
         if was_idle and super().results(0)["ended"]:

@@ -163,13 +163,9 @@ class Dispatcher:
         if job is not None:
             self._stop_shards(job, shards)
 
-    def _stop_shards(self, job: OpenJob, shards: Iterable[int]) -> None:
-        for shard in shards:
-            if shard not in job.batches:
-                job.stopping.discard(shard)
-            elif not job.stop_shard(shard):
-                job.stopping.discard(shard)
-                self._console.note("a cancelled call keeps running, because the coordinator is too old to stop it")
+    def _stop_shards(self, job: OpenJob, shards: list[int]) -> None:
+        if not job.stop_shards(shards):
+            self._console.note("a cancelled call keeps running, because the coordinator is too old to stop it")
 
     def settings(self, is_thorough: bool) -> Packed:
         """For the next calls. They get new workers if the program has loaded edited code, or has changed the files that it sends."""
@@ -223,7 +219,8 @@ class Dispatcher:
             self._finished += count
             if self.unfinished == 0 and self._session is not None:
                 self._session.packer.drop_copies()
-            self._can_send.notify()
+            if self._waiting or self._state is _State.CLOSING:
+                self._can_send.notify()
 
     def _put_back(self, calls: list[Call]) -> None:
         with self._lock:
@@ -285,14 +282,18 @@ class Dispatcher:
                         batches.append(batch)
                         job.batches[job.shards] = batch
                         job.shards += 1
-                self._can_receive.notify()
+                is_awaited = self.unfinished == len(batches) == 1 and self._batcher.is_short(batches[0][0])
+                if not is_awaited:
+                    self._can_receive.notify()
             if batches:
-                job.append(first, [shard_of(batch) for batch in batches])
+                job.append(first, [shard_of(batch) for batch in batches], is_awaited)
         except Exception as error:
             if isinstance(error, ConflictError) and job is not None:
                 job.state = JobState.REFUSING
             else:
                 self.abort(error.with_traceback(None), job)
+        with self._lock:
+            self._can_receive.notify()
 
     def _open_job(self, session: Session) -> OpenJob:
         with self._lock:

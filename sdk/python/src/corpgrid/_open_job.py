@@ -81,6 +81,7 @@ class OpenJob:
         self._abandoned = threading.Event()
         self._path = f"/api/jobs/{self.id}"
         self._cursor = ""
+        self._page: dict[str, Any] | None = None
         self._log_cursor = ""
         self._reading_log = threading.Lock()
         self._has_warned = False
@@ -99,18 +100,21 @@ class OpenJob:
             self.submit({name: value for name, value in spec.items() if name != "fileTimes"})
         self.state = JobState.OPEN
 
-    def append(self, first: int, shards: list[tuple[bytes, list[Reference]]]) -> None:
+    def append(self, first: int, shards: list[tuple[bytes, list[Reference]]], is_awaited: bool = False) -> None:
+        """`is_awaited`: the response should also bring the result, if that comes soon. This saves `results` a request."""
         body = {"first": first, "shards": [self._shard(data, files) for data, files in shards]}
-        self._request("POST", f"{self._path}/shards", body)
+        query = f"?cursor={quote(self._cursor)}" if is_awaited else ""
+        # Replaced before `stored` grows, because an older page would suggest that the coordinator has lost shards.
+        self._page = self._request("POST", f"{self._path}/shards{query}", body).get("page")
         self.stored = first + len(shards)
 
     def results(self, wait_seconds: float) -> dict[str, Any]:
         """The results that no earlier call has returned."""
-        answer: dict[str, Any] = self._request(
-            "POST", f"{self._path}/results", {"cursor": self._cursor, "waitMs": int(wait_seconds * 1000)}
-        )
-        self._cursor = answer["cursor"]
-        return answer
+        page, self._page = self._page, None
+        if page is None:
+            page = dict(self._request("POST", f"{self._path}/results", {"cursor": self._cursor, "waitMs": int(wait_seconds * 1000)}))
+        self._cursor = page["cursor"]
+        return page
 
     def first_warnings(self) -> list[str]:
         """The job's warnings, such as that of a system that lacks a package. Later calls return none."""
@@ -144,6 +148,12 @@ class OpenJob:
                 if not page["entries"]:
                     return
                 yield from page["entries"]
+
+    def stop_shards(self, shards: list[int]) -> bool:
+        """Stops those that are unfinished, and returns False if any keeps running."""
+        refused = [shard for shard in shards if shard in self.batches and not self.stop_shard(shard)]
+        self.stopping.difference_update(refused, [shard for shard in shards if shard not in self.batches])
+        return not refused
 
     def stop_shard(self, shard: int) -> bool:
         """It has no effect until a device has the shard. Returns False if the coordinator is a release that cannot do it."""
