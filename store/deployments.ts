@@ -1,5 +1,5 @@
 import type { LogStream } from '#contract/agent/attempt-report.ts';
-import type { DeploymentLimits } from '#contract/api/deployments.ts';
+import type { DeploymentLimits, EntitySummary } from '#contract/api/deployments.ts';
 import type { EntityKind, Outcome, Trial } from '#contract/deployments/turns.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 
@@ -55,14 +55,7 @@ export interface EntityName {
   readonly id: string;
 }
 
-export interface EntityRow extends EntityName {
-  readonly turns: number;
-  readonly stateBytes: number;
-  readonly activeAt: number;
-  readonly device: string | null;
-  readonly crashes: number;
-  readonly lastCrash: { readonly at: number; readonly error: string } | null;
-}
+export type EntityRow = Readonly<Omit<EntitySummary, 'deviceName' | 'queued'>>;
 
 /** `turns` and `crashes` are added. A null `state`, `preview`, `device` or `lastCrash` keeps the stored one. */
 export interface EntityChange extends Omit<EntityRow, 'stateBytes'> {

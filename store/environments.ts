@@ -1,20 +1,10 @@
-import type { BuiltEnvironment, EnvironmentPlatform } from '#contract/environments/built-environment.ts';
+import type { EnvironmentSummary } from '#contract/api/environments.ts';
+import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
 
 /** A tenant's request for an environment, which is being built or is ready. Requests whose build failed have no row. */
-export interface EnvironmentRow {
-  /** The hash of the tenant, the platform and the request. */
-  readonly id: string;
-  readonly tenant: string;
-  readonly name: string;
-  readonly platform: EnvironmentPlatform;
+export interface EnvironmentRow extends Readonly<Omit<EnvironmentSummary, 'state'>> {
   /** The id of the build job. The job is created after this row, and may be deleted before it. */
   readonly build: string;
-  /** Null until the result of the build has been recorded. */
-  readonly built: BuiltEnvironment | null;
-  /** The device that built it; null while that is unknown. */
-  readonly builder: string | null;
-  readonly createdAt: number;
-  readonly usedAt: number;
 }
 
 export type NewEnvironment = Pick<EnvironmentRow, 'id' | 'tenant' | 'name' | 'platform' | 'build'>;

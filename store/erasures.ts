@@ -1,14 +1,8 @@
 import type { DataScope, EraseOrder } from '#contract/agent/erasure-link.ts';
-import type { ErasureReason } from '#contract/api/erasures.ts';
+import type { ErasureSummary } from '#contract/api/erasures.ts';
 
-export interface ErasureRow {
-  readonly id: string;
-  readonly tenant: string;
-  readonly reason: ErasureReason;
-  readonly orderedAt: number;
-  /** The number of devices that have confirmed. */
-  readonly confirmed: number;
-  /** The other devices, sorted. */
+export interface ErasureRow extends Readonly<Omit<ErasureSummary, 'waiting' | 'unable'>> {
+  /** The devices that have not confirmed, sorted. */
   readonly open: readonly string[];
 }
 

@@ -6,39 +6,42 @@ import { PREPARED } from '#runtime/database/prepared-statements.ts';
 import { ApiKey, Tenant } from '../entities/access.ts';
 import { storableText } from '../rules/storable-text.ts';
 import type { ApiKeyRow } from '../rows.ts';
+import type { Store } from '../store.ts';
 import type { Database } from './transaction.ts';
 
 /** API keys are rarely written, so most of these functions use MikroORM's entities, with one short unit of work each. */
 
-export async function createApiKey(orm: MikroORM, row: ApiKeyRow, hash: string): Promise<void> {
-  await orm.em.fork().transactional(async (em) => {
-    await em.upsert(Tenant, { name: row.tenant, createdAt: row.createdAt }, { onConflictAction: 'ignore' });
-    await em.insert(ApiKey, { ...row, name: storableText(row.name), models: row.models ? JSON.stringify(row.models) : null, hash });
-  });
-}
+type Methods = Pick<Store, 'createApiKey' | 'findApiKeys' | 'findApiKey' | 'listApiKeys' | 'revokeApiKey'>;
 
-/** Omits revoked keys. Every write of a client waits for this, and MikroORM would take several times as long as the statement. */
-export async function findApiKeys(db: Database, hashes: readonly string[]): Promise<ReadonlyMap<string, ApiKeyRow>> {
-  const { rows } = await sql<InferEntity<typeof ApiKey>>`
-    ${PREPARED}
-    select id, hash, tenant, name, role, pool, created_at as "createdAt", expires_at as "expiresAt", models, session, issued_by as "issuedBy", cli
-    from api_keys where hash = any(${[...hashes]}::text[]) and revoked_at is null
-  `.execute(db);
-  return new Map(rows.map((key) => [key.hash, apiKeyRow(key)]));
-}
-
-export async function findApiKey(orm: MikroORM, id: string): Promise<ApiKeyRow | null> {
-  const key = await orm.em.fork().findOne(ApiKey, { id: storableText(id) });
-  return key && apiKeyRow(key);
-}
-
-export async function listApiKeys(orm: MikroORM): Promise<readonly ApiKeyRow[]> {
-  const keys = await orm.em.fork().findAll(ApiKey, { orderBy: { createdAt: 'asc', id: 'asc' } });
-  return keys.map(apiKeyRow);
-}
-
-export async function revokeApiKey(orm: MikroORM, id: string, at: number): Promise<boolean> {
-  return (await orm.em.fork().nativeUpdate(ApiKey, { id, revokedAt: null }, { revokedAt: at })) === 1;
+export function apiKeyMethods(db: Database, orm: MikroORM): Methods {
+  return {
+    async createApiKey(row, hash) {
+      await orm.em.fork().transactional(async (em) => {
+        await em.upsert(Tenant, { name: row.tenant, createdAt: row.createdAt }, { onConflictAction: 'ignore' });
+        await em.insert(ApiKey, { ...row, name: storableText(row.name), models: row.models ? JSON.stringify(row.models) : null, hash });
+      });
+    },
+    /** Omits revoked keys. Every write of a client waits for this, and MikroORM would take several times as long as the statement. */
+    async findApiKeys(hashes) {
+      const { rows } = await sql<InferEntity<typeof ApiKey>>`
+        ${PREPARED}
+        select id, hash, tenant, name, role, pool, created_at as "createdAt", expires_at as "expiresAt", models, session, issued_by as "issuedBy", cli
+        from api_keys where hash = any(${[...hashes]}::text[]) and revoked_at is null
+      `.execute(db);
+      return new Map(rows.map((key) => [key.hash, apiKeyRow(key)]));
+    },
+    async findApiKey(id) {
+      const key = await orm.em.fork().findOne(ApiKey, { id: storableText(id) });
+      return key && apiKeyRow(key);
+    },
+    async listApiKeys() {
+      const keys = await orm.em.fork().findAll(ApiKey, { orderBy: { createdAt: 'asc', id: 'asc' } });
+      return keys.map(apiKeyRow);
+    },
+    async revokeApiKey(id, at) {
+      return (await orm.em.fork().nativeUpdate(ApiKey, { id, revokedAt: null }, { revokedAt: at })) === 1;
+    },
+  };
 }
 
 /** Leaves out the hash. */

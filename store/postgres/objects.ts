@@ -4,26 +4,11 @@ import type { ObjectRef } from '#contract/primitives.ts';
 
 import { SINGLE_USER_TIME, type ObjectMethods } from '../objects.ts';
 import type { ObjectOwnerMethods } from '../object-owners.ts';
+import type { Checkpoints } from './jobs/checkpoints.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
-
-type Objects = Pick<
-  ObjectMethods,
-  | 'recordObjects'
-  | 'objectsWithRows'
-  | 'adoptObjects'
-  | 'unwantedObjects'
-  | 'findUnwanted'
-  | 'sweepObjects'
-  | 'recordOwnObject'
-  | 'dropOwnObject'
-  | 'pruneCheckpoints'
-  | 'clockSkew'
-  | 'takeSweep'
-  | 'endSweep'
->;
 
 const FINISHED = sql`('done', 'failed', 'cancelled')`;
 
@@ -69,7 +54,7 @@ function record(objects: readonly ObjectRef[], at: number) {
   `;
 }
 
-export function objectMethods(db: Database): Objects & ObjectOwnerMethods {
+export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoints> & ObjectOwnerMethods {
   return {
     async recordObjects(objects, at) {
       await record(objects, at).execute(db);

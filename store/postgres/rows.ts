@@ -1,10 +1,7 @@
 import { sql, type RawBuilder } from 'kysely';
 
-import type { Capabilities } from '#contract/agent/agent-link.ts';
-import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
-import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import type { AttemptState, DeviceState, JobState, ShardState } from '#contract/jobs/job-states.ts';
+import type { AttemptState, ShardState } from '#contract/jobs/job-states.ts';
 
 import { poolsField } from '../pools.ts';
 import type { AttemptRow, Interruptions, Decided, DeviceRow, JobRow, ShardRow } from '../rows.ts';
@@ -15,46 +12,24 @@ import { storableFailure } from '../rules/storable-text.ts';
  * values that a number cannot hold).
  */
 
-export const JOB_COLUMNS = sql`j.id, j.partition, j.tenant, j.submitted_by, j.submitted_key, j.spec, j.priority, j.state, j.reason, j.failure, j.submitted_at, j.finished_at, j.warning, j.notify, j.entered`;
+/** A row as it is selected: its optional fields are present, and may be null. */
+export type Selected<Row> = { [Field in keyof Required<Row>]: Required<Row>[Field] | (undefined extends Row[Field] ? null : never) };
 
-export interface JobRecord {
-  id: string;
-  partition: number;
-  tenant: string;
-  submitted_by: string;
-  submitted_key: string | null;
-  spec: JobSpec;
-  priority: number;
-  state: JobState;
-  reason: string | null;
-  failure: JobFailure | null;
-  submitted_at: number;
-  finished_at: number | null;
-  warning: string | null;
-  notify?: JobRow['notify'] | null;
-  entered: EnteredAttempt[] | null;
-}
+export const LISTED_JOB_COLUMNS = sql`j.id, j.tenant, j.submitted_by as "submittedBy", j.priority, j.state, j.reason, j.failure,
+  j.submitted_at as "submittedAt", j.finished_at as "finishedAt", j.warning, j.entered`;
+export const JOB_COLUMNS = sql`${LISTED_JOB_COLUMNS}, j.partition, j.submitted_key as "submittedKey", j.spec, j.notify`;
+
+export type JobRecord = Selected<JobRow> & { readonly priority: number };
+export type ListedJobRecord = Omit<JobRecord, 'partition' | 'submittedKey' | 'spec' | 'notify'>;
 
 export const failureJson = (failure: JobFailure | undefined) => sql`${failure ? JSON.stringify(storableFailure(failure)) : null}::jsonb`;
 
-export function jobRow(r: JobRecord): JobRow {
-  return {
-    id: r.id,
-    partition: r.partition,
-    tenant: r.tenant,
-    submittedBy: r.submitted_by,
-    ...(r.submitted_key !== null && { submittedKey: r.submitted_key }),
-    spec: r.spec,
-    priority: r.priority,
-    state: r.state,
-    reason: r.reason,
-    ...(r.failure && { failure: r.failure }),
-    ...(r.notify && { notify: r.notify }),
-    submittedAt: r.submitted_at,
-    finishedAt: r.finished_at,
-    ...(r.warning === null ? {} : { warning: r.warning }),
-    ...(r.entered && { entered: r.entered }),
-  };
+export function listedJobRow({ failure, warning, entered, ...row }: ListedJobRecord): Omit<JobRow, 'partition' | 'spec'> {
+  return { ...row, ...(failure && { failure }), ...(warning !== null && { warning }), ...(entered && { entered }) };
+}
+
+export function jobRow({ partition, submittedKey, spec, notify, ...listed }: JobRecord): JobRow {
+  return { ...listedJobRow(listed), partition, spec, ...(submittedKey !== null && { submittedKey }), ...(notify && { notify }) };
 }
 
 /** `state` is an expression that replaces the stored state. */
@@ -142,42 +117,13 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
   };
 }
 
-export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key, d.state, d.session_epoch, d.capabilities, d.last_seen_at, d.enrolled_at, d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep`;
+export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key as "publicKey", d.state, d.session_epoch as "sessionEpoch", d.capabilities,
+  d.last_seen_at as "lastSeenAt", d.enrolled_at as "enrolledAt", d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep`;
 
-export interface DeviceRecord {
-  id: string;
-  name: string;
-  public_key: string;
-  state: DeviceState;
-  session_epoch: number;
-  capabilities: Capabilities | null;
-  last_seen_at: number | null;
-  enrolled_at: number;
-  principal: string;
-  trusted: boolean;
-  builder: boolean;
-  retired: boolean;
-  sleep: DeviceRow['sleep'] | null;
-  pools: string[] | null;
-}
+export type DeviceRecord = Omit<Selected<DeviceRow>, 'builder' | 'retired'> & { builder: boolean; retired: boolean };
 
-export function deviceRow(r: DeviceRecord): DeviceRow {
-  return {
-    id: r.id,
-    name: r.name,
-    publicKey: r.public_key,
-    state: r.state,
-    sessionEpoch: r.session_epoch,
-    capabilities: r.capabilities,
-    lastSeenAt: r.last_seen_at,
-    enrolledAt: r.enrolled_at,
-    principal: r.principal,
-    trusted: r.trusted,
-    ...(r.builder && { builder: true }),
-    ...(r.retired && { retired: true }),
-    ...(r.sleep && { sleep: r.sleep }),
-    ...poolsField(r.pools),
-  };
+export function deviceRow({ builder, retired, sleep, pools, ...row }: DeviceRecord): DeviceRow {
+  return { ...row, ...(builder && { builder }), ...(retired && { retired }), ...(sleep && { sleep }), ...poolsField(pools) };
 }
 
 /** A list of states as SQL text, so that it matches the predicate of a partial index (a parameter would not). */

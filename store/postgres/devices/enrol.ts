@@ -6,11 +6,7 @@ import { namesColumn } from './pools.ts';
 import { DEVICE_COLUMNS, type DeviceRecord, deviceRow } from '../rows.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
-export interface NewDevice {
-  readonly id: string;
-  readonly name: string;
-  readonly publicKey: string;
-}
+type NewDevice = Pick<DeviceRow, 'id' | 'name' | 'publicKey'>;
 
 /**
  * Consumes one use of the token and enrols the device atomically.
@@ -24,11 +20,11 @@ export async function enrol(db: Database, tokenHash: string, device: NewDevice, 
     const token = await lockToken(tx, tokenHash);
     if (!token) return null;
     const known = await findByKey(tx, device.publicKey);
-    if (known?.state === 'revoked' || (await isFormer(tx, device.publicKey))) return null;
-    if (known?.enrolled_with === tokenHash) return deviceRow(known);
+    if (known?.device.state === 'revoked' || (await isFormer(tx, device.publicKey))) return null;
+    if (known?.enrolledWith === tokenHash) return known.device;
     if (token.uses_left === 0 || token.expires_at <= at) return null;
     await sql`update enrolment_tokens set uses_left = uses_left - 1 where hash = ${tokenHash}`.execute(tx);
-    return known ? deviceRow(known) : insertDevice(tx, { hash: tokenHash, ...token }, device, at);
+    return known ? known.device : insertDevice(tx, { hash: tokenHash, ...token }, device, at);
   });
 }
 
@@ -54,11 +50,11 @@ async function isFormer(tx: Tx, publicKey: string): Promise<boolean> {
   return rows.length > 0;
 }
 
-async function findByKey(tx: Tx, publicKey: string): Promise<(DeviceRecord & { enrolled_with: string }) | undefined> {
-  const { rows } = await sql<DeviceRecord & { enrolled_with: string }>`
-    select ${DEVICE_COLUMNS}, d.enrolled_with from devices d where d.public_key = ${publicKey} for update
+async function findByKey(tx: Tx, publicKey: string): Promise<{ device: DeviceRow; enrolledWith: string } | undefined> {
+  const { rows } = await sql<DeviceRecord & { enrolledWith: string }>`
+    select ${DEVICE_COLUMNS}, d.enrolled_with as "enrolledWith" from devices d where d.public_key = ${publicKey} for update
   `.execute(tx);
-  return rows[0];
+  return rows.map(({ enrolledWith, ...record }) => ({ device: deviceRow(record), enrolledWith }))[0];
 }
 
 async function insertDevice(tx: Tx, token: Token & { hash: string }, device: NewDevice, at: number): Promise<DeviceRow> {

@@ -2,30 +2,34 @@ import { sql } from 'kysely';
 
 import type { FormerKey } from '#contract/receipts/former-keys.ts';
 
+import type { DeviceKeyMethods } from '../../device-keys.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
-export interface KeyChange {
-  readonly device: string;
-  readonly from: string;
-  readonly to: string;
-  readonly at: number;
-}
-
-/** Also fences the device's session, which the old key authenticated. */
-export async function rotateKey(db: Database, { device, from, to, at }: KeyChange): Promise<boolean> {
-  return inTransaction(db, async (tx) => {
-    await lockLog(tx);
-    const { rows } = await sql`
-      update devices set public_key = ${to}, session_epoch = session_epoch + 1
-      where id = ${device} and public_key = ${from} and state <> 'revoked' and not retired
-        and not exists (select 1 from devices d where d.public_key = ${to})
-        and not exists (select 1 from former_keys f where f.public_key = ${to})
-      returning id
-    `.execute(tx);
-    if (rows.length === 0) return false;
-    await endKey(tx, { device, publicKey: from, reason: 'rotated', at });
-    return true;
-  });
+export function deviceKeyMethods(db: Database): DeviceKeyMethods {
+  return {
+    /** Also fences the device's session, which the old key authenticated. */
+    async rotateKey(device, { from, to }, at) {
+      return inTransaction(db, async (tx) => {
+        await lockLog(tx);
+        const { rows } = await sql`
+          update devices set public_key = ${to}, session_epoch = session_epoch + 1
+          where id = ${device} and public_key = ${from} and state <> 'revoked' and not retired
+            and not exists (select 1 from devices d where d.public_key = ${to})
+            and not exists (select 1 from former_keys f where f.public_key = ${to})
+          returning id
+        `.execute(tx);
+        if (rows.length === 0) return false;
+        await endKey(tx, { device, publicKey: from, reason: 'rotated', at });
+        return true;
+      });
+    },
+    async formerKeys() {
+      const { rows } = await sql<{ device: string; public_key: string; reason: FormerKey['reason']; until_position: number; at: number }>`
+        select device, public_key, reason, until_position, at from former_keys order by id
+      `.execute(db);
+      return rows.map(({ device, public_key: publicKey, reason, until_position: until, at }) => ({ device, publicKey, reason, until, at }));
+    },
+  };
 }
 
 /** Revoking a device again does not change when its key ended. A retired device is listed again, so that jobs withdraw its votes. */
@@ -40,13 +44,6 @@ export async function revokeDevice(db: Database, device: string, at: number): Pr
     await endKey(tx, { device, publicKey: row.public_key, reason: 'revoked', at });
     return true;
   });
-}
-
-export async function formerKeys(db: Database): Promise<readonly FormerKey[]> {
-  const { rows } = await sql<{ device: string; public_key: string; reason: FormerKey['reason']; until_position: number; at: number }>`
-    select device, public_key, reason, until_position, at from former_keys order by id
-  `.execute(db);
-  return rows.map(({ device, public_key: publicKey, reason, until_position: until, at }) => ({ device, publicKey, reason, until, at }));
 }
 
 /** Keeps jobs from being sealed between reading the log's length and storing it. */

@@ -91,7 +91,7 @@ async function openSessions(db: Database, openings: readonly Opening[]): Promise
     return new Map(
       opened.rows.map((record) => {
         const device = deviceRow({ ...record, capabilities: capabilities.get(record.id) ?? null });
-        return [device.id, { sessionEpoch: record.session_epoch, device, attempts: attempts.get(device.id) ?? [] }];
+        return [device.id, { sessionEpoch: record.sessionEpoch, device, attempts: attempts.get(device.id) ?? [] }];
       }),
     );
   });

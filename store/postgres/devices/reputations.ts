@@ -7,23 +7,15 @@ import type { Store } from '../../store.ts';
 import { isJobId } from '../rows.ts';
 import type { Database, Tx } from '../transaction.ts';
 
-const COLUMNS = sql`r.app, r.device, r.a, r.b, r.results, r.strikes, r.quarantine, r.updated_at`;
-
-interface ReputationRecord extends Omit<ReputationRow, 'updatedAt'> {
-  updated_at: number;
-}
-
-function reputationRow({ updated_at: updatedAt, ...rest }: ReputationRecord): ReputationUnderChange {
-  return { ...rest, updatedAt };
-}
+const COLUMNS = sql`r.app, r.device, r.a, r.b, r.results, r.strikes, r.quarantine, r.updated_at as "updatedAt"`;
 
 export async function reputations(db: Database, of: Parameters<Store['reputations']>[0]): Promise<readonly ReputationRow[]> {
   const which = 'app' in of ? sql`r.app = ${of.app}` : sql`r.device = ${of.device}`;
   const listed = 'withoutRetired' in of ? sql`r.device in (select id from devices where not retired)` : sql`true`;
-  const { rows } = await sql<ReputationRecord>`
+  const { rows } = await sql<ReputationUnderChange>`
     select ${COLUMNS} from device_reputation r where ${which} and ${listed} order by r.app collate "C", r.device collate "C"
   `.execute(db);
-  return rows.map(reputationRow);
+  return rows;
 }
 
 export async function pardon(db: Database, { device, app, at }: { device: string; app: string; at: number }): Promise<boolean> {
@@ -75,12 +67,12 @@ export async function lockReputationsOf(tx: Tx, initial: readonly ReputationUnde
 }
 
 async function selectForChange(tx: Tx, rows: readonly ReputationUnderChange[]): Promise<Reputations> {
-  const found = await sql<ReputationRecord>`
+  const found = await sql<ReputationUnderChange>`
     select ${COLUMNS} from device_reputation r
     where (r.app, r.device) in (select * from unnest(${rows.map((r) => r.app)}::text[], ${rows.map((r) => r.device)}::text[]))
     order by r.app, r.device for no key update
   `.execute(tx);
-  return new Map(found.rows.map((row) => [`${row.app} ${row.device}`, reputationRow(row)]));
+  return new Map(found.rows.map((row) => [`${row.app} ${row.device}`, row]));
 }
 
 async function insertNew(tx: Tx, rows: readonly ReputationUnderChange[]): Promise<void> {

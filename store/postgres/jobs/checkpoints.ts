@@ -6,17 +6,9 @@ import { holdEpochs } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
 import { type Database, inTransaction } from '../transaction.ts';
 
-type Checkpoints = Pick<ObjectMethods, 'saveCheckpoint' | 'checkpointsOf' | 'dropCheckpoint'>;
+export type Checkpoints = Pick<ObjectMethods, 'saveCheckpoint' | 'checkpointsOf' | 'dropCheckpoint'>;
 
-interface Row {
-  readonly device: string;
-  readonly epoch: number;
-  readonly seq: number;
-  readonly sha256: string;
-  readonly size: number;
-  readonly steps: number;
-  readonly at: number;
-}
+type Row = Pick<CheckpointRow, 'device' | 'steps' | 'at'> & CheckpointRow['fence'] & CheckpointRow['object'];
 
 /** Each method writes a single row, so it needs no lock beforehand. */
 export function checkpointMethods(db: Database): Checkpoints {

@@ -4,12 +4,12 @@ import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
 
 import { type JobListQuery, type JobOutline, type ListedJob, outlineOf, SETTLED_MS } from '../../job-list.ts';
 import type { JobTally } from '../../job-tally.ts';
-import { findJob } from './find-job.ts';
-import type { JobRecord } from '../rows.ts';
+import { findJob } from './job-rows.ts';
+import { LISTED_JOB_COLUMNS, type ListedJobRecord, listedJobRow } from '../rows.ts';
 import { tallyJobs } from './tally-jobs.ts';
 import type { Database } from '../transaction.ts';
 
-type ListedRecord = Omit<JobRecord, 'partition' | 'spec'> & { outline: JobOutline | null; tally: JobTally | null };
+type ListedRecord = ListedJobRecord & { outline: JobOutline | null; tally: JobTally | null };
 
 interface Kept {
   readonly id: string;
@@ -33,8 +33,7 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   const scheduled = schedule === undefined ? sql`` : sql`and coalesce(j.outline, j.spec) -> 'schedule' ->> 'name' = ${schedule}`;
   const chosen = ids === undefined ? sql`` : sql`and j.id = any(${[...ids]}::uuid[])`;
   const { rows } = await sql<ListedRecord>`
-    select j.id, j.tenant, j.submitted_by, j.priority, j.state, j.reason, j.failure, j.submitted_at, j.finished_at, j.warning, j.tally,
-      j.entered, case when j.outline -> 'commandLine' is not null then j.outline end as outline
+    select ${LISTED_JOB_COLUMNS}, j.tally, case when j.outline -> 'commandLine' is not null then j.outline end as outline
     from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${onDevice} ${named} ${chosen} ${scheduled}
     order by j.submitted_at desc, j.id desc limit ${limit}
   `.execute(db);
@@ -46,9 +45,9 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
     const tally = row.tally ?? tallies.get(row.id);
     // The job was deleted in the meantime.
     if (outline === undefined || tally === undefined) return [];
-    const isSettled = row.finished_at !== null && row.finished_at < at - SETTLED_MS;
+    const isSettled = row.finishedAt !== null && row.finishedAt < at - SETTLED_MS;
     if (row.outline === null || (row.tally === null && isSettled)) toCache.push({ id: row.id, outline, tally: isSettled ? tally : null });
-    return listedJob(row, outline, tally);
+    return { ...listedJobRow(row), outline, tally };
   });
   // A failure only loses the cache, and the next list tries again.
   await keep(db, toCache).catch(() => {});
@@ -63,24 +62,6 @@ function jobsOfDevice(device: string): RawBuilder<unknown> {
     union select job_id from shard_attempts where device = ${device} and state in ('leased', 'suspect', 'expired')
     union select c.job_id from chunk_attempts a join shard_chunks c on c.first_id = a.chunk where a.device = ${device} and a.state = 'leased'
   `;
-}
-
-function listedJob(record: ListedRecord, outline: JobOutline, tally: JobTally): ListedJob {
-  return {
-    id: record.id,
-    tenant: record.tenant,
-    submittedBy: record.submitted_by,
-    priority: record.priority,
-    state: record.state,
-    reason: record.reason,
-    ...(record.failure && { failure: record.failure }),
-    submittedAt: record.submitted_at,
-    finishedAt: record.finished_at,
-    ...(record.warning === null ? {} : { warning: record.warning }),
-    ...(record.entered && { entered: record.entered }),
-    outline,
-    tally,
-  };
 }
 
 /** Reads one spec at a time, because each can have megabytes and block the event loop. */

@@ -1,0 +1,45 @@
+import { sql } from 'kysely';
+
+import type { OpenJob } from '../../open-work.ts';
+import type { JobRow } from '../../rows.ts';
+import { storableText } from '../../rules/storable-text.ts';
+import type { Store } from '../../store.ts';
+import { words } from '../arrays.ts';
+import { isJobId, JOB_COLUMNS, type JobRecord, jobRow } from '../rows.ts';
+import type { Database } from '../transaction.ts';
+
+export async function findJob(db: Database, id: string): Promise<JobRow | null> {
+  if (!isJobId(id)) return null;
+  const { rows } = await sql<JobRecord>`select ${JOB_COLUMNS} from jobs j where j.id = ${id}`.execute(db);
+  return rows[0] ? jobRow(rows[0]) : null;
+}
+
+type Methods = Pick<Store, 'findJob' | 'jobNames' | 'openJobs' | 'noteWarning' | 'markEntered'>;
+
+/** The reads and writes of a job's own row that need no epoch. */
+export function jobRowMethods(db: Database): Methods {
+  return {
+    findJob: (id) => findJob(db, id),
+    async jobNames(ids, tenant) {
+      const { rows } = await sql<{ id: string; name: string }>`
+        select id, coalesce(outline ->> 'name', spec ->> 'name') as name from jobs
+        where id = any(${words(ids.filter(isJobId))}::uuid[]) ${tenant === null ? sql`` : sql`and tenant = ${tenant}`}
+      `.execute(db);
+      return new Map(rows.map(({ id, name }) => [id, name]));
+    },
+    async openJobs(partitions) {
+      const { rows } = await sql<OpenJob>`
+        select id, partition, state, priority from jobs
+        where state in ('queued', 'running', 'paused', 'sealing') and partition = any(${[...partitions]}::int[])
+        order by submitted_at, id
+      `.execute(db);
+      return rows;
+    },
+    async noteWarning(job, warning) {
+      if (isJobId(job)) await sql`update jobs set warning = ${storableText(warning)} where id = ${job}`.execute(db);
+    },
+    async markEntered(job, mark) {
+      await sql`update jobs set entered = coalesce(entered, '[]') || ${JSON.stringify([mark])}::jsonb where id = ${job}`.execute(db);
+    },
+  };
+}
