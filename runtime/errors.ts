@@ -61,6 +61,21 @@ export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
+/** The result of synchronous work whose failure needs no report, or undefined if it throws. */
+export function ifPossible<T>(work: () => T): T | undefined {
+  try {
+    return work();
+  } catch {
+    return undefined;
+  }
+}
+
+/** For `catch`: any other error is thrown again. */
+export function nullIfNotFound(error: unknown): null {
+  if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
+  throw error;
+}
+
 /** Transient refusals of the actor runtime and the cluster. Their messages name internals, so they are not shown to users. */
 const TRANSIENT = new Set(['ASK_TIMEOUT', 'ACTOR_CLOSED', 'MAILBOX_FULL', 'NODE_LOST']);
 

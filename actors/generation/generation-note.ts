@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { MAX_NOTE, type GenerationRequest } from '#contract/inference/generation.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { Sha256, Signature } from '#contract/primitives.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { canonicalBytes } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -60,11 +61,7 @@ function bytesOf(body: string): Uint8Array {
 
 /** Null if the request has text that would not survive the link unchanged. */
 function hashOf({ resume: _resume, ...request }: GenerationRequest): string | null {
-  try {
-    return sha256Hex(canonicalBytes(JSON.parse(JSON.stringify(request))));
-  } catch {
-    return null;
-  }
+  return ifPossible(() => sha256Hex(canonicalBytes(JSON.parse(JSON.stringify(request))))) ?? null;
 }
 
 /**

@@ -1,5 +1,8 @@
+import type { z } from 'zod';
+
 import type { RouteStage } from '#actors/device/models/stage-claim.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
+import type { ValuesMessage } from '#contract/inference/model-task.ts';
 import type { GridError } from '#runtime/errors.ts';
 
 import type { Failure, Used } from './generation-work.ts';
@@ -29,14 +32,4 @@ export interface GenerationSink {
   refused(why: Failure): void;
 }
 
-export interface TaskValues {
-  readonly from: number;
-  readonly vectors?: readonly Uint8Array[] | undefined;
-  readonly scores?: readonly number[] | undefined;
-  readonly tokens?: readonly number[] | undefined;
-  readonly text?: string | undefined;
-  readonly gaps?: readonly number[] | undefined;
-  readonly likelihoods?: readonly TokenLogprob[] | undefined;
-  readonly prompt?: string | undefined;
-  readonly texts?: readonly [before: string, own: string] | undefined;
-}
+export type TaskValues = Omit<z.infer<typeof ValuesMessage>, 'type' | 'generation' | 'logprobs'>;

@@ -157,7 +157,7 @@ async function appendRemainder(wanted: Download, { url, size, etag }: Remote): P
       fix: 'download the file yourself and give the local file',
     });
   };
-  const file = await open(part, 'a', 0o600);
+  await using file = await open(part, 'a', 0o600);
   try {
     for await (const chunk of downloadSpan(retryPolicy(wanted), request, { start: received, end: size, size })) {
       received += chunk.length;
@@ -174,7 +174,5 @@ async function appendRemainder(wanted: Download, { url, size, etag }: Remote): P
   } catch (cause) {
     if (cause instanceof GridError || wanted.signal.aborted) throw cause;
     throw new GridError('MODEL_FAILED', `the download cannot be saved: ${messageOf(cause)}`, { fix: 'check the grid’s disk', cause });
-  } finally {
-    await file.close();
   }
 }

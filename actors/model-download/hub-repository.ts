@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { Quantization } from '#contract/inference/quantization.ts';
 import { isWeightFile } from '#contract/inference/safetensors-folder.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { type Try, withRetries } from '#runtime/net/resumable.ts';
@@ -121,14 +122,6 @@ async function readPage(session: HttpSession, pageUrl: string, attempt: Try): Pr
 function asBadSource(error: unknown): never {
   if (!(error instanceof GridError) || error.path !== 'source') throw error;
   throw new GridError('BAD_REQUEST', error.message, { path: 'source', ...(error.fix !== undefined && { fix: error.fix }), cause: error });
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null;
-  }
 }
 
 function notAHub(): GridError {

@@ -167,7 +167,7 @@ async function runWithCheckpoints(
 /** Null if the checkpoint is invalid; the attempt then starts from the beginning. */
 async function fetchCheckpoint(from: Body, command: AttemptSpec, { files, transfer, refuse }: Surroundings): Promise<string | null> {
   const file = path.join(files.folder, 'from');
-  const handle = await open(file, 'wx', 0o600);
+  await using handle = await open(file, 'wx', 0o600);
   try {
     if (from.size > maxCheckpointBytes(command.limits)) throw new TransferError('it is larger than the limits of the job');
     await appendObject(from, handle, transfer);
@@ -178,7 +178,5 @@ async function fetchCheckpoint(from: Body, command: AttemptSpec, { files, transf
     if (transfer.signal.aborted || !isItsFault) throw error;
     refuse(from, error.message);
     return null;
-  } finally {
-    await handle.close();
   }
 }

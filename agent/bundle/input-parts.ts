@@ -15,11 +15,7 @@ export async function* inputParts(
 ): AsyncGenerator<Body> {
   yield* input;
   if (inputList === undefined) return;
-  const list = await open(file, 'wx+', 0o600);
-  try {
-    await appendObject(inputList, list, transfer);
-    for await (const line of list.readLines({ start: 0, autoClose: false })) yield readInputLine(line);
-  } finally {
-    await list.close();
-  }
+  await using list = await open(file, 'wx+', 0o600);
+  await appendObject(inputList, list, transfer);
+  for await (const line of list.readLines({ start: 0, autoClose: false })) yield readInputLine(line);
 }

@@ -1,5 +1,6 @@
 import { readdirSync } from 'node:fs';
 
+import { ifPossible } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { loadKoffi } from '#runtime/os/koffi.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
@@ -36,11 +37,7 @@ export function lastCpus(cpus: bigint, count: number): bigint {
 }
 
 function threadsOf(pid: number): number[] {
-  try {
-    return readdirSync(`/proc/${pid}/task`).map(Number);
-  } catch {
-    return [];
-  }
+  return ifPossible(() => readdirSync(`/proc/${pid}/task`).map(Number)) ?? [];
 }
 
 /** The threads of all descendants of a process. Orphans in a sandbox go to its first process, so they are among them. */

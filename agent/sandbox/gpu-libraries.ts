@@ -2,6 +2,8 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
+import { ifPossible } from '#runtime/errors.ts';
+
 /** Finds the libraries of NVIDIA's driver, and NVRTC. Everything else, such as the CUDA runtime, comes with a job. */
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -37,9 +39,5 @@ export function parseLoaderCache(listing: string): string[] {
 
 /** Empty if the folder is missing, or if a security policy forbids listing it. */
 export function filesIn(folder: string, name: RegExp): string[] {
-  try {
-    return readdirSync(folder).flatMap((each) => (name.test(each) ? [path.join(folder, each)] : []));
-  } catch {
-    return [];
-  }
+  return ifPossible(() => readdirSync(folder).flatMap((each) => (name.test(each) ? [path.join(folder, each)] : []))) ?? [];
 }

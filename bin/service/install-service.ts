@@ -3,7 +3,7 @@ import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { homedir, userInfo } from 'node:os';
 import path from 'node:path';
 
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 import { userFolders } from '#runtime/programs/locations.js';
 
@@ -40,11 +40,7 @@ export function serviceManager(): ServiceManager {
 
 /** loginctl also takes the id of a user who has no name. */
 function userName(): string {
-  try {
-    return userInfo().username;
-  } catch {
-    return String(process.getuid?.());
-  }
+  return ifPossible(() => userInfo().username) ?? String(process.getuid?.());
 }
 
 /** The user's folder for CorpGrid, such as ~/.local/share/corpgrid. */

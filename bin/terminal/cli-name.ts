@@ -1,6 +1,7 @@
 import { realpathSync } from 'node:fs';
 import path from 'node:path';
 
+import { ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { INSTALL_FOLDER, IS_CLONE, ROOT } from '#runtime/programs/locations.js';
 
@@ -21,11 +22,7 @@ export interface Start {
 }
 
 function realPath(file: string): string | undefined {
-  try {
-    return realpathSync.native(file);
-  } catch {
-    return undefined;
-  }
+  return ifPossible(() => realpathSync.native(file));
 }
 
 /** The shortest way to type this program: its name if the PATH finds it, and otherwise its path. */
@@ -62,12 +59,8 @@ export function cliName(start: Start): string {
 }
 
 function currentFolder(): string {
-  try {
-    return process.cwd();
-  } catch {
-    // The folder was removed.
-    return path.sep;
-  }
+  // The folder may have been removed.
+  return ifPossible(() => process.cwd()) ?? path.sep;
 }
 
 export const CLI = cliName({

@@ -10,7 +10,7 @@ import { sizeText } from '#sdk/client/pack/amounts.ts';
 import { durationText } from '#sdk/client/run-flags/units.ts';
 
 import { CLI } from './cli-name.ts';
-import { print, printTable } from './print.ts';
+import { print, printColumns, printTable } from './print.ts';
 
 const timeOf = (at: number): string => new Date(at).toISOString().replace(/\.\d+Z$/, 'Z');
 const short = (text: string): string => (text.length > 80 ? `${text.slice(0, 79)}…` : text);
@@ -82,19 +82,16 @@ export function printDeployment(detail: DeploymentDetail, setAside: readonly Set
 
 export function printEntities(list: readonly EntitySummary[]): void {
   if (list.length === 0) return print('no entities; one is stored when it saves a state or sets a timer');
-  printTable(
-    ['KIND', 'ID', 'TURNS', 'QUEUED', 'CRASHES', 'STATE BYTES', 'DEVICE', 'LAST TURN'],
-    list.map((one) => [
-      one.kind,
-      one.id,
-      one.turns,
-      one.queued,
-      one.crashes,
-      one.stateBytes,
-      one.deviceName ?? one.device,
-      timeOf(one.activeAt),
-    ]),
-  );
+  printColumns(list, {
+    KIND: (one) => one.kind,
+    ID: (one) => one.id,
+    TURNS: (one) => one.turns,
+    QUEUED: (one) => one.queued,
+    CRASHES: (one) => one.crashes,
+    'STATE BYTES': (one) => one.stateBytes,
+    DEVICE: (one) => one.deviceName ?? one.device,
+    'LAST TURN': (one) => timeOf(one.activeAt),
+  });
 }
 
 export function printEntity(entity: EntityDetail): void {

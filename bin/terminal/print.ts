@@ -79,8 +79,16 @@ export function printJson(value: unknown): void {
   process.stdout.write(`${text}\n`);
 }
 
+type Cell = string | number | null | undefined;
+
+/** A table with a row for each item. `columns` maps each heading to the function that gives its cell. */
+export function printColumns<T>(items: readonly T[], columns: Readonly<Record<string, (item: T, index: number) => Cell>>): void {
+  const rows = items.map((item, index) => Object.values(columns).map((cell) => cell(item, index)));
+  printTable(Object.keys(columns), rows);
+}
+
 /** A table with columns as wide as they need to be. Unknown values are a dash. */
-export function printTable(columns: readonly string[], rows: readonly (readonly (string | number | null | undefined)[])[]): void {
+export function printTable(columns: readonly string[], rows: readonly (readonly Cell[])[]): void {
   const cells = rows.map((row) =>
     row.map((value) => (value === null || value === undefined || value === '' ? '–' : onOneLine(String(value)))),
   );

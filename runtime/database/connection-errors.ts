@@ -107,8 +107,6 @@ export interface RetryOptions {
   /** The maximum number of attempts, including the first. Default: 12, which takes about 15 s with the default backoff. */
   readonly attempts?: number;
   readonly backoff?: BackoffOptions;
-  /** Called before each delay. */
-  readonly onRetry?: (error: unknown, failures: number) => void;
 }
 
 const ATTEMPTS = 12;
@@ -121,13 +119,12 @@ const BACKOFF: BackoffOptions = { minMs: 50, maxMs: 2_000, jitter: 0.2 };
  * @throws the last error if it is not retryable or no attempts are left
  */
 export async function withDatabaseRetry<T>(work: () => Promise<T>, options: RetryOptions): Promise<T> {
-  const { host, attempts = ATTEMPTS, backoff = BACKOFF, onRetry } = options;
+  const { host, attempts = ATTEMPTS, backoff = BACKOFF } = options;
   for (let failures = 1; ; failures += 1) {
     try {
       return await work();
     } catch (error) {
       if (failures >= attempts || !isRetryable(error)) throw error;
-      onRetry?.(error, failures);
       await pause(
         host,
         backoffMs(failures, backoff, () => host.random()),

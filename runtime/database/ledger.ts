@@ -1,8 +1,7 @@
-import type { BackoffOptions } from '#runtime/actor/backoff.ts';
-import type { Cancellable, Host } from '#runtime/actor/host.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { isRetryable, withDatabaseRetry } from './connection-errors.ts';
+import { isRetryable, type RetryOptions, withDatabaseRetry } from './connection-errors.ts';
 
 /**
  * Group commit: many callers share one commit at a time, and each gets its result only when its change is durable.
@@ -36,19 +35,15 @@ export interface Ledger<Change, Outcome> {
   close(): Promise<void>;
 }
 
-export interface LedgerOptions<Change, Outcome> {
+export interface LedgerOptions<Change, Outcome> extends RetryOptions {
   /** Commits the changes atomically, and returns one outcome for each, in order. Must be idempotent. */
   readonly commit: (batch: readonly Change[]) => Promise<readonly Outcome[]>;
-  readonly host: Host;
   /** The maximum number of changes in one commit. Default: 500. */
   readonly maxBatch?: number;
   /** How long a change that arrived during a commit may wait for others to join its batch. Default: 10. */
   readonly maxDelayMs?: number;
   /** The maximum number of queued changes. Default: 10,000. */
   readonly maxQueued?: number;
-  /** The maximum number of attempts of a commit with transient failures. Default: 12, about 15 s. */
-  readonly attempts?: number;
-  readonly backoff?: BackoffOptions;
 }
 
 interface Entry<Change, Outcome> {
@@ -59,11 +54,6 @@ interface Entry<Change, Outcome> {
 
 export function createLedger<Change, Outcome>(options: LedgerOptions<Change, Outcome>): Ledger<Change, Outcome> {
   const { commit, host, maxBatch = 500, maxDelayMs = 10, maxQueued = 10_000 } = options;
-  const retry = {
-    host,
-    ...(options.attempts === undefined ? {} : { attempts: options.attempts }),
-    ...(options.backoff === undefined ? {} : { backoff: options.backoff }),
-  };
   type Entries = readonly Entry<Change, Outcome>[];
   const queue: Entry<Change, Outcome>[] = [];
   /** The number of changes in the queue. */
@@ -80,7 +70,7 @@ export function createLedger<Change, Outcome>(options: LedgerOptions<Change, Out
   const settle = async (entries: Entries): Promise<void> => {
     try {
       const changes = entries.flatMap((entry) => entry.changes);
-      const outcomes = await withDatabaseRetry(() => commit(changes), retry);
+      const outcomes = await withDatabaseRetry(() => commit(changes), options);
       if (outcomes.length !== changes.length) throw new MiscountedOutcomes(changes.length, outcomes.length);
       let first = 0;
       for (const entry of entries) entry.answer.resolve(outcomes.slice(first, (first += entry.changes.length)));

@@ -4,7 +4,7 @@ import { realHost } from '#runtime/host.ts';
 import { type ConnectionWatch, watchConnection } from './connection-watch.ts';
 import type { DatabaseLog } from './database-log.ts';
 import { serverName } from './database-url.ts';
-import { startEmbedded } from './embedded/embedded-server.ts';
+import { type EmbeddedServer, startEmbedded } from './embedded/embedded-server.ts';
 import { connectExternal, refuseReadOnly } from './external-database.ts';
 import type { SqlClient } from './sql-client.ts';
 
@@ -47,46 +47,37 @@ export async function openDatabase({ dataFolder, url, writable = false, log, hos
     const connect = () => connectExternal(url, { writable });
     const check = (client: SqlClient) => refuseReadOnly(client, serverName(new URL(url)));
     const watch = watchConnection({ host, first: await connect(), connect, remote: true, ...(writable && { check }) });
-    return opened({ url, kind: 'given', watch, log, unref: () => watch.unref(), stop: async () => undefined });
+    return opened(url, watch, log);
   }
   const server = await startEmbedded({ dataFolder, log, host });
   try {
     const connect = () => server.connect();
     const watch = watchConnection({ host, first: await connect(), connect });
-    const unref = (): void => {
-      watch.unref();
-      server.unref();
-    };
-    return opened({ url: server.url, kind: 'embedded', watch, log, unref, stop: () => server.stop() });
+    return opened(server.url, watch, log, server);
   } catch (error) {
     await server.stop();
     throw error;
   }
 }
 
-interface Parts {
-  readonly url: string;
-  readonly kind: Database['kind'];
-  readonly watch: ConnectionWatch;
-  readonly log: DatabaseLog;
-  readonly unref: () => void;
-  readonly stop: () => Promise<void>;
-}
-
-function opened({ url, kind, watch, log, unref, stop }: Parts): Database {
+function opened(url: string, watch: ConnectionWatch, log: DatabaseLog, server?: EmbeddedServer): Database {
+  const kind = server === undefined ? 'given' : 'embedded';
   watch.onLost(() => log.warn({ kind }, 'The database connection was lost; waiting to reconnect.'));
   watch.onBack(() => log.info({ kind }, 'The database is back.'));
   let closed: Promise<void> | undefined;
   const close = async (): Promise<void> => {
     await watch.close();
-    await stop();
+    await server?.stop();
   };
   return {
     url,
     kind,
     onLost: (callback) => watch.onLost(callback),
     onBack: (callback) => watch.onBack(callback),
-    unref,
+    unref() {
+      watch.unref();
+      server?.unref();
+    },
     close: () => (closed ??= close()),
   };
 }

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
+import { ifPossible } from '#runtime/errors.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
 
 import { CACHE_FOLDER } from '../programs/locations.js';
@@ -12,18 +13,10 @@ const FOLDER = path.join(CACHE_FOLDER, 'scans');
 const MAX_ENTRIES = 1_000;
 const MAX_BYTES = 256 * 1024 ** 2;
 
-function ifPossible<T>(work: () => T): T | null {
-  try {
-    return work();
-  } catch {
-    return null;
-  }
-}
-
 export function readScan(name: string): string | null {
   const file = path.join(FOLDER, name);
   ifPossible(() => utimesSync(file, new Date(), new Date()));
-  return ifPossible(() => readFileSync(file, 'utf8'));
+  return ifPossible(() => readFileSync(file, 'utf8')) ?? null;
 }
 
 export function writeScan(name: string, text: string): void {

@@ -184,13 +184,7 @@ function checkAccess(stats: Stats, path: string, mode: '600' | '700', uid: numbe
 /** Returns null if another process created the file first. */
 function create(file: string, key: KeyObject): KeyObject | null {
   const temporary = `${temporaryPrefix(file)}${randomBytes(8).toString('hex')}`;
-  const descriptor = openSync(temporary, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, 0o600);
-  try {
-    writeFileSync(descriptor, key.export({ format: 'pem', type: 'pkcs8' }));
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
-  }
+  writeFileSync(temporary, key.export({ format: 'pem', type: 'pkcs8' }), { flag: 'wx', mode: 0o600, flush: true });
   try {
     linkSync(temporary, file);
   } catch (error) {

@@ -2,6 +2,8 @@ import { link, rm, writeFile } from 'node:fs/promises';
 
 import { z } from 'zod';
 
+import { ifPossible } from '#runtime/errors.ts';
+
 import { nullIfMissing, readIfPresent } from './missing-file.ts';
 import { isAlive, startedAt } from './processes.ts';
 import { rename } from './rename.ts';
@@ -74,17 +76,9 @@ async function textOf(file: string): Promise<string> {
 }
 
 function livingOwner(text: string): number | null {
-  const owner = OwnerSchema.safeParse(parseJson(text)).data;
+  const owner = ifPossible(() => OwnerSchema.parse(JSON.parse(text)));
   if (owner === undefined || !isAlive(owner.pid)) return null;
   const began = startedAt(owner.pid);
   const isReused = began !== null && owner.startedAt !== null && began !== owner.startedAt;
   return isReused ? null : owner.pid;
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null;
-  }
 }

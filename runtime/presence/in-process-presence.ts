@@ -182,16 +182,6 @@ export function createInProcessPresence(
       wheel.set(id, token, clock.now() + checkedTtl(ttlMs));
     },
 
-    async renew(renewals) {
-      for (const { ttlMs } of renewals) checkedTtl(ttlMs);
-      return renewals.map((renewal) => {
-        const entry = wheel.held(renewal);
-        if (entry === undefined) return false;
-        wheel.setDeadline(entry, clock.now() + renewal.ttlMs);
-        return true;
-      });
-    },
-
     async remove(id, token) {
       const entry = wheel.held({ id, token });
       if (entry === undefined) return false;

@@ -2,14 +2,11 @@
  * Notifies its owner when a lease may have expired. The database decides with a fenced write whether it really has, so a notification that
  * comes early, twice or never costs only time.
  *
- * An entry is an id and a token. Renewing or removing it requires the latest token, so a replaced holder cannot keep its successor's entry
- * alive.
+ * An entry is an id and a token. Removing it requires the latest token, so a replaced holder cannot end its successor's entry.
  */
 export interface Presence {
-  /** Creates or replaces the entry, which is due in `ttlMs` milliseconds. */
+  /** Creates, renews or replaces the entry, which is due in `ttlMs` milliseconds. */
   set(id: string, token: string, ttlMs: number): Promise<void>;
-  /** Restarts the time to live of each entry. The result is false for one that does not exist or has another token. */
-  renew(entries: readonly PresenceRenewal[]): Promise<boolean[]>;
   /** Removes the entry without a notification. Returns false if it does not exist or has another token. */
   remove(id: string, token: string): Promise<boolean>;
   /**

@@ -42,24 +42,6 @@ export async function openRedisPresence(options: RedisPresenceOptions): Promise<
       await redis.send('set', [id, token, ttlMs]);
     },
 
-    async renew(renewals) {
-      for (const { ttlMs } of renewals) checkedTtl(ttlMs);
-      if (renewals.length === 0) return [];
-      // While the copy is being restored, Redis does not have all entries yet.
-      const isSynchronized = redis.state === 'in step' && !redis.isClosed;
-      const before = renewals.map(({ id }) => own.live.get(id));
-      const fields = renewals.flatMap(({ id, token, ttlMs }) => [id, token, ttlMs]);
-      const answer = isSynchronized ? await redis.send('renew', fields) : null;
-      return renewals.map(({ id, token, ttlMs }, at) => {
-        const held = Array.isArray(answer) ? answer[at] === 1 : own.live.get(id)?.token === token;
-        // The entry was removed or replaced during the request, and that change is newer.
-        if (own.live.get(id) !== before[at]) return held && !redis.isClosed;
-        if (held && !redis.isClosed) own.live.set(id, { token, ttlMs, deadline: clock.now() + ttlMs });
-        else own.drop(id, token);
-        return held && !redis.isClosed;
-      });
-    },
-
     async remove(id, token) {
       if (redis.isClosed) return false;
       const held = own.drop(id, token);

@@ -48,20 +48,6 @@ put(ARGV[3], ARGV[4], now + ARGV[5])
 return 1
 `;
 
-/** ARGV from the third on: id, token and ttl of each entry. Returns 1 or 0 for each. */
-const RENEW = `
-local out = {}
-for i = 3, #ARGV, 3 do
-  if waits(ARGV[i], ARGV[i + 1]) then
-    put(ARGV[i], ARGV[i + 1], now + ARGV[i + 2])
-    out[#out + 1] = 1
-  else
-    out[#out + 1] = 0
-  end
-end
-return out
-`;
-
 const REMOVE = `
 if not waits(ARGV[3], ARGV[4]) then return 0 end
 forget(ARGV[3])
@@ -129,15 +115,7 @@ return redis.call('GET', KEYS[1])
 
 type Command = (...args: (string | number)[]) => Promise<unknown>;
 
-export interface PresenceScripts {
-  readonly set: Command;
-  readonly renew: Command;
-  readonly remove: Command;
-  readonly restore: Command;
-  readonly take: Command;
-  readonly done: Command;
-  readonly adopt: Command;
-}
+export type PresenceScripts = Readonly<Record<'set' | 'remove' | 'restore' | 'take' | 'done' | 'adopt', Command>>;
 
 /**
  * Defines the scripts as commands of this client, with the keys filled in. Their arguments are the marker, the coordinator, and then those
@@ -145,7 +123,7 @@ export interface PresenceScripts {
  * @param time the Lua expression for the server's time in ms
  */
 export function presenceScripts(client: Redis, time: string): PresenceScripts {
-  const bodies = { set: SET, renew: RENEW, remove: REMOVE, restore: RESTORE, take: TAKE, done: DONE };
+  const bodies = { set: SET, remove: REMOVE, restore: RESTORE, take: TAKE, done: DONE };
   const commands = { ...Object.fromEntries(Object.entries(bodies).map(([name, lua]) => [name, prelude(time) + lua])), adopt: ADOPT };
   const defined: Record<string, Command> = {};
   for (const [name, lua] of Object.entries(commands)) {

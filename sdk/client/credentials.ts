@@ -2,7 +2,7 @@ import { closeSync, fstatSync, mkdirSync, openSync, readFileSync, rmSync, writeF
 import { homedir } from 'node:os';
 import path from 'node:path';
 
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
 
@@ -40,11 +40,9 @@ export function credentialsFile(env: Environment = process.env, platform: string
   const given = env['CORPGRID_CREDENTIALS'];
   if (given) return given === 'none' ? undefined : path.resolve(given);
   const base = platform === 'win32' ? env['APPDATA'] : env['XDG_CONFIG_HOME'];
-  try {
-    return path.join(base && path.isAbsolute(base) ? base : path.join(homedir(), '.config'), 'corpgrid', 'credentials.json');
-  } catch {
-    return undefined;
-  }
+  return ifPossible(() =>
+    path.join(base && path.isAbsolute(base) ? base : path.join(homedir(), '.config'), 'corpgrid', 'credentials.json'),
+  );
 }
 
 /** @throws GridError INSECURE_KEY if other users can access the file; BAD_CONFIGURATION if it is damaged */

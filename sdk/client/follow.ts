@@ -15,7 +15,6 @@ export interface FollowListener<T> {
 }
 
 export interface FollowOptions {
-  readonly longestPollMs?: number;
   readonly maxOutageMs?: number;
   /** Ends the polling, which then throws the signal's reason. */
   readonly signal?: AbortSignal | undefined;
@@ -30,10 +29,10 @@ export async function follow<T>(
   poll: () => Promise<T>,
   isOver: (state: T) => boolean,
   listener: FollowListener<T> = {},
-  { longestPollMs = LONGEST_POLL_MS, maxOutageMs = MAX_OUTAGE_MS, signal }: FollowOptions = {},
+  { maxOutageMs = MAX_OUTAGE_MS, signal }: FollowOptions = {},
 ): Promise<T> {
   let lostAt: number | null = null;
-  for (let pause = FIRST_POLL_MS; ; pause = Math.min(pause * 1.5, longestPollMs)) {
+  for (let pause = FIRST_POLL_MS; ; pause = Math.min(pause * 1.5, LONGEST_POLL_MS)) {
     signal?.throwIfAborted();
     try {
       const state = await poll();

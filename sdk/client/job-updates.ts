@@ -4,11 +4,11 @@ import { isOver } from '#contract/api/job-status.ts';
 import { type JobUpdate, outputLine, type UpdateQuery } from '#contract/api/job-update.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { type LogPage, MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, nullIfNotFound } from '#runtime/errors.ts';
 
 import { retrying } from './follow.ts';
 import type { GridApi } from './grid-api.ts';
-import { nullIfNotFound, pollJob } from './legacy/poll-job.ts';
+import { pollJob } from './legacy/poll-job.ts';
 
 /** Also the longest delay if the coordinator misses a notification from another. */
 const WAIT_MS = 5_000;

@@ -37,8 +37,6 @@ export interface Uploaded {
 }
 
 export interface SubmitListener {
-  /** Called after each object that was uploaded, or that the grid already had. */
-  readonly onUpload?: (done: number, total: number) => void;
   /** Called as bytes are sent. Objects that the grid already had count as done. */
   readonly onBytes?: (done: number, total: number) => void;
   /** Called while an upload waits for the grid to come back. */
@@ -125,13 +123,12 @@ function sizeOf(objects: readonly PackedObject[]): number {
 export async function uploadAll(
   client: SubmitClient,
   objects: readonly PackedObject[],
-  { onUpload, onBytes, onUnreachable }: SubmitListener,
+  { onBytes, onUnreachable }: SubmitListener,
 ): Promise<Map<string, number>> {
   const failure = new AbortController();
   const sent = new Map<string, number>();
   const totalBytes = sizeOf(objects);
   let doneBytes = 0;
-  let done = 0;
 
   async function upload(object: PackedObject): Promise<void> {
     let counted = 0;
@@ -146,8 +143,6 @@ export async function uploadAll(
     };
     sent.set(object.ref.sha256, await client.upload(object.ref, object, failure.signal, { onProgress, onUnreachable }));
     count(object.ref.size);
-    done += 1;
-    onUpload?.(done, objects.length);
   }
 
   try {

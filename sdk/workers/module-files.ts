@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 
 /**
  * Finds what a module needs, without running it. The search is textual, so it also follows an import in a comment. It keeps only what exists
@@ -37,11 +37,7 @@ const Installed = z.object({ packages: z.record(z.string(), z.object({ resolved:
 const PUBLIC_REGISTRY = /^https:\/\/registry\.(npmjs\.org|yarnpkg\.com)\//;
 
 function isFile(file: string): boolean {
-  try {
-    return statSync(file).isFile();
-  } catch {
-    return false;
-  }
+  return ifPossible(() => statSync(file).isFile()) ?? false;
 }
 
 /** The nearest file with this relative path, in the folder of `file` or above it. */
@@ -52,11 +48,7 @@ function findAbove(file: string, name: string): string | undefined {
 }
 
 function resolveLocal(specifier: string, importer: string): string | undefined {
-  try {
-    return createRequire(importer).resolve(specifier);
-  } catch {
-    return undefined;
-  }
+  return ifPossible(() => createRequire(importer).resolve(specifier));
 }
 
 const isInstalled = (file: string): boolean => file.split(path.sep).includes('node_modules');
@@ -93,11 +85,7 @@ function resolvedOf(manifest: string): string | undefined {
   const record = findAbove(manifest, 'node_modules/.package-lock.json');
   if (record === undefined) return undefined;
   const location = path.relative(path.dirname(path.dirname(record)), path.dirname(manifest)).replaceAll(path.sep, '/');
-  try {
-    return Installed.parse(JSON.parse(readFileSync(record, 'utf8'))).packages[location]?.resolved;
-  } catch {
-    return undefined;
-  }
+  return ifPossible(() => Installed.parse(JSON.parse(readFileSync(record, 'utf8'))).packages[location]?.resolved);
 }
 
 /**

@@ -97,8 +97,7 @@ describe('the timing wheel', () => {
     await host.advance(1_000);
     expect(due).toEqual([]);
     // The heartbeats that were waiting arrive now.
-    const heartbeats = Array.from({ length: 99 }, (_, i) => ({ id: `d${i}`, token: 't', ttlMs: 5_000 }));
-    expect(new Set(await presence.renew(heartbeats))).toEqual(new Set([true]));
+    for (let i = 0; i < 99; i++) await presence.set(`d${i}`, 't', 5_000);
     await host.advance(4_000);
     expect(due).toEqual([{ id: 'd99', token: 't' }]);
     await host.advance(2_000);

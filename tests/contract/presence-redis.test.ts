@@ -170,7 +170,6 @@ describe('several coordinators', () => {
     const [one, two] = both;
     await one.presence.set('a', 'old', 1_000);
     await two.presence.set('a', 'new', 2_000);
-    expect(await one.presence.renew([{ id: 'a', token: 'old', ttlMs: 9_000 }])).toEqual([false]);
     expect(await one.presence.remove('a', 'old')).toBe(false);
     await pass(both, 2_100);
     expect([one.due, two.due]).toEqual([[], [{ id: 'a', token: 'new' }]]);
@@ -261,7 +260,7 @@ describe('when Redis fails', () => {
     expect(Number(await stored('orphan')) - Date.now()).toBeGreaterThan(20_000);
     expect(await direct.hget('{corpgrid:presence}:token', 'd5')).toBe('t');
     await until('presence is in sync', () => test.logged.some((line) => line.startsWith('presence is in sync')));
-    expect(await test.presence.renew([{ id: 'd1099', token: 't', ttlMs: 60_000 }])).toEqual([true]);
+    expect(await test.presence.remove('d1099', 't')).toBe(true);
     expect(test.due).toEqual([]);
   });
 
@@ -272,7 +271,6 @@ describe('when Redis fails', () => {
     await until('it is noticed', () => test.client.status !== 'ready');
     // Calls neither fail nor wait during the outage.
     await test.presence.set('b', 't', 60_000);
-    expect(await test.presence.renew([{ id: 'a', token: 't', ttlMs: 60_000 }])).toEqual([true]);
     expect(await test.presence.remove('gone', 't')).toBe(true);
     await redis.restart();
     await until('all are back', async () => (await direct.zcard('{corpgrid:presence}:due').catch(() => 0)) === 2);
@@ -301,12 +299,12 @@ describe('when Redis fails', () => {
     await until('it is noticed', () => test.client.status !== 'ready');
     for (let i = 0; i < 5; i++) {
       await test.host.advance(900);
-      await test.presence.renew([{ id: 'beating', token: 't', ttlMs: 1_000 }]);
+      await test.presence.set('beating', 't', 1_000);
     }
     expect(test.due).toEqual([]);
     for (let i = 0; i < 3; i++) {
       await test.host.advance(900);
-      await test.presence.renew([{ id: 'beating', token: 't', ttlMs: 1_000 }]);
+      await test.presence.set('beating', 't', 1_000);
     }
     expect(test.due).toEqual([{ id: 'silent', token: 't' }]);
   });
@@ -314,9 +312,9 @@ describe('when Redis fails', () => {
   it('expires the newer session during an outage, and not the one whose renewal was in flight when it was replaced', async () => {
     const old = ['again', 'gone'].map((id) => ({ id, token: 'old', ttlMs: 1_000 }));
     for (const { id, token, ttlMs } of old) await test.presence.set(id, token, ttlMs);
-    const renewed = test.presence.renew(old);
+    const renewed = old.map(({ id, token, ttlMs }) => test.presence.set(id, token, ttlMs));
     await Promise.all([test.presence.set('again', 'new', 1_000), test.presence.remove('gone', 'old')]);
-    expect(await renewed).toEqual([true, true]);
+    await Promise.all(renewed);
     await redis.kill();
     await until('it is noticed', () => test.client.status !== 'ready');
     await test.host.advance(7_000);
@@ -367,11 +365,10 @@ describe('when Redis fails', () => {
   it('does not wait for a Redis that has stopped responding', async () => {
     await test.presence.set('a', 't', 60_000);
     redis.freeze();
-    const renewed = test.presence.renew([{ id: 'a', token: 't', ttlMs: 60_000 }]);
-    expect(await renewed).toEqual([true]);
+    await test.presence.set('a', 't', 60_000);
     redis.thaw();
     await until('presence is in sync again', () => test.logged.some((line) => line.startsWith('presence is in sync')));
-    expect(await test.presence.renew([{ id: 'a', token: 't', ttlMs: 60_000 }])).toEqual([true]);
+    expect(await test.presence.remove('a', 't')).toBe(true);
   });
 
   it('queries the database again after it failed', async () => {
@@ -423,7 +420,7 @@ describe('when the process stalled', () => {
     await test.host.freeze(3_600_000);
     await test.settle();
     expect(test.due).toEqual([]);
-    expect(await test.presence.renew([{ id: 'd7', token: 't', ttlMs: 60_000 }])).toEqual([true]);
+    await test.presence.set('d7', 't', 60_000);
     await test.advance(5_200);
     expect(test.due).toHaveLength(49);
     test.presence.close();

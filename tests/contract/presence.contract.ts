@@ -61,7 +61,7 @@ export function presenceContract(name: string, make: () => PresenceUnderTest | P
       await presence.set('a', 't1', 1_000);
       for (let i = 0; i < 20; i++) {
         await test.advance(900);
-        expect(await presence.renew([{ id: 'a', token: 't1', ttlMs: 1_000 }])).toEqual([true]);
+        await presence.set('a', 't1', 1_000);
       }
       expect(due).toEqual([]);
       await test.advance(1_000 + test.toleranceMs);
@@ -70,29 +70,14 @@ export function presenceContract(name: string, make: () => PresenceUnderTest | P
 
     it('renews to a shorter time as well', async () => {
       await presence.set('a', 't1', 100_000);
-      expect(await presence.renew([{ id: 'a', token: 't1', ttlMs: 500 }])).toEqual([true]);
+      await presence.set('a', 't1', 500);
       await test.advance(500 + test.toleranceMs);
       expect(due).toHaveLength(1);
-    });
-
-    it('returns one result per renewal, in order', async () => {
-      await presence.set('a', 't1', 1_000);
-      await presence.set('b', 't2', 1_000);
-      const renewals = [
-        { id: 'a', token: 't1', ttlMs: 5_000 },
-        { id: 'missing', token: 't1', ttlMs: 5_000 },
-        { id: 'b', token: 'stale', ttlMs: 5_000 },
-      ];
-      expect(await presence.renew(renewals)).toEqual([true, false, false]);
-      expect(await presence.renew([])).toEqual([]);
-      await test.advance(1_000 + test.toleranceMs);
-      expect(due).toEqual([{ id: 'b', token: 't2' }]);
     });
 
     it('accepts only the latest token', async () => {
       await presence.set('a', 'old', 1_000);
       await presence.set('a', 'new', 2_000);
-      expect(await presence.renew([{ id: 'a', token: 'old', ttlMs: 9_000 }])).toEqual([false]);
       expect(await presence.remove('a', 'old')).toBe(false);
       await test.advance(1_000 + test.toleranceMs);
       expect(due).toEqual([]);
@@ -111,7 +96,6 @@ export function presenceContract(name: string, make: () => PresenceUnderTest | P
       await presence.set('a', 't1', 1_000);
       expect(await presence.remove('a', 't1')).toBe(true);
       expect(await presence.remove('a', 't1')).toBe(false);
-      expect(await presence.renew([{ id: 'a', token: 't1', ttlMs: 1_000 }])).toEqual([false]);
       await test.advance(5_000);
       expect(due).toEqual([]);
     });
@@ -119,7 +103,6 @@ export function presenceContract(name: string, make: () => PresenceUnderTest | P
     it('removes an entry when it delivers it', async () => {
       await presence.set('a', 't1', 1_000);
       await test.advance(1_000 + test.toleranceMs);
-      expect(await presence.renew([{ id: 'a', token: 't1', ttlMs: 1_000 }])).toEqual([false]);
       expect(await presence.remove('a', 't1')).toBe(false);
       await presence.set('a', 't2', 1_000);
       await test.advance(1_000 + test.toleranceMs);
@@ -131,7 +114,7 @@ export function presenceContract(name: string, make: () => PresenceUnderTest | P
       for (let i = 0; i < 2_000; i++) await presence.set(`d${i}`, String(i), ttlOf(i));
       const renewed = new Set(Array.from({ length: 2_000 }, (_, i) => i).filter((i) => i % 3 === 0));
       await test.advance(50);
-      await presence.renew([...renewed].map((i) => ({ id: `d${i}`, token: String(i), ttlMs: 40_000 })));
+      for (const i of renewed) await presence.set(`d${i}`, String(i), 40_000);
       await test.advance(20_100 + test.toleranceMs);
       expect(new Set(due.map((entry) => entry.id)).size).toBe(due.length);
       expect(due.map((entry) => Number(entry.token)).toSorted((a, b) => a - b)).toEqual(
@@ -171,12 +154,6 @@ export function presenceContract(name: string, make: () => PresenceUnderTest | P
     it.each([0, -1, Number.NaN, Number.POSITIVE_INFINITY])('refuses a time to live of %s and changes nothing', async (ttlMs) => {
       await presence.set('a', 't1', 1_000);
       await expect(presence.set('a', 't2', ttlMs)).rejects.toThrow(RangeError);
-      await expect(
-        presence.renew([
-          { id: 'a', token: 't1', ttlMs: 9_000 },
-          { id: 'a', token: 't1', ttlMs },
-        ]),
-      ).rejects.toThrow(RangeError);
       await test.advance(1_000 + test.toleranceMs);
       expect(due).toEqual([{ id: 'a', token: 't1' }]);
     });
@@ -186,7 +163,7 @@ export function presenceContract(name: string, make: () => PresenceUnderTest | P
       presence.close();
       await test.advance(5_000);
       expect(due).toEqual([]);
-      expect(await presence.renew([{ id: 'a', token: 't1', ttlMs: 1_000 }])).toEqual([false]);
+      expect(await presence.remove('a', 't1')).toBe(false);
       await expect(presence.set('b', 't', 1_000)).rejects.toThrow('closed');
     });
   });

@@ -82,16 +82,6 @@ export function simulatedPresence({ shared, host, name, known }: PresenceClient)
       own.set(id, { id, token, ttlMs });
       keep(name, { id, token, ttlMs });
     },
-    async renew(entries) {
-      return entries.map((entry) => {
-        const mine = own.get(entry.id)?.token === entry.token;
-        if (mine && shared.entries.get(entry.id)?.owner === name) {
-          own.set(entry.id, entry);
-          keep(name, entry);
-        }
-        return mine;
-      });
-    },
     async remove(id, token) {
       const mine = own.get(id)?.token === token;
       if (!mine) return false;

@@ -1,6 +1,6 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_JOBS } from '#contract/jobs/job-file.ts';
-import { GridError } from '#runtime/errors.ts';
+import { nullIfNotFound } from '#runtime/errors.ts';
 
 import type { JobService } from '../jobs.protocol.ts';
 
@@ -12,11 +12,6 @@ const LAST_ID = 'ffffffff-ffff-ffff-ffff-ffffffffffff';
 
 function before({ from = [], needs = [] }: JobSummary): string[] {
   return [...from, ...needs];
-}
-
-function nullIfDeleted(error: unknown): null {
-  if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
-  throw error;
 }
 
 /** The job and those that `from` and `needs` connect it with, oldest first. Of more than a file can hold, the nearest are returned. */
@@ -34,7 +29,7 @@ export async function pipelineOf(jobs: Pick<JobService, 'summary' | 'list'>, job
   const steps: JobSummary[] = [];
   const reached = new Set([job.id]);
   for (const id of reached) {
-    const step = id === job.id ? job : (listed.get(id) ?? (await jobs.summary(id, tenant).catch(nullIfDeleted)));
+    const step = id === job.id ? job : (listed.get(id) ?? (await jobs.summary(id, tenant).catch(nullIfNotFound)));
     if (step === null) continue;
     if (steps.push(step) === MAX_JOBS) break;
     for (const other of [...before(step), ...(after.get(id) ?? []).map(({ later }) => later)]) reached.add(other);

@@ -5,6 +5,7 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { hasTime, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { escapeGlob, globMatcher, literalOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -20,15 +21,6 @@ const MAX_FOUND = 1000;
 const MAX_NAMED = 5;
 /** The agent's other work runs after this many entries. */
 const BATCH = 512;
-
-/** The command chooses the names and the modes of its files, so any of them may be unreadable. */
-function attempt<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
-}
 
 /** It follows no link, because a warning would then tell the job which files exist outside its sandbox. */
 export async function findUncollected(lease: Lease, process: PreparedProcess, hasPrinted: boolean): Promise<ShardWarning[]> {
@@ -47,13 +39,13 @@ export async function findUncollected(lease: Lease, process: PreparedProcess, ha
     if (planned === undefined || planned.kind === 'folder') return entry.isFile() || entry.isSymbolicLink();
     present.add(name);
     if (planned.kind === 'link') return entry.isFile();
-    return !hasTime(attempt(() => lstatSync(path.join(workdir, name)))?.mtimeMs ?? NaN, planned.time);
+    return !hasTime(ifPossible(() => lstatSync(path.join(workdir, name)))?.mtimeMs ?? NaN, planned.time);
   }
 
   async function visit(prefix: string): Promise<void> {
-    const changed = changes === undefined ? undefined : new Set(attempt(() => readdirSync(path.join(changes, prefix))));
+    const changed = changes === undefined ? undefined : new Set(ifPossible(() => readdirSync(path.join(changes, prefix))));
     if (changed?.size === 0 && prefix === '') return void untouched.add('');
-    for (const entry of attempt(() => readdirSync(path.join(workdir, prefix), { withFileTypes: true })) ?? []) {
+    for (const entry of ifPossible(() => readdirSync(path.join(workdir, prefix), { withFileTypes: true })) ?? []) {
       const name = prefix + entry.name;
       if (written.length >= MAX_FOUND) return;
       if ((visited += 1) % BATCH === 0) await yieldToLoop();
@@ -70,7 +62,7 @@ export async function findUncollected(lease: Lease, process: PreparedProcess, ha
   if (outputs.length > 0) return [];
 
   const temporary = hasPrinted ? [] : [...new Set(argv.join(' ').match(/(?<=(?:^|[\s=>'"])\/tmp\/)[\w-][\w.-]*/g))];
-  const left = temporary.filter((name) => attempt(() => lstatSync(path.join(tmp, name)))).map((name) => `/tmp/${name}`);
+  const left = temporary.filter((name) => ifPossible(() => lstatSync(path.join(tmp, name)))).map((name) => `/tmp/${name}`);
   if (left.length > 0) {
     const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory, and name the file with --output`;
     return [{ code: 'uncollected', text }];

@@ -4,6 +4,7 @@ import { open } from 'node:fs/promises';
 import path from 'node:path';
 
 import { CMD_HAS_SPECIAL } from '#contract/jobs/cmd-line.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { WIN } from '#runtime/os/windows/declarations.ts';
 import { suspendChild } from '#runtime/os/windows/suspend.ts';
 
@@ -55,11 +56,7 @@ function batchFileProblem({ argv, env }: TreeCommand, cwd: string): string | und
 }
 
 function isFile(file: string): boolean {
-  try {
-    return statSync(file).isFile();
-  } catch {
-    return false;
-  }
+  return ifPossible(() => statSync(file).isFile()) ?? false;
 }
 
 /** A crash ends a process with an NTSTATUS, which is no exit code of the program's own. */

@@ -1,6 +1,7 @@
 import { chmodSync, existsSync, mkdirSync, readdirSync, realpathSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
+import { ifPossible } from '#runtime/errors.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
 /**
@@ -166,12 +167,8 @@ export function writeMachineView(root: string, reservation: Reservation, hasHost
 function interfaceFolders(): string[] {
   const links = existsSync(`/${NET}`) ? readdirSync(`/${NET}`, { withFileTypes: true }).filter((entry) => entry.isSymbolicLink()) : [];
   const folders = links.flatMap(({ name }) => {
-    try {
-      return path.dirname(realpathSync(`/${NET}/${name}`));
-    } catch {
-      // The interface was removed meanwhile.
-      return [];
-    }
+    // The interface may have been removed meanwhile.
+    return ifPossible(() => path.dirname(realpathSync(`/${NET}/${name}`))) ?? [];
   });
   return [...new Set(folders)];
 }

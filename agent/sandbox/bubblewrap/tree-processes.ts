@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
+import { ifPossible } from '#runtime/errors.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
 import type { OpenFile } from '../process-tree.ts';
@@ -23,12 +24,8 @@ export interface TreeProcess {
 }
 
 function namesIn(folder: string): string[] {
-  try {
-    return readdirSync(folder);
-  } catch {
-    // The process has ended.
-    return [];
-  }
+  // The process may have ended.
+  return ifPossible(() => readdirSync(folder)) ?? [];
 }
 
 /** The first word of a line of `status` or `smaps_rollup`; empty if there is no such line. */
@@ -151,11 +148,7 @@ function handlesSignal({ status, folder }: TreeProcess, signal: NodeJS.Signals):
 }
 
 function targetOf(link: string): string {
-  try {
-    return readlinkSync(link);
-  } catch {
-    return '';
-  }
+  return ifPossible(() => readlinkSync(link)) ?? '';
 }
 
 /**

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { ActorDetail, ActorNode, ActorTree } from '#contract/api/actor-summary.ts';
 
+import { printColumns } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
@@ -16,20 +17,17 @@ function seconds(ms: number | undefined): string | null {
 }
 
 function printTree({ tree, accounting, deadLetters }: ActorTree): void {
-  printTable(
-    ['ACTOR', 'PROTOCOL', 'STATE', 'QUEUE', 'IN HAND', 'HANDLED', 'RESTARTS', 'AGAIN IN', 'LAST ERROR'],
-    Array.from(walk(tree), (a) => [
-      a.path,
-      a.protocol,
-      a.state,
-      `${a.mailbox.depth}/${a.mailbox.capacity}`,
-      a.inHand,
-      a.handled,
-      a.restarts,
-      seconds(a.restartsInMs),
-      a.lastError ?? null,
-    ]),
-  );
+  printColumns([...walk(tree)], {
+    ACTOR: (a) => a.path,
+    PROTOCOL: (a) => a.protocol,
+    STATE: (a) => a.state,
+    QUEUE: (a) => `${a.mailbox.depth}/${a.mailbox.capacity}`,
+    'IN HAND': (a) => a.inHand,
+    HANDLED: (a) => a.handled,
+    RESTARTS: (a) => a.restarts,
+    'AGAIN IN': (a) => seconds(a.restartsInMs),
+    'LAST ERROR': (a) => a.lastError ?? null,
+  });
   const dead = Object.entries(deadLetters.counts).filter(([, count]) => count > 0);
   const why = dead.length === 0 ? '' : ` (${dead.map(([reason, count]) => `${reason} ${count}`).join(', ')})`;
   print(

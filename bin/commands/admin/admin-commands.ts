@@ -8,6 +8,7 @@ import { keyState, signInOf } from '#contract/api/key-state.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { findKey } from '#sdk/client/find-one.ts';
 
+import { printColumns } from '../../terminal/print.ts';
 import type { CreateKeyOptions } from './create-key.ts';
 import type { TokenOptions } from './create-token.ts';
 import { withGrid } from '../jobs/job-commands.ts';
@@ -41,19 +42,16 @@ export function adminCommands(program: Command): void {
       const shown = list.filter((k) => k.session !== true || keyState(k, Date.now()) === 'valid');
       printTable(
         ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE', 'EXPIRES', 'MODELS', 'SIGN-IN'],
-        shown.map((k) => {
-          const expires = k.expiresAt === undefined ? null : `${new Date(k.expiresAt).toISOString().slice(0, 16)}Z`;
-          return [
-            k.id,
-            k.name,
-            k.tenant,
-            k.pool === undefined ? k.role : `${k.role} of ${k.pool}`,
-            keyState(k, Date.now()),
-            expires,
-            k.models?.join(),
-            signInOf(k),
-          ];
-        }),
+        shown.map((k) => [
+          k.id,
+          k.name,
+          k.tenant,
+          k.pool === undefined ? k.role : `${k.role} of ${k.pool}`,
+          keyState(k, Date.now()),
+          k.expiresAt === undefined ? null : `${new Date(k.expiresAt).toISOString().slice(0, 16)}Z`,
+          k.models?.join(),
+          signInOf(k),
+        ]),
       );
     },
   );
@@ -119,18 +117,15 @@ export function adminCommands(program: Command): void {
       const list = await clientOf(options).tokens();
       if (options.json) return printJson(list);
       if (list.length === 0) return print('no valid enrolment tokens');
-      printTable(
-        ['ID', 'NAME', 'USES LEFT', 'UNTIL', 'OWNER', 'TRUSTED', 'POOLS'],
-        list.map((t) => [
-          t.id,
-          t.name,
-          t.usesLeft,
-          new Date(t.expiresAt).toISOString(),
-          ownerName(t.principal),
-          t.trusted ? 'yes' : 'no',
-          t.pools?.join(','),
-        ]),
-      );
+      printColumns(list, {
+        ID: (t) => t.id,
+        NAME: (t) => t.name,
+        'USES LEFT': (t) => t.usesLeft,
+        UNTIL: (t) => new Date(t.expiresAt).toISOString(),
+        OWNER: (t) => ownerName(t.principal),
+        TRUSTED: (t) => (t.trusted ? 'yes' : 'no'),
+        POOLS: (t) => t.pools?.join(','),
+      });
     },
   );
   withGrid(

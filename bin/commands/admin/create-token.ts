@@ -1,7 +1,7 @@
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { note, print, printJson } from '#bin/terminal/print.ts';
 import { joinLines } from '#contract/agent/join-line.ts';
-import { GridError } from '#runtime/errors.ts';
+import { nullIfNotFound } from '#runtime/errors.ts';
 
 import { parseNames } from '../name-lists.ts';
 import { addressForOthers } from './address-for-others.ts';
@@ -27,11 +27,8 @@ export async function createToken(options: TokenOptions): Promise<void> {
   const pools = options.pool?.flatMap((names) => parseNames(names));
   checkReleaseKey(updates);
   const client = clientOf(options);
-  const scripts = await client.joinScripts().catch((error: unknown) => {
-    // An older coordinator serves no join script.
-    if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
-    throw error;
-  });
+  // An older coordinator serves no join script.
+  const scripts = await client.joinScripts().catch(nullIfNotFound);
   const made = await client.createToken({ name, uses, ttlSeconds, owner, temporary, trusted: options.trusted === true, pools });
   const { token, gridKey, shortened, expiresAt } = made;
   if (shortened) note(`this token expires at ${new Date(expiresAt).toISOString()}, with your login from \`login --sso\``);

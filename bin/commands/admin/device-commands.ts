@@ -19,6 +19,7 @@ import { GridError } from '#runtime/errors.ts';
 import { listCoordinators } from '#sdk/client/list-coordinators.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
 
+import { printColumns } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { parseNames } from '../name-lists.ts';
 import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
@@ -29,24 +30,21 @@ const DEVICE = 'id, id prefix or name of a device';
 const size = (bytes: number | null): string | null => (bytes === null ? null : gib(bytes));
 
 function printDevices(devices: readonly DeviceSummary[]): void {
-  printTable(
-    ['ID', 'NAME', 'STATE', 'SITE', 'OS', 'CORES', 'MEMORY', 'GPUS', 'RUNNING', 'SLOTS', 'KEY', 'POOLS', 'TRUSTED'],
-    devices.map((d) => [
-      d.id,
-      d.name,
-      stateWords(d),
-      d.site,
-      d.os === null ? null : `${d.os}-${d.arch}`,
-      d.cores,
-      size(d.memoryBytes),
-      gpuWords(d.gpus),
-      d.suspended === undefined ? d.running : `${d.running - d.suspended} (${d.suspended} suspended)`,
-      d.slots,
-      d.fingerprint,
-      d.pools?.join(','),
-      d.trusted === undefined ? null : d.trusted ? 'yes' : 'no',
-    ]),
-  );
+  printColumns(devices, {
+    ID: (d) => d.id,
+    NAME: (d) => d.name,
+    STATE: (d) => stateWords(d),
+    SITE: (d) => d.site,
+    OS: (d) => (d.os === null ? null : `${d.os}-${d.arch}`),
+    CORES: (d) => d.cores,
+    MEMORY: (d) => size(d.memoryBytes),
+    GPUS: (d) => gpuWords(d.gpus),
+    RUNNING: (d) => (d.suspended === undefined ? d.running : `${d.running - d.suspended} (${d.suspended} suspended)`),
+    SLOTS: (d) => d.slots,
+    KEY: (d) => d.fingerprint,
+    POOLS: (d) => d.pools?.join(','),
+    TRUSTED: (d) => (d.trusted === undefined ? null : d.trusted ? 'yes' : 'no'),
+  });
   for (const [text, alike] of groupBy(devices, (d) => d.state !== 'revoked' && d.ownSandbox && ownSandboxText(d.ownSandbox))) {
     const subject = alike.length === 1 ? `${alike[0]?.name} has` : `${alike.length} devices have`;
     if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
@@ -76,21 +74,19 @@ function gpuWords(gpus: readonly GpuSummary[]): string | null {
 
 function printGpus({ gpus, models }: DeviceSummary): void {
   if (gpus.length === 0) return;
-  printTable(
-    ['GPU', 'NAME', 'DRIVER', 'MEMORY', 'USED', 'BY MODELS', 'TEMPERATURE', 'MODELS'],
-    gpus.map((gpu, at) => [
-      at,
-      gpu.name,
-      gpu.driver,
-      gpu.unified ? 'main memory' : size(gpu.memoryBytes),
-      size(gpu.usedBytes),
-      size(gpu.modelBytes),
-      gpu.celsius === null ? null : `${Math.round(gpu.celsius)} °C`,
+  printColumns(gpus, {
+    GPU: (_gpu, at) => at,
+    NAME: (gpu) => gpu.name,
+    DRIVER: (gpu) => gpu.driver,
+    MEMORY: (gpu) => (gpu.unified ? 'main memory' : size(gpu.memoryBytes)),
+    USED: (gpu) => size(gpu.usedBytes),
+    'BY MODELS': (gpu) => size(gpu.modelBytes),
+    TEMPERATURE: (gpu) => (gpu.celsius === null ? null : `${Math.round(gpu.celsius)} °C`),
+    MODELS: (gpu, at) =>
       gpu.unused === null
         ? models.flatMap((m) => (m.gpus?.includes(at) === true ? [m.name] : [])).join(', ') || 'none now'
         : `none: ${gpu.unused}`,
-    ]),
-  );
+  });
 }
 
 /** As job files name them; `inference` is for models. */

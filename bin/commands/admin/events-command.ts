@@ -4,7 +4,7 @@ import { note, print, printJson, printTable, timeText } from '#bin/terminal/prin
 import type { AuditEvent } from '#contract/api/access.ts';
 import { ACT_KINDS, actText, type AuditAct } from '#contract/api/audit-acts.ts';
 import { detailsText } from '#contract/api/audit-details.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, nullIfNotFound } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
@@ -44,9 +44,7 @@ export function eventsCommand(program: Command): void {
       const limit = parseWhole(options.limit, '--limit', 1, 100_000);
       const client = clientOf(options);
       // An older coordinator lists only requests.
-      const acts = await readActs(client, options, limit).catch((error: unknown) =>
-        error instanceof GridError && error.code === 'NOT_FOUND' ? null : Promise.reject(error),
-      );
+      const acts = await readActs(client, options, limit).catch(nullIfNotFound);
       const events = acts?.map(({ event }) => event) ?? (await readRequests(client, options, limit));
       if (options.json) return printJson(events);
       if (events.length === 0) return print('no events');

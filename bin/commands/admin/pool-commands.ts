@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 
 import { limitLines } from '#bin/terminal/agent-status-lines.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { note, print, printJson } from '#bin/terminal/print.ts';
 import { MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import type { DeletedPool, PoolSummary } from '#contract/api/pools.ts';
 import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
@@ -10,6 +10,7 @@ import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import { settingWords } from '#contract/setting.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
+import { printColumns } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { parseNames } from '../name-lists.ts';
 import { changeOf, withSettings } from '../setting-options.ts';
@@ -19,18 +20,15 @@ import type { AutoscaleOptions } from './autoscale.ts';
 const TENANTS = 'the tenants whose work its devices get, separated by commas; * for all, or none';
 
 function printPools(pools: readonly PoolSummary[]): void {
-  printTable(
-    ['POOL', 'ADMITS', 'BOUND TENANTS', 'DEVICES', 'CONNECTED', 'TRUSTED', 'BUILDERS'],
-    pools.map((pool) => [
-      pool.name,
-      pool.tenants.includes(ALL_TENANTS) ? 'all tenants' : pool.tenants.join(', ') || 'nobody',
-      pool.boundTenants.join(', ') || 'none',
-      pool.devices.length,
-      pool.connected,
-      pool.trusted,
-      pool.builders,
-    ]),
-  );
+  printColumns(pools, {
+    POOL: (pool) => pool.name,
+    ADMITS: (pool) => (pool.tenants.includes(ALL_TENANTS) ? 'all tenants' : pool.tenants.join(', ') || 'nobody'),
+    'BOUND TENANTS': (pool) => pool.boundTenants.join(', ') || 'none',
+    DEVICES: (pool) => pool.devices.length,
+    CONNECTED: (pool) => pool.connected,
+    TRUSTED: (pool) => pool.trusted,
+    BUILDERS: (pool) => pool.builders,
+  });
   for (const { name, limits } of pools) if (limits !== undefined) print(limitLines([{ ...limits, pool: name }]).join('\n'));
   for (const { name, demand } of pools) if (demand) print(`demand in pool ${name}: ${demand}`);
   for (const { name, autoscaler } of pools) if (autoscaler) print(`autoscaler of pool ${name}: ${autoscaler}`);

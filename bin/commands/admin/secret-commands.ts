@@ -1,12 +1,13 @@
 import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { print, printJson, printTable } from '#bin/terminal/print.ts';
+import { print, printJson } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { readPipedSecret } from '#bin/terminal/read-piped-secret.ts';
 import { BUCKET_SETTINGS, isBucketSecret, StoredSecretName } from '#contract/data/bucket-secret.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { printColumns } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
@@ -24,16 +25,13 @@ export function secretCommands(program: Command): void {
       const list = await clientOf(options).secrets(options.tenant);
       if (options.json) return printJson(list);
       if (list.length === 0) return print(`no secrets: add one with \`${CLI} secrets set NAME\``);
-      printTable(
-        ['NAME', 'TENANT', 'UPDATED', 'BY', 'STATE'],
-        list.map((s) => [
-          s.name,
-          s.tenant,
-          new Date(s.updatedAt).toISOString(),
-          s.updatedBy,
-          s.readable ? 'ok' : 'encrypted with an unknown key',
-        ]),
-      );
+      printColumns(list, {
+        NAME: (s) => s.name,
+        TENANT: (s) => s.tenant,
+        UPDATED: (s) => new Date(s.updatedAt).toISOString(),
+        BY: (s) => s.updatedBy,
+        STATE: (s) => (s.readable ? 'ok' : 'encrypted with an unknown key'),
+      });
     },
   );
 

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { note, printJson, printTable } from '#bin/terminal/print.ts';
+import { note, printJson } from '#bin/terminal/print.ts';
 import { cacheWords } from '#contract/api/words/cache-words.ts';
 import { targetsText } from '#contract/api/notices.ts';
 import { TENANT_SETTINGS, type TenantSummary } from '#contract/api/tenant-policy.ts';
@@ -10,27 +10,25 @@ import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
+import { printColumns } from '../../terminal/print.ts';
 import { withGrid, withNotify } from '../jobs/job-commands.ts';
 import { changeOf, withSettings } from '../setting-options.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
 async function printTenants(client: GridClient, list: readonly TenantSummary[]): Promise<void> {
   const storage = await client.tenantStorage(list.length === 1 ? list[0]?.name : undefined);
-  printTable(
-    ['TENANT', 'WEIGHT', 'MAX RUNNING', 'MAX GPUS', 'ALLOWED HOSTS', 'POOLS', 'CACHED DATA', 'STORED', 'STORAGE QUOTA', 'NOTIFY'],
-    list.map((t) => [
-      t.name,
-      t.weight,
-      t.maxRunning ?? 'none',
-      t.maxGpus ?? 'none',
-      t.allowHosts?.join(', ') ?? 'none',
-      t.pools?.join(',') ?? 'any',
-      cacheWords(t),
-      sizeText(storage.find(({ tenant }) => tenant === t.name)?.usedBytes ?? 0),
-      t.storageBytes === undefined ? 'none' : sizeText(t.storageBytes),
-      targetsText(t.notify) || 'none',
-    ]),
-  );
+  printColumns(list, {
+    TENANT: (t) => t.name,
+    WEIGHT: (t) => t.weight,
+    'MAX RUNNING': (t) => t.maxRunning ?? 'none',
+    'MAX GPUS': (t) => t.maxGpus ?? 'none',
+    'ALLOWED HOSTS': (t) => t.allowHosts?.join(', ') ?? 'none',
+    POOLS: (t) => t.pools?.join(',') ?? 'any',
+    'CACHED DATA': (t) => cacheWords(t),
+    STORED: (t) => sizeText(storage.find(({ tenant }) => tenant === t.name)?.usedBytes ?? 0),
+    'STORAGE QUOTA': (t) => (t.storageBytes === undefined ? 'none' : sizeText(t.storageBytes)),
+    NOTIFY: (t) => targetsText(t.notify) || 'none',
+  });
   for (const { name, forbidExec } of list) if (forbidExec) note(`exec is forbidden in the jobs of ${name}`);
 }
 

@@ -2,16 +2,13 @@ import { existsSync } from 'node:fs';
 import { hostname, userInfo } from 'node:os';
 
 import type { Coordinator } from '#coordinator/coordinator.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { readCredentials, writeCredentials } from '#sdk/client/credentials.ts';
 
 /** Names the user who runs this process. */
 export function operatorName(): string {
-  try {
-    return `${userInfo().username} on ${hostname()}`;
-  } catch {
-    // A container may run under a user id that has no name.
-    return `user ${process.getuid?.()} on ${hostname()}`;
-  }
+  // A container may run under a user id that has no name.
+  return ifPossible(() => `${userInfo().username} on ${hostname()}`) ?? `user ${process.getuid?.()} on ${hostname()}`;
 }
 
 /**

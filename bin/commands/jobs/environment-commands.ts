@@ -7,6 +7,7 @@ import { shortId } from '#contract/jobs/short-id.ts';
 import { findDevice, findEnvironment, findLock } from '#sdk/client/find-one.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
 
+import { printColumns } from '../../terminal/print.ts';
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
@@ -41,18 +42,15 @@ export function environmentCommands(program: Command): void {
       const all = await clientOf(options).environments();
       if (options.json) return printJson(all);
       if (all.length === 0) return print(`no environments yet; \`${CLI} run --conda PACKAGE -- COMMAND\` builds one`);
-      printTable(
-        ['ID', 'STATE', 'PLATFORM', 'SIZE', 'TENANT', 'LAST USED', 'NAME'],
-        all.map((e) => [
-          e.id.slice(0, SHORT_ID),
-          e.state,
-          e.platform,
-          e.built && sizeText(e.built.archive.size),
-          e.tenant,
-          timeText(e.usedAt),
-          e.name,
-        ]),
-      );
+      printColumns(all, {
+        ID: (e) => e.id.slice(0, SHORT_ID),
+        STATE: (e) => e.state,
+        PLATFORM: (e) => e.platform,
+        SIZE: (e) => e.built && sizeText(e.built.archive.size),
+        TENANT: (e) => e.tenant,
+        'LAST USED': (e) => timeText(e.usedAt),
+        NAME: (e) => e.name,
+      });
     },
   );
   withGrid(environments.command('show').argument('<id>', ID).description('show an environment')).action(

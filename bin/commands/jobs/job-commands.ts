@@ -13,6 +13,7 @@ import { CONTROLLED, findDevice, findJob, newest } from '#sdk/client/find-one.ts
 import { isOver } from '#sdk/client/follow-job.ts';
 import { durationText } from '#sdk/client/run-flags/units.ts';
 
+import { printColumns } from '../../terminal/print.ts';
 import { forEachJob } from './for-each-job.ts';
 import { ignoreHangupUnderNohup } from './hangup.ts';
 import type { ResultsOptions } from './results-command.ts';
@@ -95,20 +96,17 @@ export function jobCommands(program: Command): void {
       if (options.json) return printJson(jobs);
       if (jobs.length === 0 && device !== undefined) return print(`no job has run on ${device}`);
       if (jobs.length === 0) return print(`no jobs yet; try: ${CLI} run --no-workdir -- echo hello`);
-      printTable(
-        ['ID', 'NAME', 'STATE', 'DONE', 'SHARDS', 'QUORUM', 'SUBMITTED BY', 'DURATION', 'WHY'],
-        jobs.map((j) => [
-          j.id,
-          j.name,
-          jobStatus(j),
-          j.counts.sealed + j.counts.provisional,
-          isGrowing(j) ? `${j.shards}+` : j.shards,
-          j.quorum,
-          j.schedule === undefined ? j.submittedBy : `${j.submittedBy} (schedule ${j.schedule.name})`,
-          durationText(Math.max(0, (j.finishedAt ?? Date.now()) - j.submittedAt) / 1_000),
-          isOver(j) ? interruptionsText(j.interruptions) : jobStatusNote(j),
-        ]),
-      );
+      printColumns(jobs, {
+        ID: (j) => j.id,
+        NAME: (j) => j.name,
+        STATE: (j) => jobStatus(j),
+        DONE: (j) => j.counts.sealed + j.counts.provisional,
+        SHARDS: (j) => (isGrowing(j) ? `${j.shards}+` : j.shards),
+        QUORUM: (j) => j.quorum,
+        'SUBMITTED BY': (j) => (j.schedule === undefined ? j.submittedBy : `${j.submittedBy} (schedule ${j.schedule.name})`),
+        DURATION: (j) => durationText(Math.max(0, (j.finishedAt ?? Date.now()) - j.submittedAt) / 1_000),
+        WHY: (j) => (isOver(j) ? interruptionsText(j.interruptions) : jobStatusNote(j)),
+      });
     });
 
   withGrid(

@@ -84,12 +84,7 @@ async function moveOrphan(data: string, log: DatabaseLog | undefined): Promise<v
   log?.warn({ folder: aside }, 'The data folder that this database belonged to was deleted; the database was moved aside.');
 }
 
-interface NewCluster {
-  readonly binaries: Binaries;
-  readonly runAs: RunAs;
-  readonly data: string;
-  readonly secret: string;
-}
+type NewCluster = Pick<Cluster, 'binaries' | 'runAs' | 'data'> & Pick<ClusterFolder, 'secret'>;
 
 async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promise<void> {
   const draft = `${data}.new`;

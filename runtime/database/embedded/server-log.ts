@@ -15,7 +15,7 @@ export interface ServerLog {
 
 /** Opens the server's log for appending. A log over 4 MiB is first rotated to `<file>.1`, which replaces the previous one. */
 export async function openServerLog(file: string, maxBytes = MAX_LOG_BYTES): Promise<ServerLog> {
-  const size = await sizeOf(file);
+  const size = (await stat(file).catch(() => null))?.size ?? 0;
   if (size > maxBytes) await rename(file, `${file}.1`);
   const handle = await open(file, 'a', 0o600);
   const { size: from } = await handle.stat();
@@ -27,11 +27,4 @@ export async function openServerLog(file: string, maxBytes = MAX_LOG_BYTES): Pro
       return Buffer.from(text).subarray(from).toString('utf8').trim().split('\n').slice(-8).join('\n').slice(-2_000);
     },
   };
-}
-
-async function sizeOf(file: string): Promise<number> {
-  return stat(file).then(
-    (found) => found.size,
-    () => 0,
-  );
 }

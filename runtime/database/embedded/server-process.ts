@@ -135,12 +135,7 @@ export function adoptServer(pid: number, cluster: Cluster, host: Host): ServerPr
   };
 }
 
-interface Stopping {
-  readonly pid: number;
-  readonly ended: Promise<string>;
-  readonly cluster: Cluster;
-  readonly host: Host;
-}
+type Stopping = Pick<ServerProcess, 'pid' | 'ended'> & Pick<LaunchOptions, 'cluster' | 'host'>;
 
 /** Escalates through PostgreSQL's shutdown modes: fast, then immediate (the next start recovers), then SIGKILL. */
 async function stopServer({ pid, ended, cluster, host }: Stopping): Promise<void> {

@@ -2,19 +2,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobUpdate, UpdateQuery } from '#contract/api/job-update.ts';
-import { GridError } from '#runtime/errors.ts';
+import { nullIfNotFound } from '#runtime/errors.ts';
 
 import type { GridApi } from '../grid-api.ts';
 
 /** Released coordinators have no `GET /api/jobs/ID/updates`. These functions get the same answers from their routes. */
 
 const POLL_MS = 200;
-
-/** For `catch`: null if the route, or what it names, does not exist. */
-export function nullIfNotFound(error: unknown): null {
-  if (error instanceof GridError && error.code === 'NOT_FOUND') return null;
-  throw error;
-}
 
 /** Reports come only once the job has ended. */
 export async function pollJob(client: GridApi, id: string, { seen, from }: UpdateQuery): Promise<JobUpdate> {

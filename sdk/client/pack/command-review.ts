@@ -5,6 +5,7 @@ import { isShell, scriptPositions } from '#contract/jobs/nested-shell.ts';
 import { placeholdersIn, resolverOf } from '#contract/jobs/placeholders.ts';
 import { CRLF_PROBLEM, interpreterOf, startProblem, USER_FOLDERS } from '#contract/jobs/script-start.ts';
 import { templatesOf } from '#contract/jobs/shard-command.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
 import { openSync, path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { globMatcher, literalStartOf } from '#runtime/files/glob.ts';
@@ -87,11 +88,7 @@ function programsOf(run: string | readonly string[], scripts: readonly Script[])
 }
 
 function realOf(location: string): string | null {
-  try {
-    return realpathSync(location);
-  } catch {
-    return null;
-  }
+  return ifPossible(() => realpathSync(location)) ?? null;
 }
 
 interface Script {

@@ -2,6 +2,7 @@ import { parse } from 'csv-parse/sync';
 
 import { groupBy } from '#contract/group-by.ts';
 import { resolverOf } from '#contract/jobs/placeholders.ts';
+import { ifPossible } from '#runtime/errors.ts';
 
 /** Finds the delimiter and the header of a CSV file from its first lines. */
 
@@ -68,11 +69,7 @@ export function layoutOf(lines: readonly string[], wanted: readonly string[]): C
 function rowsOf(text: string, delimiter: string): Row[] {
   const options = { delimiter, record_delimiter: '\n', relax_quotes: true, relax_column_count: true };
   const attempt = (sample: string): string[][] | null => {
-    try {
-      return parse(sample, options);
-    } catch {
-      return null;
-    }
+    return ifPossible(() => parse(sample, options)) ?? null;
   };
   const rows: Row[] = [];
   let line = 0;

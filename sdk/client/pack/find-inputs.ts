@@ -1,5 +1,5 @@
 import type { FileShards } from '#contract/jobs/job-file.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import { matchesGlob, path, realpathSync, statIfExists } from '#runtime/files/file-platform.ts';
 import { globMatcher, literalOf } from '#runtime/files/glob.ts';
 
@@ -18,11 +18,7 @@ export function pathBelow(folder: string, location: string): string | null {
 
 /** Resolves the links in a path except its last part, so that it equals the path that a walk of the parent folder finds. */
 export function withRealParent(location: string): string {
-  try {
-    return path.join(realpathSync(path.dirname(location)), path.basename(location));
-  } catch {
-    return location;
-  }
+  return ifPossible(() => path.join(realpathSync(path.dirname(location)), path.basename(location))) ?? location;
 }
 
 /** Where a local file or folder appears in a shard's working directory: at its relative path, or by its base name if it is outside. */

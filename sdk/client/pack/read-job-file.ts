@@ -1,5 +1,6 @@
 import { type Document, isAlias, isCollection, isPair, isScalar, LineCounter, visit } from 'yaml';
 
+import { isRecord } from '#contract/json-value.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 
@@ -78,10 +79,6 @@ export async function readJobFile(source: TextSource, { typedFields, ifEmpty }: 
     ...value,
     jobs: Object.fromEntries(Object.entries(jobs).map(([key, job]) => [key, withTypedText(job, typedJobs[key], typedFields)])),
   };
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function withTypedText(job: unknown, typed: unknown, fields: readonly string[]): unknown {

@@ -1,5 +1,6 @@
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { templatesOf } from '#contract/jobs/shard-command.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { path, readChunks, statIfExists } from '#runtime/files/file-platform.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -53,12 +54,8 @@ function modulesOf(text: string): string[] {
 }
 
 function isFile(location: string): boolean {
-  try {
-    return statIfExists(location)?.isFile() === true;
-  } catch {
-    // The word is no valid path.
-    return false;
-  }
+  // The word may not be a valid path.
+  return ifPossible(() => statIfExists(location)?.isFile() === true) ?? false;
 }
 
 /** Null if the file is large or binary. A file that cannot be read is reported when it is packed. */

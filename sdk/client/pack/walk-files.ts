@@ -1,3 +1,4 @@
+import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
 import { checkReadable, type FolderEntry, listFolder, path, statSync } from '#runtime/files/file-platform.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';
@@ -134,11 +135,7 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
 }
 
 export function isFolder(location: string): boolean {
-  try {
-    return statSync(location).isDirectory();
-  } catch {
-    return false;
-  }
+  return ifPossible(() => statSync(location).isDirectory()) ?? false;
 }
 
 /** Returns a test that gives true for a match, the reason for a near miss, and false otherwise. */

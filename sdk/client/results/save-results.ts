@@ -14,7 +14,7 @@ import {
   stdoutName,
 } from '#contract/jobs/results-layout.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import { storedPaths } from '#runtime/files/windows-names.ts';
 import { rename } from '#runtime/os/rename.ts';
 
@@ -205,11 +205,8 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
 }
 
 function setTime(file: string, time: Date): void {
-  try {
-    utimesSync(file, time, time);
-  } catch {
-    // Some network shares refuse this. The file is complete anyway.
-  }
+  // Some network shares refuse this. The file is complete anyway.
+  ifPossible(() => utimesSync(file, time, time));
 }
 
 async function recordKept({ folder, staging, earlier: { kept, sources } }: Places, source: ResultSource): Promise<void> {

@@ -7,13 +7,13 @@ import type { SealedSource } from '#contract/jobs/job-sources.ts';
 import { importedName, SOURCE_PREFIX } from '#contract/jobs/results-layout.ts';
 import { type Manifest, Receipt } from '#contract/receipts/receipt.ts';
 import { type ReceiptChecks, verifyReceipt } from '#contract/receipts/verify-receipt.ts';
+import { nullIfNotFound } from '#runtime/errors.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { retrying } from '../follow.ts';
 import { bytesOf, type GridClient } from '../grid-client.ts';
-import { nullIfNotFound } from '../legacy/poll-job.ts';
 import { readJsonArray } from './json-array-file.ts';
 
 /**

@@ -7,7 +7,7 @@ import { JobFile } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB } from '#contract/primitives.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import { type Entry, readFileSet } from '#runtime/files/file-set.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -159,12 +159,8 @@ function warnOfUnsent({ folder, leftOut, warnings }: Packing, roots: readonly st
 }
 
 function namesIn(folder: string): string[] {
-  try {
-    return readdirSync(folder);
-  } catch {
-    // A user may be allowed to enter a folder and not to list it. It was then no input.
-    return [];
-  }
+  // A user may be allowed to enter a folder and not to list it. It was then no input.
+  return ifPossible(() => readdirSync(folder)) ?? [];
 }
 
 function checkFolder(folder: string, workdir: Listed, isHere: (name: string) => boolean): void {

@@ -4,6 +4,7 @@ import path from 'node:path';
 import { DEFAULT_OUT, type RunDelivery } from '#bin/commands/jobs/finish-run.ts';
 import { type Destinations, prefixOf } from '#bin/commands/jobs/way-back.ts';
 import { checkTableFile, TO_STDOUT } from '#bin/commands/jobs/write-table.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
 /** The absolute paths that this command writes to. They are not uploaded with the job. */
@@ -17,11 +18,7 @@ export function writtenPaths({ out = DEFAULT_OUT, table }: Destinations): string
 
 /** The file behind `> log` or `nohup`, where the system tells. */
 function redirectionOf(descriptor: number): string[] {
-  try {
-    return [realpathSync(`/proc/self/fd/${descriptor}`)];
-  } catch {
-    return [];
-  }
+  return ifPossible(() => [realpathSync(`/proc/self/fd/${descriptor}`)]) ?? [];
 }
 
 /** Checks before the wait that the results can be written, without creating anything. @throws GridError BAD_REQUEST */

@@ -1,7 +1,7 @@
-import { fstatSync, type Stats, statSync } from 'node:fs';
+import { fstatSync, statSync } from 'node:fs';
 
 import { note } from '#bin/terminal/print.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 
 let isRead = false;
@@ -19,20 +19,12 @@ export function standardInput(): AsyncIterable<Uint8Array> {
  * command. A socket gets no warning: programs give one to a child whether or not they have anything to send.
  */
 export function warnOfUnreadInput({ stdin, csv, jsonl }: JobFlags): void {
-  const input = statsOf(() => fstatSync(0));
+  const input = ifPossible(() => fstatSync(0));
   if (stdin === true || input === undefined || !(input.isFIFO() || (input.isFile() && input.size > 0))) return;
-  const rows = statsOf(() => statSync(csv ?? jsonl ?? ''));
+  const rows = ifPossible(() => statSync(csv ?? jsonl ?? ''));
   if (rows?.ino === input.ino && rows.dev === input.dev) return;
   const advice = jsonl === undefined ? 'Give --stdin to send it, or add' : 'Add';
   note(
     `warning: the standard input is a ${input.isFIFO() ? 'pipe' : 'file'}, and the command does not get it. ${advice} < /dev/null to silence this`,
   );
-}
-
-function statsOf(read: () => Stats): Stats | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }

@@ -107,19 +107,17 @@ describe('withDatabaseRetry', () => {
   it('gives up after the last attempt, with the last error', async () => {
     const host = virtualHost(1);
     let tries = 0;
-    const seen: number[] = [];
     const result = withDatabaseRetry(
       () => {
         tries += 1;
         return Promise.reject(failure('57P03', `try ${tries}`));
       },
-      { host, backoff, attempts: 3, onRetry: (_error, failures) => seen.push(failures) },
+      { host, backoff, attempts: 3 },
     );
     const verdict = expect(result).rejects.toThrow('try 3');
     await host.advance(2_000);
     await verdict;
     expect(tries).toBe(3);
-    expect(seen).toEqual([1, 2]);
   });
 
   it('does not retry a permanent failure', async () => {
