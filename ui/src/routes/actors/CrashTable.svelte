@@ -3,6 +3,8 @@
 
   import { useNow } from '../../app/context.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { clock } from '../../parts/format.ts';
 
   const { crashes, href }: { crashes: readonly ActorCrash[]; href: (path: string) => string } = $props();
@@ -12,28 +14,15 @@
   let showsAll = $state(false);
 </script>
 
-<table class="data-table stacked">
-  <thead>
-    <tr>
-      <th scope="col" style:width="22%">Actor</th>
-      <th scope="col" style:width="140px">Time</th>
-      <th scope="col" style:width="140px">During</th>
-      <th scope="col" style:width="96px">Outcome</th>
-      <th scope="col">Error</th>
-    </tr>
-  </thead>
-  <tbody>
-    {#each showsAll ? crashes : crashes.slice(0, INITIAL_ROWS) as crash, index (index)}
-      <tr>
-        <th scope="row" title={crash.path}>{#if crash.outcome === 'restart'}<a href={href(crash.path)}>{crash.path}</a>{:else}{crash.path}{/if}</th>
-        <td data-label="Time">{clock(crash.at, now.current, 'seconds')}</td>
-        <td data-label="During">{crash.during}</td>
-        <td data-label="Outcome">{crash.outcome}</td>
-        <td data-label="Error" class="wrap">{crash.error}</td>
-      </tr>
-    {/each}
-  </tbody>
-</table>
+<DataTable rows={showsAll ? crashes : crashes.slice(0, INITIAL_ROWS)}>
+  {#snippet columns(crash)}
+    <Column name="Actor" kind="header" width="22%" title={crash.path}>{#if crash.outcome === 'restart'}<a href={href(crash.path)}>{crash.path}</a>{:else}{crash.path}{/if}</Column>
+    <Column name="Time" width="140px">{clock(crash.at, now.current, 'seconds')}</Column>
+    <Column name="During" width="140px">{crash.during}</Column>
+    <Column name="Outcome" width="96px">{crash.outcome}</Column>
+    <Column name="Error" class="wrap">{crash.error}</Column>
+  {/snippet}
+</DataTable>
 {#if crashes.length > INITIAL_ROWS}
   <p><Button onclick={() => (showsAll = !showsAll)}>{showsAll ? 'Show fewer' : `Show the last ${crashes.length}`}</Button></p>
 {/if}

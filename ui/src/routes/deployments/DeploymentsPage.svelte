@@ -2,6 +2,8 @@
   import { useNow, useSession } from '../../app/context.ts';
   import { deploymentHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { clock, count, DASH, duration } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
@@ -23,32 +25,17 @@
       A deployment runs the actors of your module on the grid: one entity for each id, with durable state and timers.
     </Empty>
   {:else}
-    <table class="data-table stacked">
-      <thead>
-        <tr>
-          <th scope="col">Name</th>
-          <th scope="col" style:width="12%">Tenant</th>
-          <th scope="col">Version</th>
-          <th scope="col">Kinds</th>
-          <th scope="col" class="n" style:width="10%">Turns</th>
-          <th scope="col" class="n" style:width="12%">Worker time</th>
-          <th scope="col" style:width="132px">Deployed</th>
-        </tr>
-      </thead>
-      <tbody>
-        {#each polled.value as { name, tenant, version, versions, kinds, usage } (`${name} ${tenant}`)}
-          {@const newest = versions[0]}
-          <tr>
-            <th scope="row" class="row-link"><a href={deploymentHref({ name, tenant })}>{name}</a></th>
-            <td data-label="Tenant">{tenant}</td>
-            <td data-label="Version">{version ?? DASH} {#if newest && newest.version !== version}<span>({newest.version}: {newest.state})</span>{/if}</td>
-            <td data-label="Kinds">{kinds.map((kind) => kind.name).join(', ') || DASH}</td>
-            <td data-label="Turns" class="n">{count(usage.turns)}</td>
-            <td data-label="Worker time" class="n">{duration(usage.seconds * 1_000)}</td>
-            <td data-label="Deployed">{clock(newest?.createdAt ?? null, now.current)}</td>
-          </tr>
-        {/each}
-      </tbody>
-    </table>
+    <DataTable rows={polled.value} key={({ name, tenant }) => `${name} ${tenant}`}>
+      {#snippet columns({ name, tenant, version, versions, kinds, usage })}
+        {@const newest = versions[0]}
+        <Column name="Name" kind="header" class="row-link"><a href={deploymentHref({ name, tenant })}>{name}</a></Column>
+        <Column name="Tenant" width="12%">{tenant}</Column>
+        <Column name="Version">{version ?? DASH} {#if newest && newest.version !== version}<span>({newest.version}: {newest.state})</span>{/if}</Column>
+        <Column name="Kinds">{kinds.map((kind) => kind.name).join(', ') || DASH}</Column>
+        <Column name="Turns" kind="number" width="10%">{count(usage.turns)}</Column>
+        <Column name="Worker time" kind="number" width="12%">{duration(usage.seconds * 1_000)}</Column>
+        <Column name="Deployed" width="132px">{clock(newest?.createdAt ?? null, now.current)}</Column>
+      {/snippet}
+    </DataTable>
   {/if}
 </div>

@@ -4,7 +4,9 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { bytes, clock, count, counted, DASH, duration } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
@@ -86,39 +88,25 @@
     </Section>
     <Section title="Mailbox" hint={counted(queued, 'message')}>
       {#if mailbox.length > 0}
-        <table class="data-table stacked">
-          <thead>
-            <tr><th scope="col" style:width="25%">Message</th><th scope="col">Payload</th><th scope="col" class="n" style:width="100px">Crashes</th></tr>
-          </thead>
-          <tbody>
-            {#each mailbox as queuedMessage, n (n)}
-              <tr>
-                <th scope="row">{queuedMessage.message}</th>
-                <td data-label="Payload" title={queuedMessage.payload}><code>{queuedMessage.payload.slice(0, 200) || DASH}</code></td>
-                <td data-label="Crashes" class="n">{count(queuedMessage.crashes)}</td>
-              </tr>
-            {/each}
-          </tbody>
-        </table>
+        <DataTable rows={mailbox}>
+          {#snippet columns(queuedMessage)}
+            <Column name="Message" kind="header" width="25%">{queuedMessage.message}</Column>
+            <Column name="Payload" title={queuedMessage.payload}><code>{queuedMessage.payload.slice(0, 200) || DASH}</code></Column>
+            <Column name="Crashes" kind="number" width="100px">{count(queuedMessage.crashes)}</Column>
+          {/snippet}
+        </DataTable>
       {/if}
     </Section>
     <Section title="Timers" hint={timers.length === 0 ? 'none' : ''}>
       {#if timers.length > 0}
-        <table class="data-table stacked">
-          <thead>
-            <tr><th scope="col" style:width="25%">Name</th><th scope="col">Due</th><th scope="col">Repeats every</th><th scope="col" class="n" style:width="100px">Crashes</th></tr>
-          </thead>
-          <tbody>
-            {#each timers as timer (timer.name)}
-              <tr>
-                <th scope="row">{timer.name}</th>
-                <td data-label="Due">{clock(timer.dueAt, now.current, 'seconds')}</td>
-                <td data-label="Repeats every">{timer.everyMs === undefined ? DASH : duration(timer.everyMs)}</td>
-                <td data-label="Crashes" class="n">{count(timer.crashes ?? 0)}</td>
-              </tr>
-            {/each}
-          </tbody>
-        </table>
+        <DataTable rows={timers} key={(timer) => timer.name}>
+          {#snippet columns(timer)}
+            <Column name="Name" kind="header" width="25%">{timer.name}</Column>
+            <Column name="Due">{clock(timer.dueAt, now.current, 'seconds')}</Column>
+            <Column name="Repeats every">{timer.everyMs === undefined ? DASH : duration(timer.everyMs)}</Column>
+            <Column name="Crashes" kind="number" width="100px">{count(timer.crashes ?? 0)}</Column>
+          {/snippet}
+        </DataTable>
       {/if}
     </Section>
     {#if lastCrash !== null}

@@ -6,6 +6,8 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { ago, bytes, count, orDash } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import SelectField from '../../parts/SelectField.svelte';
@@ -37,34 +39,18 @@
 {:else if rows.length === 0}
   <p class="quiet">{kind || find || afterId ? 'No entity matches.' : 'No entities yet. One is stored when it saves a state or sets a timer.'}</p>
 {:else}
-  <table class="data-table stacked">
-    <thead>
-      <tr>
-        <th scope="col">Id</th>
-        <th scope="col" style:width="14%">Kind</th>
-        <th scope="col" class="n" style:width="9%">Turns</th>
-        <th scope="col" class="n" style:width="9%">Queued</th>
-        <th scope="col" class="n" style:width="9%">Crashes</th>
-        <th scope="col" class="n" style:width="9%">State</th>
-        <th scope="col" style:width="15%">Device</th>
-        <th scope="col" style:width="12%">Last turn</th>
-      </tr>
-    </thead>
-    <tbody>
-      {#each rows as entity (`${entity.kind}\n${entity.id}`)}
-        <tr>
-          <th scope="row" class="row-link"><a href={deploymentHref(at, entity)}>{entity.id}</a></th>
-          <td data-label="Kind">{entity.kind}</td>
-          <td data-label="Turns" class="n">{count(entity.turns)}</td>
-          <td data-label="Queued" class="n">{count(entity.queued)}</td>
-          <td data-label="Crashes" class="n">{count(entity.crashes)}</td>
-          <td data-label="State" class="n">{bytes(entity.stateBytes)}</td>
-          <td data-label="Device">{orDash(entity.deviceName ?? entity.device)}</td>
-          <td data-label="Last turn">{ago(entity.activeAt, now.current)}</td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <DataTable {rows} key={(entity) => `${entity.kind}\n${entity.id}`}>
+    {#snippet columns(entity)}
+      <Column name="Id" kind="header" class="row-link"><a href={deploymentHref(at, entity)}>{entity.id}</a></Column>
+      <Column name="Kind" width="14%">{entity.kind}</Column>
+      <Column name="Turns" kind="number" width="9%">{count(entity.turns)}</Column>
+      <Column name="Queued" kind="number" width="9%">{count(entity.queued)}</Column>
+      <Column name="Crashes" kind="number" width="9%">{count(entity.crashes)}</Column>
+      <Column name="State" kind="number" width="9%">{bytes(entity.stateBytes)}</Column>
+      <Column name="Device" width="15%">{orDash(entity.deviceName ?? entity.device)}</Column>
+      <Column name="Last turn" width="12%">{ago(entity.activeAt, now.current)}</Column>
+    {/snippet}
+  </DataTable>
 {/if}
 {#if afterId || last}
   <nav class="toolbar" aria-label="Pages of entities">

@@ -6,7 +6,9 @@
   import { deploymentHref } from '../../app/links.ts';
   import { createAction } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { count, DASH } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
@@ -42,33 +44,20 @@
         {#if left > 0}<span role="status">{count(left)} found a full mailbox. Try again later.</span>{/if}
       </p>
     {/if}
-    <table class="data-table stacked">
-      <thead>
-        <tr>
-          <th scope="col" style:width="20%">Entity</th>
-          <th scope="col" style:width="14%">Message</th>
-          <th scope="col">Payload</th>
-          <th scope="col">Error</th>
-          {#if mayResolve}<th scope="col" style:width="170px"><span class="hidden">Actions</span></th>{/if}
-        </tr>
-      </thead>
-      <tbody>
-        {#each messages as { number, kind, id, message, payload, error } (number)}
-          <tr>
-            <th scope="row"><a href={deploymentHref(at, { kind, id })}>{kind}/{id}</a></th>
-            <td data-label="Message">{message}</td>
-            <td data-label="Payload" title={payload}><code>{payload.slice(0, 200) || DASH}</code></td>
-            <td data-label="Error" class="wrap">{error}</td>
-            {#if mayResolve}
-              <td class="row-actions">
-                <Button aria-label="Retry message {number}" busy={retrying.busy} onclick={() => retrying.run(() => http.retryMessage(at, number).then(onchange))}>Retry</Button>
-                <Button aria-label="Discard message {number}" onclick={() => askToDiscard(number)}>Discard</Button>
-              </td>
-            {/if}
-          </tr>
-        {/each}
-      </tbody>
-    </table>
+    <DataTable rows={messages} key={({ number }) => number}>
+      {#snippet columns({ number, kind, id, message, payload, error })}
+        <Column name="Entity" kind="header" width="20%"><a href={deploymentHref(at, { kind, id })}>{kind}/{id}</a></Column>
+        <Column name="Message" width="14%">{message}</Column>
+        <Column name="Payload" title={payload}><code>{payload.slice(0, 200) || DASH}</code></Column>
+        <Column name="Error" class="wrap">{error}</Column>
+        {#if mayResolve}
+          <Column name="Actions" kind="actions" width="170px">
+            <Button aria-label="Retry message {number}" busy={retrying.busy} onclick={() => retrying.run(() => http.retryMessage(at, number).then(onchange))}>Retry</Button>
+            <Button aria-label="Discard message {number}" onclick={() => askToDiscard(number)}>Discard</Button>
+          </Column>
+        {/if}
+      {/snippet}
+    </DataTable>
   </Section>
 {/if}
 <Confirm bind:this={confirm} title="Discard message {discarding}?" confirm="Discard the message" onconfirm={() => http.discardMessage(at, discarding).then(onchange)}>

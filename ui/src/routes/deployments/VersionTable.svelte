@@ -4,7 +4,9 @@
 
   import { useMay, useNow, useSession } from '../../app/context.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { clock, DASH } from '../../parts/format.ts';
 
   const { at, versions, onchange }: { at: DeploymentAddress; versions: readonly VersionSummary[]; onchange: () => void } = $props();
@@ -20,34 +22,20 @@
   }
 </script>
 
-<table class="data-table stacked">
-  <thead>
-    <tr>
-      <th scope="col" style:width="84px">Version</th>
-      <th scope="col" style:width="100px">State</th>
-      <th scope="col" style:width="132px">Deployed</th>
-      <th scope="col" style:width="15%">By</th>
-      <th scope="col">Note</th>
-      <th scope="col" style:width="120px"><span class="hidden">Actions</span></th>
-    </tr>
-  </thead>
-  <tbody>
-    {#each versions as { version, state, createdAt, createdBy, reason, copyOf } (version)}
-      <tr>
-        <th scope="row">{version}</th>
-        <td data-label="State">{state}</td>
-        <td data-label="Deployed">{clock(createdAt, now.current)}</td>
-        <td data-label="By">{createdBy}</td>
-        <td data-label="Note" class="wrap"><span>{reason ?? (copyOf === undefined ? DASH : `rollback to version ${copyOf}`)}</span></td>
-        <td class="row-actions">
-          {#if state === 'replaced' && may('POST /api/deployments/:name/rollback')}
-            <Button aria-label="Roll back to version {version}" onclick={() => askToRollBack(version)}>Roll back</Button>
-          {/if}
-        </td>
-      </tr>
-    {/each}
-  </tbody>
-</table>
+<DataTable rows={versions} key={({ version }) => version}>
+  {#snippet columns({ version, state, createdAt, createdBy, reason, copyOf })}
+    <Column name="Version" kind="header" width="84px">{version}</Column>
+    <Column name="State" width="100px">{state}</Column>
+    <Column name="Deployed" width="132px">{clock(createdAt, now.current)}</Column>
+    <Column name="By" width="15%">{createdBy}</Column>
+    <Column name="Note" class="wrap"><span>{reason ?? (copyOf === undefined ? DASH : `rollback to version ${copyOf}`)}</span></Column>
+    <Column name="Actions" kind="actions" width="120px">
+      {#if state === 'replaced' && may('POST /api/deployments/:name/rollback')}
+        <Button aria-label="Roll back to version {version}" onclick={() => askToRollBack(version)}>Roll back</Button>
+      {/if}
+    </Column>
+  {/snippet}
+</DataTable>
 <Confirm bind:this={confirm} title="Roll back to version {chosen}?" confirm="Roll back" look="solid" onconfirm={() => http.rollback(at, { version: chosen }).then(onchange)}>
   <p>Its code and settings are deployed as a new version. The entities keep their present state.</p>
 </Confirm>

@@ -1,6 +1,8 @@
 <script lang="ts">
   import type { GpuSummary } from '#contract/api/live.ts';
 
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { bytes } from '../../parts/format.ts';
   import Section from '../../parts/Section.svelte';
   import { withUnit } from './device-labels.ts';
@@ -10,40 +12,27 @@
 </script>
 
 {#snippet memory(label: string, amount: number | null, total: number)}
-  <td data-label={label}>{bytes(amount)}{#if amount !== null && total > 0}<i><i style:transform="scaleX({Math.min(1, amount / total)})"></i></i>{/if}</td>
+  <Column name={label}>{bytes(amount)}{#if amount !== null && total > 0}<i><i style:transform="scaleX({Math.min(1, amount / total)})"></i></i>{/if}</Column>
 {/snippet}
 
 <Section title="GPUs" hint="claimed: reserved for the grid’s jobs and models; used: measured, over all programs">
-  <table class="data-table stacked">
-    <thead>
-      <tr>
-        <th scope="col" class="name">GPU</th>
-        {#each ['Memory', 'Claimed', 'Used', 'Temperature', 'Power'] as name (name)}<th scope="col">{name}</th>{/each}
-      </tr>
-    </thead>
-    <tbody>
-      {#each gpus as gpu, index (index)}
-        {@const forJobs = jobBytes[index]}
-        <tr>
-          <th scope="row">{index}: {gpu.name}</th>
-          <td data-label="Memory">{bytes(gpu.memoryBytes)}{#if gpu.unified}<span>&nbsp;shared</span>{/if}</td>
-          {@render memory('Claimed', forJobs === undefined ? null : forJobs + gpu.modelBytes, gpu.memoryBytes)}
-          {@render memory('Used', gpu.usedBytes, gpu.memoryBytes)}
-          <td data-label="Temperature">{withUnit(gpu.celsius, '°C')}</td>
-          <td data-label="Power">{withUnit(gpu.watts, 'W')}</td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <DataTable rows={gpus}>
+    {#snippet columns(gpu, index)}
+      {@const forJobs = jobBytes[index]}
+      <Column name="GPU" kind="header" width="28%">{index}: {gpu.name}</Column>
+      <Column name="Memory">{bytes(gpu.memoryBytes)}{#if gpu.unified}<span>&nbsp;shared</span>{/if}</Column>
+      {@render memory('Claimed', forJobs === undefined ? null : forJobs + gpu.modelBytes, gpu.memoryBytes)}
+      {@render memory('Used', gpu.usedBytes, gpu.memoryBytes)}
+      <Column name="Temperature">{withUnit(gpu.celsius, '°C')}</Column>
+      <Column name="Power">{withUnit(gpu.watts, 'W')}</Column>
+    {/snippet}
+  </DataTable>
   {#each gpus as gpu, index (index)}
     {#if gpu.unused !== null}<p class="quiet">GPU {index} runs no models: {gpu.unused}</p>{/if}
   {/each}
 </Section>
 
 <style>
-  .name {
-    width: 28%;
-  }
   i {
     display: block;
     max-width: 160px;

@@ -2,6 +2,8 @@
   import type { DeviceTrust } from '#contract/api/live.ts';
 
   import { useNow } from '../../app/context.ts';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { clock, count, shortHash } from '../../parts/format.ts';
   import Section from '../../parts/Section.svelte';
 
@@ -15,19 +17,14 @@
 
 <Section title="Reputation" hint="per module: the estimated probability that a result is correct">
   {#if modules.length > 0}
-    <table class="data-table stacked">
-      <thead><tr>{#each ['Module', 'Reputation', 'Results', 'Strikes'] as name (name)}<th scope="col">{name}</th>{/each}</tr></thead>
-      <tbody>
-        {#each modules.slice(0, MAX_LISTED) as { app, belief, results, strikes } (app)}
-          <tr>
-            <th scope="row"><code title={app}>{shortHash(app)}</code></th>
-            <td data-label="Reputation">{(Math.floor(belief * 1_000) / 10).toFixed(1)} %</td>
-            <td data-label="Results">{count(results)}</td>
-            <td data-label="Strikes">{count(strikes)}</td>
-          </tr>
-        {/each}
-      </tbody>
-    </table>
+    <DataTable rows={modules.slice(0, MAX_LISTED)} key={({ app }) => app}>
+      {#snippet columns({ app, belief, results, strikes })}
+        <Column name="Module" kind="header"><code title={app}>{shortHash(app)}</code></Column>
+        <Column name="Reputation">{(Math.floor(belief * 1_000) / 10).toFixed(1)} %</Column>
+        <Column name="Results">{count(results)}</Column>
+        <Column name="Strikes">{count(strikes)}</Column>
+      {/snippet}
+    </DataTable>
     {#if modules.length > MAX_LISTED}<p class="quiet">The lowest {MAX_LISTED} of {count(modules.length)} modules.</p>{/if}
   {/if}
   {#each modules.filter(({ quarantine }) => quarantine !== null) as { app, quarantine } (app)}

@@ -4,7 +4,9 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { ago, bytes } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
@@ -30,24 +32,17 @@
     {#if environments.length === 0}
       <Empty title="No environments yet" {session} commands={['corpgrid run --no-workdir --pip cowsay -- cowsay -t hello']}>A builder installs the packages or the image that a job asks for, once for each tenant.</Empty>
     {:else}
-      <table class="data-table stacked">
-        <thead>
-          <tr><th scope="col" style:width="40%">Environment and its build</th><th scope="col">State</th><th scope="col">Tenant</th><th scope="col">Platform</th><th scope="col" class="n">Size</th><th scope="col" class="n">Last used</th><th scope="col" style:width="88px"><span class="hidden">Actions</span></th></tr>
-        </thead>
-        <tbody>
-          {#each environments as { id, name, build, state, tenant, platform, built, usedAt } (id)}
-            <tr>
-              <th scope="row" class="wrap"><a href={jobHref(build)}>{name}</a></th>
-              <td data-label="State"><Cell kind={state === 'ready' ? 'agreed' : 'running'} />{state}</td>
-              <td data-label="Tenant">{tenant}</td>
-              <td data-label="Platform">{platform}</td>
-              <td data-label="Size" class="n">{bytes(built?.archive.size)}</td>
-              <td data-label="Last used" class="n">{ago(usedAt, now.current)}</td>
-              <td class="row-actions">{#if may('DELETE /api/environments/:id')}<Button aria-label="Delete {name}" onclick={() => remove(id, name)}>Delete</Button>{/if}</td>
-            </tr>
-          {/each}
-        </tbody>
-      </table>
+      <DataTable rows={environments} key={({ id }) => id}>
+        {#snippet columns({ id, name, build, state, tenant, platform, built, usedAt })}
+          <Column name="Environment and its build" kind="header" width="40%" class="wrap"><a href={jobHref(build)}>{name}</a></Column>
+          <Column name="State"><Cell kind={state === 'ready' ? 'agreed' : 'running'} />{state}</Column>
+          <Column name="Tenant">{tenant}</Column>
+          <Column name="Platform">{platform}</Column>
+          <Column name="Size" kind="number">{bytes(built?.archive.size)}</Column>
+          <Column name="Last used" kind="number">{ago(usedAt, now.current)}</Column>
+          <Column name="Actions" kind="actions" width="88px">{#if may('DELETE /api/environments/:id')}<Button aria-label="Delete {name}" onclick={() => remove(id, name)}>Delete</Button>{/if}</Column>
+        {/snippet}
+      </DataTable>
     {/if}
     <Section title="Builders" hint="they build the environments of all tenants">
       <p>{#each builders as { id, name }, n (id)}{n === 0 ? '' : ', '}<a href={deviceHref(id)}>{name}</a>{:else}No device is a builder, so jobs and deployments that need an environment wait.{/each}</p>

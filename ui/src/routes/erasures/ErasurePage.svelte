@@ -5,6 +5,8 @@
   import { deviceHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { clock, count, counted, DASH } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
@@ -35,24 +37,13 @@
       <p class="quiet">Ordered {clock(orderedAt, now.current, 'seconds')}. Reason: {reasonWords(polled.value)}.</p>
     </div>
     {#if machines.length > 0}
-      <table class="data-table stacked">
-        <thead>
-          <tr>
-            <th scope="col" style:width="30%">Device</th>
-            <th scope="col" style:width="20%">State</th>
-            <th scope="col">Detail</th>
-          </tr>
-        </thead>
-        <tbody>
-          {#each machines.slice(0, SHOWN) as { device, name, state, cause, confirmedAt } (device)}
-            <tr>
-              <th scope="row"><a href={deviceHref(device)}>{name}</a></th>
-              <td data-label="State">{STATE_WORDS[state]}</td>
-              <td data-label="Detail" class="wrap"><span>{confirmedAt !== null ? clock(confirmedAt, now.current, 'seconds') : cause ? CAUSE_WORDS[cause] : DASH}</span></td>
-            </tr>
-          {/each}
-        </tbody>
-      </table>
+      <DataTable rows={machines.slice(0, SHOWN)} key={({ device }) => device}>
+        {#snippet columns({ device, name, state, cause, confirmedAt })}
+          <Column name="Device" kind="header" width="30%"><a href={deviceHref(device)}>{name}</a></Column>
+          <Column name="State" width="20%">{STATE_WORDS[state]}</Column>
+          <Column name="Detail" class="wrap"><span>{confirmedAt !== null ? clock(confirmedAt, now.current, 'seconds') : cause ? CAUSE_WORDS[cause] : DASH}</span></Column>
+        {/snippet}
+      </DataTable>
       {#if machines.length > SHOWN}<p class="quiet"><code>corpgrid erasures {id}</code> lists the other {counted(machines.length - SHOWN, 'device')}.</p>{/if}
     {/if}
   {/if}

@@ -8,6 +8,8 @@
   import { useQuery } from '../../app/query.svelte.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
   import CheckField from '../../parts/CheckField.svelte';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { clock, count, DASH } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
@@ -36,32 +38,17 @@
   {:else if polled.value.length === 0}
     <p class="quiet">{open ? 'Every device has confirmed.' : 'No erasures yet. When a job is deleted, its devices erase their copies of its data and confirm that here.'}</p>
   {:else}
-    <table class="data-table stacked">
-      <thead>
-        <tr>
-          <th scope="col">Job or erasure</th>
-          <th scope="col" style:width="132px">Ordered</th>
-          <th scope="col" style:width="12%">Tenant</th>
-          <th scope="col" style:width="15%">Reason</th>
-          <th scope="col" class="n" style:width="10%">Confirmed</th>
-          <th scope="col" class="n" style:width="10%">Waiting</th>
-          <th scope="col" class="n" style:width="10%">Unable</th>
-        </tr>
-      </thead>
-      <tbody>
-        {#each polled.value as erasure (erasure.id)}
-          <tr>
-            <th scope="row" class="row-link"><a class:mono={!names.has(erasure.id)} title={erasure.id} href={erasureHref(erasure.id)}>{names.get(erasure.id) ?? erasure.id}</a></th>
-            <td data-label="Ordered">{clock(erasure.orderedAt, now.current, 'seconds')}</td>
-            <td data-label="Tenant">{erasure.tenant || DASH}</td>
-            <td data-label="Reason">{reasonWords(erasure)}</td>
-            <td data-label="Confirmed" class="n">{count(erasure.confirmed)}</td>
-            <td data-label="Waiting" class="n">{count(erasure.waiting)}</td>
-            <td data-label="Unable" class="n">{count(erasure.unable)}</td>
-          </tr>
-        {/each}
-      </tbody>
-    </table>
+    <DataTable rows={polled.value} key={(erasure) => erasure.id}>
+      {#snippet columns(erasure)}
+        <Column name="Job or erasure" kind="header" class="row-link"><a class:mono={!names.has(erasure.id)} title={erasure.id} href={erasureHref(erasure.id)}>{names.get(erasure.id) ?? erasure.id}</a></Column>
+        <Column name="Ordered" width="132px">{clock(erasure.orderedAt, now.current, 'seconds')}</Column>
+        <Column name="Tenant" width="12%">{erasure.tenant || DASH}</Column>
+        <Column name="Reason" width="15%">{reasonWords(erasure)}</Column>
+        <Column name="Confirmed" kind="number" width="10%">{count(erasure.confirmed)}</Column>
+        <Column name="Waiting" kind="number" width="10%">{count(erasure.waiting)}</Column>
+        <Column name="Unable" kind="number" width="10%">{count(erasure.unable)}</Column>
+      {/snippet}
+    </DataTable>
     {#if polled.value.length === LIMIT}<p class="quiet">These are the newest {LIMIT}. <code>corpgrid erasures --limit 1000</code> lists more.</p>{/if}
   {/if}
 </div>

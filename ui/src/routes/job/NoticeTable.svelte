@@ -2,6 +2,8 @@
   import { useNow, useSession } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { clock } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
@@ -15,22 +17,17 @@
 {#if polled.problem}<Problem problem={polled.problem} title="The notices could not be read." again />{/if}
 {#if polled.value?.length}
   <Section title={job === undefined ? 'Latest notices' : 'Notices'}>
-    <table class="data-table stacked">
-      <thead><tr>{#each ['Event', 'Time', 'To'] as title (title)}<th scope="col">{title}</th>{/each}<th scope="col" style:width="40%">Delivery</th></tr></thead>
-      <tbody>
-        {#each polled.value as notice (notice.id)}
-          <tr>
-            <th scope="row" class="wrap"><a href={notice.job === null ? '/schedules' : jobHref(notice.job)}>{notice.name}</a> {notice.type.split('.')[1]}{notice.warning ? ', with warnings' : ''}</th>
-            <td data-label="Time">{clock(notice.at, now.current, 'seconds')}</td>
-            <td data-label="To" class="wrap">{notice.to}</td>
-            <td data-label="Delivery" class="wrap">
-              {notice.state}{#if notice.attempts > 1}, {notice.attempts} attempts{/if}{#if notice.nextAt !== null && notice.error}; next at {clock(notice.nextAt, now.current, 'seconds')}{/if}
-              {#if notice.error}<p class="quiet">{notice.error}</p>{/if}
-            </td>
-          </tr>
-        {/each}
-      </tbody>
-    </table>
+    <DataTable rows={polled.value} key={(notice) => notice.id}>
+      {#snippet columns(notice)}
+        <Column name="Event" kind="header" class="wrap"><a href={notice.job === null ? '/schedules' : jobHref(notice.job)}>{notice.name}</a> {notice.type.split('.')[1]}{notice.warning ? ', with warnings' : ''}</Column>
+        <Column name="Time">{clock(notice.at, now.current, 'seconds')}</Column>
+        <Column name="To" class="wrap">{notice.to}</Column>
+        <Column name="Delivery" width="40%" class="wrap">
+          {notice.state}{#if notice.attempts > 1}, {notice.attempts} attempts{/if}{#if notice.nextAt !== null && notice.error}; next at {clock(notice.nextAt, now.current, 'seconds')}{/if}
+          {#if notice.error}<p class="quiet">{notice.error}</p>{/if}
+        </Column>
+      {/snippet}
+    </DataTable>
   </Section>
 {:else if polled.value && job === undefined}
   <p>There is no notice yet.</p>

@@ -7,6 +7,8 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { acceptedOf } from '../../charts/job-segments.ts';
   import { isTransient } from '../../live/problem.ts';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import FigureBand from '../../parts/FigureBand.svelte';
   import { clock, count, DASH, duration } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
@@ -45,20 +47,15 @@
       ]}
     />
     <StepGraph summary={whole} steps={jobs} />
-    <table class="data-table stacked">
-      <thead><tr><th scope="col" style:width="18%">Step</th><th scope="col">Command</th><th scope="col">State</th><th scope="col" class="n" style:width="140px">Ended</th></tr></thead>
-      <tbody>
-        {#each whole.steps as step (step.id)}
-          {@const note = step.finishedAt === null ? jobStatusNote(step) : failureOfJob(step)?.message}
-          <tr>
-            <th scope="row" class="row-link"><a href={jobHref(step.id)}>{step.name}</a></th>
-            <td data-label="Command" class="wrap"><code>{step.commandLine ?? DASH}</code></td>
-            <td data-label="State" class="wrap"><span><Sentence text={heldBySteps(step, jobs) ?? `${jobStatus(step)}${note ? `: ${note}` : ''}`} isFragment /></span></td>
-            <td data-label="Ended" class="n">{clock(step.finishedAt, now.current)}</td>
-          </tr>
-        {/each}
-      </tbody>
-    </table>
+    <DataTable rows={whole.steps} key={(step) => step.id}>
+      {#snippet columns(step)}
+        {@const note = step.finishedAt === null ? jobStatusNote(step) : failureOfJob(step)?.message}
+        <Column name="Step" kind="header" width="18%" class="row-link"><a href={jobHref(step.id)}>{step.name}</a></Column>
+        <Column name="Command" class="wrap"><code>{step.commandLine ?? DASH}</code></Column>
+        <Column name="State" class="wrap"><span><Sentence text={heldBySteps(step, jobs) ?? `${jobStatus(step)}${note ? `: ${note}` : ''}`} isFragment /></span></Column>
+        <Column name="Ended" kind="number" width="140px">{clock(step.finishedAt, now.current)}</Column>
+      {/snippet}
+    </DataTable>
   {:else if !polled.problem}
     <Skeleton label="The pipeline is loading" />
   {/if}

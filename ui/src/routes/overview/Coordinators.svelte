@@ -4,6 +4,8 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Cell from '../../parts/Cell.svelte';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import Section from '../../parts/Section.svelte';
 
   const REFRESH_MS = 5_000;
@@ -13,27 +15,15 @@
 
 {#if coordinators.length > 1}
   <Section title="Coordinators">
-    <table class="data-table stacked">
-      <thead>
-        <tr>
-          <th scope="col" style:width="24%">Address</th>
-          <th scope="col" style:width="120px">State</th>
-          <th scope="col" style:width="24%">Reaches</th>
-          <th scope="col">Cannot reach</th>
-        </tr>
-      </thead>
-      <tbody>
-        {#each coordinators as coordinator (coordinator.id)}
-          {@const { reaches, misses } = reachWords(coordinator)}
-          <tr>
-            <th scope="row">{coordinator.address}</th>
-            <td data-label="State"><span>{#if coordinator.state === 'standby'}<Cell kind="failed" />{/if}{coordinator.state}</span></td>
-            <td data-label="Reaches" class="wrap">{reaches || 'none'}</td>
-            <td data-label="Cannot reach" class="wrap">{misses || 'none'}</td>
-          </tr>
-        {/each}
-      </tbody>
-    </table>
+    <DataTable rows={coordinators} key={(coordinator) => coordinator.id}>
+      {#snippet columns(coordinator)}
+        {@const { reaches, misses } = reachWords(coordinator)}
+        <Column name="Address" kind="header" width="24%">{coordinator.address}</Column>
+        <Column name="State" width="120px"><span>{#if coordinator.state === 'standby'}<Cell kind="failed" />{/if}{coordinator.state}</span></Column>
+        <Column name="Reaches" width="24%" class="wrap">{reaches || 'none'}</Column>
+        <Column name="Cannot reach" class="wrap">{misses || 'none'}</Column>
+      {/snippet}
+    </DataTable>
   </Section>
 {/if}
 

@@ -8,7 +8,9 @@
   import { useQuery } from '../../app/query.svelte.ts';
   import { createAction } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -51,19 +53,14 @@
     <p><code>{cron}</code> in {timeZone}. {state === 'active' ? `Next run: ${dueText(nextAt, timeZone)}` : `It is ${state}`}. Missed times: {missed}. Overlap: {overlap}. Runs kept: {keep ?? 'all'}.</p>
     {#each [reason ?? [], warnings].flat() as text, n (n)}<Notice tone="warn"><p><Sentence {text} /></p></Notice>{/each}
     <Section title="Steps">
-      <table class="data-table stacked">
-        <thead><tr>{#each ['Name', 'Command', 'Reads', 'Writes'] as title (title)}<th scope="col">{title}</th>{/each}</tr></thead>
-        <tbody>
-          {#each steps as step, n (n)}
-            <tr>
-              <th scope="row" class="wrap">{step.name}</th>
-              <td data-label="Command" class="wrap"><code>{step.commandLine}</code></td>
-              <td data-label="Reads" class="wrap">{step.reads.join(', ') || DASH}</td>
-              <td data-label="Writes" class="wrap">{step.out ?? DASH}</td>
-            </tr>
-          {/each}
-        </tbody>
-      </table>
+      <DataTable rows={steps}>
+        {#snippet columns(step)}
+          <Column name="Name" kind="header" class="wrap">{step.name}</Column>
+          <Column name="Command" class="wrap"><code>{step.commandLine}</code></Column>
+          <Column name="Reads" class="wrap">{step.reads.join(', ') || DASH}</Column>
+          <Column name="Writes" class="wrap">{step.out ?? DASH}</Column>
+        {/snippet}
+      </DataTable>
     </Section>
     <Section title="Latest runs">
       <table class="data-table stacked">

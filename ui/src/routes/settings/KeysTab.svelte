@@ -10,9 +10,11 @@
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
   import Chips from '../../parts/Chips.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { type CsvColumns, csvTime } from '../../parts/csv.ts';
   import CsvButton from '../../parts/CsvButton.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import FindField from '../../parts/FindField.svelte';
   import { count, dateTime } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
@@ -75,41 +77,25 @@
 </div>
 <ReadState {polled} what="keys" />
 {#if keys.length > 0}
-  <table class="data-table stacked">
-    <thead>
-      <tr>
-        <th scope="col" style:width="22%">Name</th>
-        <th scope="col">Id</th>
-        <th scope="col">Tenant</th>
-        <th scope="col" style:width="92px">Role</th>
-        <th scope="col" style:width="96px">State</th>
-        <th scope="col">Expires</th>
-        <th scope="col">Models</th>
-        <th scope="col" style:width="140px"><span class="hidden">Actions</span></th>
-      </tr>
-    </thead>
-    <tbody>
-      {#each keys.slice(0, MAX_ROWS) as key (key.id)}
-        {@const state = stateOf(key)}
-        {@const isOwn = key.id === identity.current?.keyId}
-        <tr>
-          <th scope="row" title={key.name}>{key.name}{#if isOwn || key.session}&nbsp;<span class="quiet">({isOwn ? 'this browser' : key.cli ? 'CLI sign-in' : 'browser session'})</span>{/if}</th>
-          <td data-label="Id"><code>{key.id}</code></td>
-          <td data-label="Tenant">{key.tenant}</td>
-          <td data-label="Role">{key.role}{key.pool === undefined ? '' : ` of ${key.pool}`}</td>
-          <td data-label="State"><Cell kind={GLYPHS[state]} />{state}</td>
-          <td data-label="Expires">{key.expiresAt === undefined ? 'never' : dateTime(key.expiresAt)}</td>
-          <td data-label="Models" title={key.models?.join(', ')}>{key.models?.join(', ') ?? (key.role === 'autoscaler' ? 'none' : 'all')}</td>
-          <td class="row-actions">
-            {#if state === 'valid'}
-              <Button aria-label="Limits of {key.name}" onclick={() => (limited = key)}>Limits</Button>
-              {#if !isOwn}<Button aria-label="Revoke {key.name}" onclick={() => confirm.ask(`Revoke ${key.name}?`, () => session.http.revokeKey(key.id).then(polled.refresh))}>Revoke</Button>{/if}
-            {/if}
-          </td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <DataTable rows={keys.slice(0, MAX_ROWS)} key={(key) => key.id}>
+    {#snippet columns(key)}
+      {@const state = stateOf(key)}
+      {@const isOwn = key.id === identity.current?.keyId}
+      <Column name="Name" kind="header" width="22%" title={key.name}>{key.name}{#if isOwn || key.session}&nbsp;<span class="quiet">({isOwn ? 'this browser' : key.cli ? 'CLI sign-in' : 'browser session'})</span>{/if}</Column>
+      <Column name="Id"><code>{key.id}</code></Column>
+      <Column name="Tenant">{key.tenant}</Column>
+      <Column name="Role" width="92px">{key.role}{key.pool === undefined ? '' : ` of ${key.pool}`}</Column>
+      <Column name="State" width="96px"><Cell kind={GLYPHS[state]} />{state}</Column>
+      <Column name="Expires">{key.expiresAt === undefined ? 'never' : dateTime(key.expiresAt)}</Column>
+      <Column name="Models" title={key.models?.join(', ')}>{key.models?.join(', ') ?? (key.role === 'autoscaler' ? 'none' : 'all')}</Column>
+      <Column name="Actions" kind="actions" width="140px">
+        {#if state === 'valid'}
+          <Button aria-label="Limits of {key.name}" onclick={() => (limited = key)}>Limits</Button>
+          {#if !isOwn}<Button aria-label="Revoke {key.name}" onclick={() => confirm.ask(`Revoke ${key.name}?`, () => session.http.revokeKey(key.id).then(polled.refresh))}>Revoke</Button>{/if}
+        {/if}
+      </Column>
+    {/snippet}
+  </DataTable>
   {#if keys.length > MAX_ROWS}<p class="quiet">These are the newest {MAX_ROWS} of {count(keys.length)} keys. Search for others, or export all.</p>{/if}
 {:else if polled.value}
   <p class="quiet">No key matches.</p>

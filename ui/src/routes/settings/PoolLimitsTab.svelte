@@ -5,6 +5,8 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import Modal from '../../parts/Modal.svelte';
   import PoolLimitsForm from './PoolLimitsForm.svelte';
   import ReadState from './ReadState.svelte';
@@ -21,24 +23,13 @@
 {#if polled.value?.length === 0}
   <p>There are no pools yet.</p>
 {:else if polled.value}
-  <table class="data-table stacked">
-    <thead>
-      <tr>
-        <th scope="col" style:width="24%">Pool</th>
-        <th scope="col">Limits</th>
-        <th scope="col" style:width="88px"><span class="hidden">Actions</span></th>
-      </tr>
-    </thead>
-    <tbody>
-      {#each polled.value as pool (pool.name)}
-        <tr>
-          <th scope="row">{pool.name}</th>
-          <td data-label="Limits" style:white-space="normal">{limitWords(pool.limits ?? {}).join('; ') || 'none'}</td>
-          <td class="row-actions"><Button aria-label="Edit the limits of {pool.name}" onclick={() => (edited = pool)}>Edit</Button></td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <DataTable rows={polled.value} key={(pool) => pool.name}>
+    {#snippet columns(pool)}
+      <Column name="Pool" kind="header" width="24%">{pool.name}</Column>
+      <Column name="Limits" style="white-space: normal">{limitWords(pool.limits ?? {}).join('; ') || 'none'}</Column>
+      <Column name="Actions" kind="actions" width="88px"><Button aria-label="Edit the limits of {pool.name}" onclick={() => (edited = pool)}>Edit</Button></Column>
+    {/snippet}
+  </DataTable>
 {/if}
 
 {#if edited}

@@ -5,7 +5,9 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { count } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -32,40 +34,23 @@
 </div>
 {#if reading.problem}<Problem problem={reading.problem} title="The pools could not be read." />{/if}
 {#if pools?.length}
-  <table class="data-table stacked">
-    <thead>
-      <tr>
-        <th scope="col">Pool</th>
-        <th scope="col">Admits</th>
-        <th scope="col">Bound tenants</th>
-        <th scope="col" class="n" style:width="110px">Connected</th>
-        <th scope="col" class="n" style:width="84px">Trusted</th>
-        <th scope="col" class="n" style:width="84px">Builders</th>
-        <th scope="col" class="n" style:width="84px" title="Waiting shards and model requests that another machine could serve">Demand</th>
-        <th scope="col" style:width="64px">Peers</th>
-        <th scope="col" style:width="156px"><span class="hidden">Actions</span></th>
-      </tr>
-    </thead>
-    <tbody>
-      {#each pools as pool (pool.name)}
-        {@const admits = pool.tenants.includes(ALL_TENANTS) ? 'all tenants' : pool.tenants.join(', ') || 'nobody'}
-        <tr>
-          <th scope="row"><a href="/devices?find={pool.name}">{pool.name}</a></th>
-          <td data-label="Admits" title={admits}>{admits}</td>
-          <td data-label="Bound tenants" title={pool.boundTenants.join(', ')}>{pool.boundTenants.join(', ') || 'none'}</td>
-          <td data-label="Connected" class="n">{count(pool.connected)} of {count(pool.devices.length)}</td>
-          <td data-label="Trusted" class="n">{count(pool.trusted)}</td>
-          <td data-label="Builders" class="n">{count(pool.builders)}</td>
-          <td data-label="Demand" class="n">{pool.demand === undefined ? 'unknown' : count(pool.demand)}</td>
-          <td data-label="Peers">{pool.peers ? 'on' : 'off'}</td>
-          <td class="row-actions">
-            <Button aria-label="Edit {pool.name}" onclick={() => (edited = pool)}>Edit</Button>
-            <Button aria-label="Delete {pool.name}" onclick={() => confirm.ask(`Delete ${pool.name}?`, () => http.deletePool(pool.name).then(refresh))}>Delete</Button>
-          </td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <DataTable rows={pools} key={(pool) => pool.name}>
+    {#snippet columns(pool)}
+      {@const admits = pool.tenants.includes(ALL_TENANTS) ? 'all tenants' : pool.tenants.join(', ') || 'nobody'}
+      <Column name="Pool" kind="header"><a href="/devices?find={pool.name}">{pool.name}</a></Column>
+      <Column name="Admits" title={admits}>{admits}</Column>
+      <Column name="Bound tenants" title={pool.boundTenants.join(', ')}>{pool.boundTenants.join(', ') || 'none'}</Column>
+      <Column name="Connected" kind="number" width="110px">{count(pool.connected)} of {count(pool.devices.length)}</Column>
+      <Column name="Trusted" kind="number" width="84px">{count(pool.trusted)}</Column>
+      <Column name="Builders" kind="number" width="84px">{count(pool.builders)}</Column>
+      <Column name="Demand" kind="number" width="84px" hint="Waiting shards and model requests that another machine could serve">{pool.demand === undefined ? 'unknown' : count(pool.demand)}</Column>
+      <Column name="Peers" width="64px">{pool.peers ? 'on' : 'off'}</Column>
+      <Column name="Actions" kind="actions" width="156px">
+        <Button aria-label="Edit {pool.name}" onclick={() => (edited = pool)}>Edit</Button>
+        <Button aria-label="Delete {pool.name}" onclick={() => confirm.ask(`Delete ${pool.name}?`, () => http.deletePool(pool.name).then(refresh))}>Delete</Button>
+      </Column>
+    {/snippet}
+  </DataTable>
   {#each pools as { name, autoscaler } (name)}{#if autoscaler}<p class="quiet">Autoscaler of {name}: {autoscaler}.</p>{/if}{/each}
 {:else if pools}
   <p>There is no pool.</p>

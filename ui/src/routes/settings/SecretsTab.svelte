@@ -4,7 +4,9 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { dateTime } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
   import CreateButton from './CreateButton.svelte';
@@ -37,31 +39,18 @@
 </div>
 <ReadState {polled} what="secrets" />
 {#if polled.value?.length}
-  <table class="data-table stacked">
-    <thead>
-      <tr>
-        <th scope="col" style:width="32%">Name</th>
-        <th scope="col">Tenant</th>
-        <th scope="col">Set</th>
-        <th scope="col">Set by</th>
-        <th scope="col" style:width="152px"><span class="hidden">Actions</span></th>
-      </tr>
-    </thead>
-    <tbody>
-      {#each polled.value as secret (`${secret.tenant} ${secret.name}`)}
-        <tr>
-          <th scope="row" class="wrap"><code>{secret.name}</code>{#if !secret.readable}<p class="quiet">This coordinator cannot decrypt it. Replace its value.</p>{/if}</th>
-          <td data-label="Tenant">{secret.tenant}</td>
-          <td data-label="Set">{dateTime(secret.updatedAt)}</td>
-          <td data-label="Set by">{secret.updatedBy}</td>
-          <td class="row-actions">
-            <Button aria-label="Replace {secret.name}" onclick={() => (replacing = secret)}>Replace</Button>
-            <Button aria-label="Delete {secret.name}" onclick={() => askToDelete(secret)}>Delete</Button>
-          </td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <DataTable rows={polled.value} key={(secret) => `${secret.tenant} ${secret.name}`}>
+    {#snippet columns(secret)}
+      <Column name="Name" kind="header" width="32%" class="wrap"><code>{secret.name}</code>{#if !secret.readable}<p class="quiet">This coordinator cannot decrypt it. Replace its value.</p>{/if}</Column>
+      <Column name="Tenant">{secret.tenant}</Column>
+      <Column name="Set">{dateTime(secret.updatedAt)}</Column>
+      <Column name="Set by">{secret.updatedBy}</Column>
+      <Column name="Actions" kind="actions" width="152px">
+        <Button aria-label="Replace {secret.name}" onclick={() => (replacing = secret)}>Replace</Button>
+        <Button aria-label="Delete {secret.name}" onclick={() => askToDelete(secret)}>Delete</Button>
+      </Column>
+    {/snippet}
+  </DataTable>
 {:else if polled.value}
   <p>There is no secret.</p>
 {/if}

@@ -5,6 +5,8 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { bytes, count } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
   import CreateButton from './CreateButton.svelte';
@@ -28,36 +30,19 @@
 </div>
 <ReadState {polled} what="tenants" />
 {#if polled.value}
-  <table class="data-table stacked">
-    <thead>
-      <tr>
-        <th scope="col">Tenant</th>
-        <th scope="col">Pools</th>
-        <th scope="col" style:width="18%">Allowed hosts</th>
-        <th scope="col" class="n" style:width="7%">Weight</th>
-        <th scope="col" class="n" style:width="11%">Max running</th>
-        <th scope="col" class="n" style:width="11%">Max GPUs</th>
-        <th scope="col" class="n" style:width="11%">Storage quota</th>
-        <th scope="col" class="n" style:width="11%">Cached data</th>
-        <th scope="col" style:width="88px"><span class="hidden">Actions</span></th>
-      </tr>
-    </thead>
-    <tbody>
-      {#each polled.value as tenant (tenant.name)}
-        <tr>
-          <th scope="row">{tenant.name}</th>
-          <td data-label="Pools">{tenant.pools?.join(', ') ?? 'any'}</td>
-          <td data-label="Allowed hosts" title={tenant.allowHosts?.join(', ')}>{tenant.allowHosts?.join(', ') ?? 'none'}</td>
-          <td data-label="Weight" class="n">{tenant.weight}</td>
-          <td data-label="Max running" class="n">{quota(tenant.maxRunning)}</td>
-          <td data-label="Max GPUs" class="n">{quota(tenant.maxGpus)}</td>
-          <td data-label="Storage quota" class="n">{tenant.storageBytes === undefined ? 'no limit' : bytes(tenant.storageBytes)}</td>
-          <td data-label="Cached data" class="n">{cacheWords(tenant)}</td>
-          <td class="row-actions"><Button aria-label="Edit {tenant.name}" onclick={() => (edited = tenant)}>Edit</Button></td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <DataTable rows={polled.value} key={(tenant) => tenant.name}>
+    {#snippet columns(tenant)}
+      <Column name="Tenant" kind="header">{tenant.name}</Column>
+      <Column name="Pools">{tenant.pools?.join(', ') ?? 'any'}</Column>
+      <Column name="Allowed hosts" width="18%" title={tenant.allowHosts?.join(', ')}>{tenant.allowHosts?.join(', ') ?? 'none'}</Column>
+      <Column name="Weight" kind="number" width="7%">{tenant.weight}</Column>
+      <Column name="Max running" kind="number" width="11%">{quota(tenant.maxRunning)}</Column>
+      <Column name="Max GPUs" kind="number" width="11%">{quota(tenant.maxGpus)}</Column>
+      <Column name="Storage quota" kind="number" width="11%">{tenant.storageBytes === undefined ? 'no limit' : bytes(tenant.storageBytes)}</Column>
+      <Column name="Cached data" kind="number" width="11%">{cacheWords(tenant)}</Column>
+      <Column name="Actions" kind="actions" width="88px"><Button aria-label="Edit {tenant.name}" onclick={() => (edited = tenant)}>Edit</Button></Column>
+    {/snippet}
+  </DataTable>
 {/if}
 
 {#if edited}

@@ -2,7 +2,9 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import DataTable from '../../parts/DataTable.svelte';
   import { count, dateTime } from '../../parts/format.ts';
   import { ownerLabel } from '../devices/device-labels.ts';
   import CreateButton from './CreateButton.svelte';
@@ -25,34 +27,18 @@
 </div>
 <ReadState {polled} what="tokens" />
 {#if polled.value?.length}
-  <table class="data-table stacked">
-    <thead>
-      <tr>
-        <th scope="col" style:width="22%">Name</th>
-        <th scope="col">Id</th>
-        <th scope="col" class="n" style:width="92px">Uses left</th>
-        <th scope="col">Expires</th>
-        <th scope="col">Owner</th>
-        <th scope="col" style:width="12%">Pools</th>
-        <th scope="col" style:width="80px">Trusted</th>
-        <th scope="col" style:width="88px"><span class="hidden">Actions</span></th>
-      </tr>
-    </thead>
-    <tbody>
-      {#each polled.value as token (token.id)}
-        <tr>
-          <th scope="row" title={token.name}>{token.name}</th>
-          <td data-label="Id"><code>{token.id}</code></td>
-          <td data-label="Uses left" class="n">{count(token.usesLeft)}</td>
-          <td data-label="Expires">{dateTime(token.expiresAt)}</td>
-          <td data-label="Owner">{ownerLabel(token.principal)}</td>
-          <td data-label="Pools">{token.pools?.join(', ') ?? 'none'}</td>
-          <td data-label="Trusted">{token.trusted ? 'yes' : 'no'}</td>
-          <td class="row-actions"><Button aria-label="Revoke {token.name}" onclick={() => confirm.ask(`Revoke ${token.name}?`, () => http.revokeToken(token.id).then(polled.refresh))}>Revoke</Button></td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <DataTable rows={polled.value} key={(token) => token.id}>
+    {#snippet columns(token)}
+      <Column name="Name" kind="header" width="22%" title={token.name}>{token.name}</Column>
+      <Column name="Id"><code>{token.id}</code></Column>
+      <Column name="Uses left" kind="number" width="92px">{count(token.usesLeft)}</Column>
+      <Column name="Expires">{dateTime(token.expiresAt)}</Column>
+      <Column name="Owner">{ownerLabel(token.principal)}</Column>
+      <Column name="Pools" width="12%">{token.pools?.join(', ') ?? 'none'}</Column>
+      <Column name="Trusted" width="80px">{token.trusted ? 'yes' : 'no'}</Column>
+      <Column name="Actions" kind="actions" width="88px"><Button aria-label="Revoke {token.name}" onclick={() => confirm.ask(`Revoke ${token.name}?`, () => http.revokeToken(token.id).then(polled.refresh))}>Revoke</Button></Column>
+    {/snippet}
+  </DataTable>
 {:else if polled.value}
   <p>There is no valid token.</p>
 {/if}
