@@ -31,7 +31,6 @@ export function usePolled<A extends unknown[], T>(
     const given = key === 'null' ? null : untrack(args);
     if (given === null) return;
     polling = poll(timing, {
-      what: 'The grid responded',
       request: () => route(...given),
       everyMs,
       onValue(next) {

@@ -2,9 +2,10 @@ import { JobDelta, JobSnapshot, JobSummary, type ProblemJson } from '#contract/a
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 
 import type { GridSocket } from './grid-socket.ts';
+import type { LiveView } from './on-demand.ts';
 import { asProblem, isTransient, unsupportedFormat, UNREACHABLE } from './problem.ts';
 import { Reloader } from './reloader.ts';
-import { createSource, type Source } from './source.ts';
+import { createSource } from './source.ts';
 import type { Timing } from './timing.ts';
 
 /**
@@ -24,10 +25,7 @@ export interface JobView {
   readonly problem: ProblemJson | null;
 }
 
-export interface JobWatch {
-  readonly view: Source<JobView>;
-  close(): void;
-}
+export type JobWatch = LiveView<JobView>;
 
 const EMPTY = new Uint8Array(0);
 

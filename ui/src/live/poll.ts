@@ -10,8 +10,6 @@ export interface Poll {
 }
 
 export interface PollOptions<T> {
-  /** Begins an error's sentence: `The grid described its models`. */
-  readonly what: string;
   readonly request: () => Promise<T>;
   /** The pause after a success. After a failure it is 3 s. */
   readonly everyMs?: number | undefined;
@@ -23,7 +21,7 @@ export interface PollOptions<T> {
 const DEFAULT_INTERVAL_MS = 3_000;
 
 /** Repeats a request for data that the live feed does not carry, until it is closed. */
-export function poll<T>(timing: Timing, { what, request, everyMs = DEFAULT_INTERVAL_MS, onValue, onProblem }: PollOptions<T>): Poll {
+export function poll<T>(timing: Timing, { request, everyMs = DEFAULT_INTERVAL_MS, onValue, onProblem }: PollOptions<T>): Poll {
   let latest = 0;
   let isClosed = false;
   let cancel = (): void => {};
@@ -42,7 +40,7 @@ export function poll<T>(timing: Timing, { what, request, everyMs = DEFAULT_INTER
       (error: unknown) => {
         if (!isCurrent()) return;
         cancel = timing.after(DEFAULT_INTERVAL_MS, refresh);
-        const problem = asProblem(error, unsupportedFormat(what));
+        const problem = asProblem(error, unsupportedFormat('The grid responded'));
         if (problem.code !== UNREACHABLE.code) onProblem(problem);
       },
     );

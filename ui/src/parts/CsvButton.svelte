@@ -1,5 +1,5 @@
 <script lang="ts" generics="T">
-  import { createAction } from './action.svelte.ts';
+  import { Action } from './action.svelte.ts';
   import Button from './Button.svelte';
   import { type CsvColumns, toCsv } from './csv.ts';
   import Problem from './Problem.svelte';
@@ -7,7 +7,7 @@
 
   /** Saves rows as `name`.csv. `rows` may load them. */
   const { name, columns, rows }: { name: string; columns: CsvColumns<T>; rows: () => readonly T[] | Promise<readonly T[]> } = $props();
-  const action = createAction();
+  const action = new Action();
 
   async function save(): Promise<void> {
     // Without the byte order mark Excel does not read UTF-8.

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
 
-  import { createAction } from './action.svelte.ts';
+  import { Action } from './action.svelte.ts';
   import Button from './Button.svelte';
   import Problem from './Problem.svelte';
 
@@ -16,7 +16,7 @@
     children: Snippet;
   }
   const { submit, look = 'solid', onsubmit, oncancel, cancel = 'Cancel', children }: Props = $props();
-  const action = createAction();
+  const action = new Action();
   let form: HTMLFormElement;
 
   async function send(event: SubmitEvent): Promise<void> {

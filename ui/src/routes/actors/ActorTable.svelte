@@ -2,9 +2,9 @@
   import type { ActorRow } from '#contract/api/actor-summary.ts';
 
   import Cell from '../../parts/Cell.svelte';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { count, orDash } from '../../parts/format.ts';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import { aliasOfPath } from './actor-kinds.ts';
   import { ACTOR_GLYPHS } from './actor-states.ts';
 

@@ -3,9 +3,9 @@
 
   import { useNow } from '../../app/context.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { clock } from '../../parts/format.ts';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   const { crashes, href }: { crashes: readonly ActorCrash[]; href: (path: string) => string } = $props();
   const now = useNow();

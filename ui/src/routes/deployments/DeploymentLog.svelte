@@ -3,8 +3,7 @@
 
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
-  import Problem from '../../parts/Problem.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import { logLines } from './log-lines.ts';
   import TextBlock from './TextBlock.svelte';
 
@@ -15,10 +14,8 @@
   const lines = $derived(logLines(polled.value?.entries ?? [], entity));
 </script>
 
-{#if polled.problem}
-  <Problem problem={polled.problem} title="The log could not be read." again />
-{:else if polled.value === null}
-  <Skeleton label="The log is loading" rows={2} />
+{#if polled.problem || polled.value === null}
+  <ReadState {polled} what="log" verb="is" rows={2} />
 {:else if lines.length === 0}
   <p class="quiet">Nothing was printed recently.</p>
 {:else}

@@ -8,9 +8,8 @@
   import FigureBand from '../../parts/FigureBand.svelte';
   import { bytes, count, counted, duration } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
-  import Problem from '../../parts/Problem.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import Sentence from '../../parts/Sentence.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
   import Tabs from '../../parts/Tabs.svelte';
   import { useDeployment } from './addresses.ts';
   import DeploymentLog from './DeploymentLog.svelte';
@@ -49,10 +48,8 @@
     </div>
     {#if polled.value && may('DELETE /api/deployments/:name')}<div class="end">{#if may('PUT /api/deployments/:name/limits')}<LimitsButton {at} limits={polled.value.limits} onchange={refresh} />{/if}<Button onclick={() => confirm.open()}>Delete</Button></div>{/if}
   </header>
-  {#if polled.problem}
-    <Problem problem={polled.problem} title="The deployment could not be read." again />
-  {:else if polled.value === null}
-    <Skeleton label="The deployment is loading" />
+  {#if polled.problem || polled.value === null}
+    <ReadState {polled} what="deployment" verb="is" rows={6} />
   {:else}
     {@const { version, versions, kinds, entities, stateBytes, limits, queued, timers, workers, usage, waiting, warning } = polled.value}
     {#if versions[0]?.state === 'failed'}<Notice tone="bad"><p><b>Version {versions[0].version} did not load.</b></p><p>{versions[0].reason}</p></Notice>{/if}

@@ -2,12 +2,11 @@
   import { useNow, useSession } from '../../app/context.ts';
   import { deploymentHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { clock, count, DASH, duration } from '../../parts/format.ts';
-  import Problem from '../../parts/Problem.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   const now = useNow();
   const { http } = useSession();
@@ -16,10 +15,8 @@
 
 <div class="page">
   <header class="toolbar"><h1 tabindex="-1">Deployments</h1></header>
-  {#if polled.problem}
-    <Problem problem={polled.problem} title="The deployments could not be read." again />
-  {:else if polled.value === null}
-    <Skeleton label="The deployments are loading" />
+  {#if polled.problem || polled.value === null}
+    <ReadState {polled} what="deployments" rows={6} />
   {:else if polled.value.length === 0}
     <Empty title="No deployments yet" commands={['corpgrid deploy ./tickets.js --name support']}>
       A deployment runs the actors of your module on the grid: one entity for each id, with durable state and timers.

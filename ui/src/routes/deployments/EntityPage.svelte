@@ -4,13 +4,12 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { bytes, clock, count, counted, DASH, duration } from '../../parts/format.ts';
-  import Problem from '../../parts/Problem.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import Section from '../../parts/Section.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import TextField from '../../parts/TextField.svelte';
   import { useDeployment } from './addresses.ts';
   import DeploymentLog from './DeploymentLog.svelte';
@@ -66,10 +65,8 @@
     {#if polled.value && may('DELETE /api/deployments/:name/entities/:kind/:id')}<div class="end"><Button onclick={() => sendDialog.open()}>Send a message</Button><Button onclick={() => confirm.open()}>Delete</Button></div>{/if}
   </header>
   {#if reply !== null}<Section title="Reply"><TextBlock text={reply} /></Section>{/if}
-  {#if polled.problem}
-    <Problem problem={polled.problem} title="The entity could not be read." again />
-  {:else if polled.value === null}
-    <Skeleton label="The entity is loading" />
+  {#if polled.problem || polled.value === null}
+    <ReadState {polled} what="entity" verb="is" rows={6} />
   {:else}
     {@const { turns, activeAt, device, deviceName, crashes, lastCrash, state, stateBytes, queued, mailbox, timers, setAside } = polled.value}
     <dl class="properties">

@@ -6,12 +6,11 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { ago, bytes, count, orDash } from '../../parts/format.ts';
-  import Problem from '../../parts/Problem.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import SelectField from '../../parts/SelectField.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import TextField from '../../parts/TextField.svelte';
 
   /** One page of a deployment's entities, by kind and id. */
@@ -32,10 +31,8 @@
   <SelectField label="Kind" {options} bind:value={() => kind, (value) => query.set({ kind: value, ...FIRST_PAGE })} />
   <TextField label="Id begins with" maxlength={200} bind:value={() => find, (value) => query.set({ find: value, ...FIRST_PAGE })} />
 </div>
-{#if polled.problem}
-  <Problem problem={polled.problem} title="The entities could not be read." again />
-{:else if polled.value === null}
-  <Skeleton label="The entities are loading" />
+{#if polled.problem || polled.value === null}
+  <ReadState {polled} what="entities" rows={6} />
 {:else if rows.length === 0}
   <p class="quiet">{kind || find || afterId ? 'No entity matches.' : 'No entities yet. One is stored when it saves a state or sets a timer.'}</p>
 {:else}

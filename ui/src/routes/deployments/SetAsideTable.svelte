@@ -4,21 +4,21 @@
 
   import { useMay, useSession } from '../../app/context.ts';
   import { deploymentHref } from '../../app/links.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { count, DASH } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   /** `total`: the number of such messages in the whole deployment, if they can all be retried here. */
   const { at, messages, total = 0, onchange }: { at: DeploymentAddress; messages: readonly SetAsideMessage[]; total?: number; onchange: () => void } = $props();
   const { http } = useSession();
   const may = useMay();
   const mayResolve = $derived(may('PUT /api/deployments/:name/retry/:number'));
-  const retrying = createAction();
+  const retrying = new Action();
   let discarding = $state(0);
   let confirm: Confirm;
 

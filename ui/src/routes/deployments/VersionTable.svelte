@@ -4,10 +4,10 @@
 
   import { useMay, useNow, useSession } from '../../app/context.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { clock, DASH } from '../../parts/format.ts';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   const { at, versions, onchange }: { at: DeploymentAddress; versions: readonly VersionSummary[]; onchange: () => void } = $props();
   const now = useNow();

@@ -1,10 +1,10 @@
 <script lang="ts">
   import type { GpuSummary } from '#contract/api/live.ts';
 
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { bytes } from '../../parts/format.ts';
   import Section from '../../parts/Section.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import { withUnit } from './device-labels.ts';
 
   /** `jobBytes[i]` is the memory of GPU i that is reserved for attempts; it is missing for a device that is not connected. */

@@ -6,7 +6,7 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import ResourceCharts from '../../charts/ResourceCharts.svelte';
   import { isTransient } from '../../live/problem.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Cell from '../../parts/Cell.svelte';
   import Command from '../../parts/Command.svelte';
   import { STATUS_GLYPHS } from '../../parts/device-glyphs.ts';
@@ -26,7 +26,7 @@
   const { device: id }: { device: string } = $props();
   const { http } = useSession();
   const may = useMay();
-  const action = createAction();
+  const action = new Action();
 
   const NOW_MS = 2_000;
   const RECORDS_MS = 10_000;

@@ -2,10 +2,10 @@
   import type { DeviceTrust } from '#contract/api/live.ts';
 
   import { useNow } from '../../app/context.ts';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { clock, count, shortHash } from '../../parts/format.ts';
   import Section from '../../parts/Section.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   /** A device's reputation with each module, the lowest first. */
   const { trust }: { trust: DeviceTrust } = $props();

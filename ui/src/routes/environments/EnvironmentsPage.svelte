@@ -4,14 +4,13 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { ago, bytes } from '../../parts/format.ts';
-  import Problem from '../../parts/Problem.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import Section from '../../parts/Section.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   const now = useNow();
   const session = useSession();
@@ -23,10 +22,8 @@
 
 <div class="page">
   <header class="toolbar"><h1 tabindex="-1">Environments</h1><a class="end" href="/jobs?state=builds">All builds</a></header>
-  {#if polled.problem}
-    <Problem problem={polled.problem} title="The environments could not be read." again />
-  {:else if polled.value === null}
-    <Skeleton label="The environments are loading" />
+  {#if polled.problem || polled.value === null}
+    <ReadState {polled} what="environments" rows={6} />
   {:else}
     {@const [environments, builders] = polled.value}
     {#if environments.length === 0}

@@ -5,11 +5,10 @@
   import { deviceHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { clock, count, counted, DASH } from '../../parts/format.ts';
-  import Problem from '../../parts/Problem.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   /** The devices of one erasure. Those that have not confirmed come first. */
   const { erasure: id }: { erasure: string } = $props();
@@ -26,10 +25,8 @@
     <p class="trail"><a href="/erasures">Erasures</a> / <span title={id}>{id.slice(0, 8)}</span></p>
     <h1 tabindex="-1">Erasure{job ? ` of ${job.name}` : ''}</h1>
   </header>
-  {#if polled.problem}
-    <Problem problem={polled.problem} title="The erasure could not be read." again />
-  {:else if polled.value === null}
-    <Skeleton label="The erasure is loading" />
+  {#if polled.problem || polled.value === null}
+    <ReadState {polled} what="erasure" verb="is" rows={6} />
   {:else}
     {@const { orderedAt, confirmed, machines } = polled.value}
     <div>

@@ -8,11 +8,10 @@
   import { useQuery } from '../../app/query.svelte.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
   import CheckField from '../../parts/CheckField.svelte';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { clock, count, DASH } from '../../parts/format.ts';
-  import Problem from '../../parts/Problem.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   /** The orders to erase data from devices, newest first. */
   const LIMIT = 200;
@@ -31,10 +30,8 @@
     <h1 tabindex="-1">Erasures</h1>
     <CheckField label="Unconfirmed only" bind:checked={() => open, (checked) => query.set({ open: checked })} />
   </header>
-  {#if polled.problem}
-    <Problem problem={polled.problem} title="The erasures could not be read." again />
-  {:else if polled.value === null}
-    <Skeleton label="The erasures are loading" />
+  {#if polled.problem || polled.value === null}
+    <ReadState {polled} what="erasures" rows={6} />
   {:else if polled.value.length === 0}
     <p class="quiet">{open ? 'Every device has confirmed.' : 'No erasures yet. When a job is deleted, its devices erase their copies of its data and confirm that here.'}</p>
   {:else}

@@ -9,8 +9,7 @@
   import Chips from '../../parts/Chips.svelte';
   import CsvButton from '../../parts/CsvButton.svelte';
   import FindField from '../../parts/FindField.svelte';
-  import Problem from '../../parts/Problem.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import { EVENT_COLUMNS, type EventFilter, eventsQuery, readAllActs } from './audit-events.ts';
   import EventTable from './EventTable.svelte';
 
@@ -79,10 +78,8 @@
     {#if isFiltered}<p>{#if narrowed.length > 0}Only acts {narrowed.join(', ')}.{/if} <a href="/events">Clear the filters</a></p>{/if}
     <div class="end"><CsvButton name="events" columns={EVENT_COLUMNS} rows={() => readAllActs(http, filter)} /></div>
   </div>
-  {#if polled.problem}
-    <Problem problem={polled.problem} title="The audit log could not be read." again />
-  {:else if polled.value === null}
-    <Skeleton label="The audit log is loading" />
+  {#if polled.problem || polled.value === null}
+    <ReadState {polled} what="audit log" verb="is" rows={6} />
   {:else}
     {@const older = polled.value.before}
     {#if acts.length > 0}

@@ -7,7 +7,7 @@
   import { useNow, useSession } from '../../app/context.ts';
   import { jobHref, scheduleHref } from '../../app/links.ts';
   import { clearOnReconnect } from '../../live/on-reconnect.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Cell from '../../parts/Cell.svelte';
   import { clock, counted } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
@@ -20,7 +20,7 @@
    */
   const { summary, refused, isCommand }: { summary: JobSummary | null; refused: boolean; isCommand: boolean | null } = $props();
   const now = useNow();
-  const action = createAction();
+  const action = new Action();
   const { socket } = useSession();
   onDestroy(clearOnReconnect(socket.connection, () => action.problem, () => action.clear()));
 </script>

@@ -2,11 +2,11 @@
   import { useNow, useSession } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { clock } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   /** The newest notices, or those of one job, and how their delivery went. */
   const { job }: { job?: string } = $props();

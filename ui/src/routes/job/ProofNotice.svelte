@@ -1,6 +1,7 @@
 <script lang="ts">
   import type { ShardDetail } from '#contract/api/live.ts';
 
+  import { tolerantStorage } from '../../app/storage.ts';
   import { createPinnedKey } from '../../live/pinned-key.ts';
   import type { Proof } from '../../live/shard-inspector.ts';
   import Button from '../../parts/Button.svelte';
@@ -13,7 +14,7 @@
   const { proof, detail, onlyFaults = false }: { proof: Proof; detail: ShardDetail; onlyFaults?: boolean } = $props();
   const dissent = $derived(detail.votes.filter((vote) => vote.state === 'accepted' && !vote.agrees && detail.output !== null));
 
-  const pinned = createPinnedKey(localStorage);
+  const pinned = createPinnedKey(tolerantStorage(() => localStorage));
   let trusted = $state('');
   const gridKey = $derived(proof.phase === 'checked' && proof.check.valid ? proof.check.gridKey : null);
   const keyChanged = $derived(gridKey !== null && gridKey !== trusted && pinned.see(gridKey) === 'changed');

@@ -7,13 +7,13 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { acceptedOf } from '../../charts/job-segments.ts';
   import { isTransient } from '../../live/problem.ts';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import FigureBand from '../../parts/FigureBand.svelte';
   import { clock, count, DASH, duration } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import StepGraph from '../job/StepGraph.svelte';
   import BulkJobs from './BulkJobs.svelte';
   import { jobRows } from './job-rows.ts';

@@ -5,7 +5,7 @@
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
   import Confirm from '../../parts/Confirm.svelte';
@@ -30,7 +30,7 @@
   const may = useMay();
   const POLL_MS = 1_000;
   const report = usePolled(http.model, () => [given], POLL_MS);
-  const action = createAction();
+  const action = new Action();
   let removal = $state<Confirm>();
   let fitQuery = $state('');
 

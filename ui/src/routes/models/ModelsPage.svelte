@@ -1,15 +1,12 @@
 <script lang="ts">
-  import { onDestroy } from 'svelte';
-
   import { kindOf } from '#contract/inference/model-kind.ts';
   import type { ModelReport, PullReport } from '#contract/inference/models.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
-  import { pollList } from '../../live/polled-list.ts';
-  import { reactive } from '../../live/reactive.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
   import type { CsvColumns } from '../../parts/csv.ts';
@@ -30,9 +27,7 @@
   const may = useMay();
   const query = useQuery({ find: param.text(), pull: param.flag(), upload: param.flag(), model: param.text() });
   const POLL_MS = 2_000;
-  const list = pollList(session.timing, 'The grid described its models', () => session.http.models(), POLL_MS);
-  onDestroy(() => list.close());
-  const view = reactive(list.view);
+  const list = usePolled(session.http.models, () => [], POLL_MS);
   let started = $state.raw<readonly PullReport[]>([]);
   let header: HTMLElement;
 
@@ -42,7 +37,7 @@
   });
 
   const mayPull = $derived(may('POST /api/models/pull'));
-  const models = $derived(view.current.rows);
+  const models = $derived(list.value ?? []);
   const found = $derived(models.filter((m) => matchesSearch(query.current.find, [m.name, kindOf(m.facts), m.facts?.architecture, modelState(m).text, ...m.settings.aliases])));
 
   /** The grid reads the header only of a model that it stores. */
@@ -92,8 +87,8 @@
     <PullList {started} />
   {/if}
 
-  {#if view.current.problem}<Problem problem={view.current.problem} title="The list of models could not be read." again />{/if}
-  {#if view.current.phase === 'loading'}
+  {#if list.problem}<Problem problem={list.problem} title="The list of models could not be read." again />{/if}
+  {#if list.value === null && !list.problem}
     <Skeleton label="The list of models is loading" rows={3} />
   {:else if found.length > 0}
     <table class="data-table stacked">
@@ -132,7 +127,7 @@
     </table>
   {:else if models.length > 0}
     <p class="quiet" role="status">No model {noMatchText(query.current.find, null)}.</p>
-  {:else if view.current.phase === 'live' && !query.current.pull && !query.current.upload && started.length === 0}
+  {:else if !list.problem && !query.current.pull && !query.current.upload && started.length === 0}
     <Empty title="No models yet" {session} commands={mayPull ? ['corpgrid models pull hf:OWNER/REPOSITORY --name my-model'] : []}>
       The grid stores one copy of each model. Devices with enough memory download it on the first request and serve it to any OpenAI client.
       {mayPull ? 'Pull or upload one above, or use a terminal:' : 'An administrator can add one.'}

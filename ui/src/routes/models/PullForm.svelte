@@ -7,7 +7,7 @@
 
   import { Quantization } from '#contract/inference/quantization.ts';
   import { useSession } from '../../app/context.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import CheckField from '../../parts/CheckField.svelte';
   import Fold from '../../parts/Fold.svelte';
@@ -24,7 +24,7 @@
   /** `bases` are the stored models that an adapter can apply to. */
   const { bases, onstarted, onclose }: { bases: readonly string[]; onstarted: (pull: PullReport) => void; onclose: () => void } = $props();
   const { http } = useSession();
-  const reading = createAction();
+  const reading = new Action();
   let source = $state('');
   let name = $state('');
   let contextSize = $state<number | null>(null);

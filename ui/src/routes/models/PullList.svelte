@@ -5,15 +5,12 @@
 </script>
 
 <script lang="ts">
-  import { onDestroy } from 'svelte';
-
   import type { PullReport } from '#contract/inference/models.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
-  import { pollList } from '../../live/polled-list.ts';
-  import { reactive } from '../../live/reactive.svelte.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
   import { bytes, clock, percent } from '../../parts/format.ts';
@@ -24,14 +21,12 @@
 
   /** Running and failed pulls, and those that ended while this page was open. `started` are the pulls that this page started. */
   const { started }: { started: readonly PullReport[] } = $props();
-  const { http, timing } = useSession();
+  const { http } = useSession();
   const now = useNow();
   const POLL_MS = 1_000;
   const watched = new SvelteSet<string>();
-  const list = pollList(timing, 'The grid described its pulls', load, POLL_MS);
-  onDestroy(() => list.close());
-  const view = reactive(list.view);
-  const cancelling = createAction();
+  const list = usePolled(load, () => [], POLL_MS);
+  const cancelling = new Action();
 
   async function load(): Promise<PullReport[]> {
     const pulls = await http.pulls();
@@ -40,7 +35,7 @@
   }
 
   const shown = $derived.by(() => {
-    const all = [...view.current.rows, ...started.filter(({ id }) => !watched.has(id))];
+    const all = [...(list.value ?? []), ...started.filter(({ id }) => !watched.has(id))];
     const latest = [...new Map(all.map((pull) => [pull.name, pull])).values()];
     const isWanted = (pull: PullReport): boolean => isPulling(pull) || watched.has(pull.id) || (pull.state === 'failed' && !pull.cancelled);
     return latest.filter((pull) => isWanted(pull) && !dismissed.has(pull.id));
@@ -60,7 +55,7 @@
 
 {#if shown.length > 0}
   <Section title="Pulls">
-    {#if view.current.problem}<Problem problem={view.current.problem} title="The pulls could not be read." again />{/if}
+    {#if list.problem}<Problem problem={list.problem} title="The pulls could not be read." again />{/if}
     {#if cancelling.problem}<Problem problem={cancelling.problem} title="The pull could not be cancelled." />{/if}
     <ul>
       {#each shown as pull (pull.id)}

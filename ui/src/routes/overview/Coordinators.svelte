@@ -4,9 +4,9 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Cell from '../../parts/Cell.svelte';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import Section from '../../parts/Section.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   const REFRESH_MS = 5_000;
   const polled = usePolled(useSession().http.coordinators, () => [], REFRESH_MS);

@@ -3,7 +3,7 @@
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -19,7 +19,7 @@
     onhide: (() => void) | null;
   }
   const { hasMachine, hasJob, hasChat, hasModel, onhide }: Props = $props();
-  const [may, router, session, action] = [useMay(), useRouter(), useSession(), createAction()];
+  const [may, router, session, action] = [useMay(), useRouter(), useSession(), new Action()];
 
   async function runExample(): Promise<void> {
     const [{ Submission }, { emptyForm, requestOf }] = await Promise.all([import('../jobs/new/submission.ts'), import('../jobs/new/job-form.ts')]);

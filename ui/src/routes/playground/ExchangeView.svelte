@@ -1,7 +1,7 @@
 <script lang="ts">
   import { useSession } from '../../app/context.ts';
   import type { CellKind } from '../../charts/cell-kinds.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Cell from '../../parts/Cell.svelte';
   import CopyButton from '../../parts/CopyButton.svelte';
   import { counted, duration } from '../../parts/format.ts';
@@ -23,7 +23,7 @@
   }
   const { exchange, isMarkdown, phase, wait, onverify }: Props = $props();
   const { http } = useSession();
-  const download = createAction();
+  const download = new Action();
   const reply = $derived(exchange.reply);
 
   const ENDS: Readonly<Record<Reply['end'], string>> = {

@@ -4,10 +4,10 @@
   import { toHex } from '#contract/hex.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
   import { clearOnReconnect } from '../../live/on-reconnect.ts';
-  import { pollList } from '../../live/polled-list.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Modal from '../../parts/Modal.svelte';
@@ -38,21 +38,19 @@
   const store = createConversationStore(() => localStorage, { tenant, name });
   const playground = createPlayground({ http, timing, store, verifier, gridKey, newId: () => toHex(crypto.getRandomValues(new Uint8Array(8))) });
   const view = reactive(playground.view);
-  const list = pollList(timing, 'The grid listed its models', () => listChatModels(http, may('GET /api/models')));
-  const models = reactive(list.view);
+  const list = usePolled(() => listChatModels(http, may('GET /api/models')), () => []);
   onDestroy(clearOnReconnect(socket.connection, () => playground.view.get().problem, playground.clearProblem));
   onDestroy(() => {
     playground.flush();
     verifier.close();
-    list.close();
   });
 
   const conversation = $derived(view.current.conversation);
   const pending = $derived(view.current.pending);
-  const chosen = $derived(models.current.rows.find((model) => model.name === conversation.model));
+  const chosen = $derived(list.value?.find((model) => model.name === conversation.model));
   const options = $derived([
     ...(chosen === undefined && conversation.model !== '' ? [{ value: conversation.model, text: `${conversation.model} (not available)` }] : []),
-    ...models.current.rows.map((model) => ({ value: model.name, text: model.name })),
+    ...(list.value ?? []).map((model) => ({ value: model.name, text: model.name })),
   ]);
   let field = $state<HTMLTextAreaElement>();
   /** Follows the last message. */
@@ -62,7 +60,7 @@
   const exchanges = $derived(pending ? [...conversation.exchanges, pending] : conversation.exchanges);
 
   function choose(model: string): void {
-    const mode = models.current.rows.find((row) => row.name === model)?.mode;
+    const mode = list.value?.find((row) => row.name === model)?.mode;
     playground.edit({ model, ...(mode && { mode }) });
   }
 
@@ -79,8 +77,8 @@
     untrack(() => chat !== query.current.chat && query.set({ chat, model: '' }));
   });
   $effect(() => {
-    if (conversation.model !== '' || models.current.phase === 'loading') return;
-    const model = query.current.model || models.current.rows[0]?.name;
+    if (conversation.model !== '' || (list.value === null && !list.problem)) return;
+    const model = query.current.model || list.value?.[0]?.name;
     if (model !== undefined) untrack(() => choose(model));
   });
   $effect.pre(() => {
@@ -126,7 +124,7 @@
       <Button onclick={startNew}>New conversation</Button>
     </div>
   </header>
-  {#if models.current.problem}<Problem problem={models.current.problem} title="The list of models could not be read." again />{/if}
+  {#if list.problem}<Problem problem={list.problem} title="The list of models could not be read." again />{/if}
 
   <div class="columns" class:has-options={showsOptions}>
     {#if showsOptions}
@@ -173,9 +171,9 @@
               {/if}
             </div>
           </form>
-        {:else if models.current.phase === 'loading'}
+        {:else if list.value === null && !list.problem}
           <Skeleton label="The list of models is loading" rows={3} />
-        {:else if models.current.phase === 'live'}
+        {:else if !list.problem}
           <Notice tone="note">
             <p><b>No model is available for chat.</b></p>
             <p>{#if may('POST /api/models/pull')}<a href="/models?pull">Pull a model</a> or <a href="/models?upload">upload one</a> first.{:else}Ask an administrator of the grid to add one, or to allow it for this key.{/if}</p>

@@ -6,11 +6,10 @@
   import { streamTranscription } from '#sdk/client/transcription-stream.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
+  import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
-  import { pollList } from '../../live/polled-list.ts';
-  import { reactive } from '../../live/reactive.svelte.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import CheckField from '../../parts/CheckField.svelte';
   import CopyButton from '../../parts/CopyButton.svelte';
@@ -25,12 +24,11 @@
   import TextField from '../../parts/TextField.svelte';
   import RequestCode from './RequestCode.svelte';
 
-  const { http, timing } = useSession();
+  const { http } = useSession();
   const may = useMay();
   const query = useQuery({ model: param.text() });
-  const list = pollList(timing, 'The grid listed its models', async () => (await http.callableModels()).data.filter(({ kind }) => kind === 'transcription'));
-  const models = reactive(list.view);
-  const action = createAction();
+  const list = usePolled(async () => (await http.callableModels()).data.filter(({ kind }) => kind === 'transcription'), () => []);
+  const action = new Action();
 
   const capitalized = (name: string): string => name.replace(/\b\w/g, (letter) => letter.toUpperCase());
   const LANGUAGE_OPTIONS = [{ value: '', text: 'Detect' }, ...LANGUAGES.map((value) => ({ value, text: capitalized(languageName(value)) })).sort((a, b) => a.text.localeCompare(b.text))];
@@ -43,12 +41,11 @@
   let segments = $state.raw<readonly TranscriptSegment[]>([]);
   let transcript = $state.raw<Transcript | null>(null);
   let stopping: AbortController | undefined;
-  const options = $derived(models.current.rows.map(({ id }) => ({ value: id, text: id })));
+  const options = $derived((list.value ?? []).map(({ id }) => ({ value: id, text: id })));
   const model = $derived((options.find(({ value }) => value === query.current.model) ?? options[0])?.value ?? '');
   const status = $derived(progress?.waiting ?? (progress?.duration == null ? 'Uploading and decoding' : `Transcribing, ${percent(progress.fraction, 1)}`));
   onDestroy(() => {
     stopping?.abort();
-    list.close();
   });
 
   function transcribe(chosen: File | undefined): void {
@@ -87,7 +84,7 @@
     <p class="trail"><a href="/playground">Playground</a> / Transcription</p>
     <div class="toolbar"><h1 tabindex="-1">Transcription</h1></div>
   </header>
-  {#if models.current.problem}<Problem problem={models.current.problem} title="The list of models could not be read." again />{/if}
+  {#if list.problem}<Problem problem={list.problem} title="The list of models could not be read." again />{/if}
 
   <div class="columns">
     <Section title="Recording" hint={file ? `${file.name}, ${bytes(file.size)}` : model}>
@@ -126,9 +123,9 @@
             <RequestCode request={{ path: settings.translate ? 'audio/translations' : 'audio/transcriptions', body: { model } }} />
           </details>
         </div>
-      {:else if models.current.phase === 'loading'}
+      {:else if list.value === null && !list.problem}
         <Skeleton label="The list of models is loading" rows={3} />
-      {:else if models.current.phase === 'live'}
+      {:else if !list.problem}
         <Notice tone="note">
           <p><b>No model is available for transcription.</b></p>
           <p>{#if may('POST /api/models/pull')}<a href="/models?pull">Pull a Whisper model</a> first, such as <code>hf:openai/whisper-small</code>.{:else}Ask an administrator of the grid to add one, or to allow it for this key.{/if}</p>

@@ -6,21 +6,21 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Sentence from '../../parts/Sentence.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import type { ScheduleRequest } from '../../worker/submit.worker.ts';
   import ScheduleFields from './ScheduleFields.svelte';
 
   const { schedule: name }: { schedule: string } = $props();
-  const [{ http }, may, action, query] = [useSession(), useMay(), createAction(), useQuery({ tenant: param.text() })];
+  const [{ http }, may, action, query] = [useSession(), useMay(), new Action(), useQuery({ tenant: param.text() })];
   const tenant = $derived(query.current.tenant || undefined);
   const polled = usePolled(http.schedule, () => [name, tenant], 5_000);
   const control = (verb: 'run' | 'pause' | 'resume'): Promise<boolean> => action.run(() => http.controlSchedule(name, verb, tenant).finally(() => polled.refresh()));

@@ -6,13 +6,13 @@
   import { runHref, scheduleHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { DASH } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   const [{ http }, router, may] = [useSession(), useRouter(), useMay()];
   const polled = usePolled(() => http.schedules(), () => [], 5_000);

@@ -4,7 +4,7 @@
   import type { KeyLimits } from '#contract/api/usage.ts';
 
   import { useSession } from '../../app/context.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Form from '../../parts/Form.svelte';
   import NumberField from '../../parts/NumberField.svelte';
@@ -15,7 +15,7 @@
   const { id, onclose }: { id: string; onclose: () => void } = $props();
   const { http } = useSession();
 
-  const loading = createAction();
+  const loading = new Action();
   let limits = $state<KeyLimits | null>(null);
   onMount(() => void loading.run(async () => (limits = await http.keyLimits(id))));
 </script>

@@ -10,19 +10,19 @@
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
   import Chips from '../../parts/Chips.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { type CsvColumns, csvTime } from '../../parts/csv.ts';
   import CsvButton from '../../parts/CsvButton.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import FindField from '../../parts/FindField.svelte';
   import { count, dateTime } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import { matchesSearch } from '../../parts/search.ts';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import CreateButton from './CreateButton.svelte';
   import KeyLimits from './KeyLimits.svelte';
   import NewKey from './NewKey.svelte';
-  import ReadState from './ReadState.svelte';
 
   const session = useSession();
   const identity = reactive(session.identity);

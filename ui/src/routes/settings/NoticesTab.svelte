@@ -1,6 +1,6 @@
 <script lang="ts">
   import { useMay, useSession } from '../../app/context.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import CopyButton from '../../parts/CopyButton.svelte';
@@ -9,7 +9,7 @@
 
   const { http } = useSession();
   const may = useMay();
-  const action = createAction();
+  const action = new Action();
   let shown = $state.raw<{ tenant: string; secret: string } | null>(null);
   let confirm: Confirm;
   const read = async (rotate: boolean) => (shown = await http.noticeSecret(undefined, rotate));

@@ -5,11 +5,11 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import Modal from '../../parts/Modal.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import PoolLimitsForm from './PoolLimitsForm.svelte';
-  import ReadState from './ReadState.svelte';
 
   const { http } = useSession();
   const polled = usePolled(http.pools, () => [], 10_000);

@@ -4,14 +4,14 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { dateTime } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import CreateButton from './CreateButton.svelte';
   import SecretForm from './SecretForm.svelte';
-  import ReadState from './ReadState.svelte';
 
   const { http } = useSession();
   const polled = usePolled(() => http.secrets(), () => [], 10_000);

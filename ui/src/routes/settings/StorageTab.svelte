@@ -5,13 +5,12 @@
   import { jobHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { bytes, shortHash } from '../../parts/format.ts';
-  import Problem from '../../parts/Problem.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import Section from '../../parts/Section.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
 
   /** What each tenant stores, and the largest things that it can delete. */
   const { http } = useSession();
@@ -23,7 +22,7 @@
 </script>
 
 <p class="quiet">A tenant at its quota can read and delete, but not upload or start work. An admin sets quotas under Tenants.</p>
-{#if polled.problem}<Problem problem={polled.problem} title="The storage could not be read." again />{/if}
+<ReadState {polled} what="storage" verb="is" />
 {#if polled.value}
   <DataTable rows={polled.value} key={({ tenant }) => tenant}>
     {#snippet columns({ tenant, usedBytes, quotaBytes, kinds })}
@@ -50,8 +49,6 @@
       </DataTable>
     </Section>
   {/if}
-{:else if !polled.problem}
-  <Skeleton label="The storage is loading" rows={3} />
 {/if}
 
 <Confirm bind:this={confirm} confirm="Discard">

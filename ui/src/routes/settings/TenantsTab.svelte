@@ -5,13 +5,13 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { bytes, count } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import CreateButton from './CreateButton.svelte';
   import TenantForm from './TenantForm.svelte';
-  import ReadState from './ReadState.svelte';
 
   const { http } = useSession();
   const polled = usePolled(http.tenants, () => [], 10_000);

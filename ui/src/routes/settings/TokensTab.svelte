@@ -2,14 +2,14 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
-  import Column from '../../parts/Column.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import DataTable from '../../parts/DataTable.svelte';
   import { count, dateTime } from '../../parts/format.ts';
+  import ReadState from '../../parts/ReadState.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import { ownerLabel } from '../devices/device-labels.ts';
   import CreateButton from './CreateButton.svelte';
   import NewToken from './NewToken.svelte';
-  import ReadState from './ReadState.svelte';
 
   const { http } = useSession();
   const polled = usePolled(http.tokens, () => [], 10_000);

@@ -5,7 +5,7 @@
   import { CLI_CODE_MINUTES } from '#contract/api/cli-sign-in.ts';
 
   import type { CliStep } from '../../app/sign-in.ts';
-  import { createAction } from '../../parts/action.svelte.ts';
+  import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -18,7 +18,7 @@
     onconfirm: (request: string) => Promise<void>;
   }
   const { step, methods, onconfirm }: Props = $props();
-  const action = createAction();
+  const action = new Action();
   let provider = $state('the identity provider');
   let user = $state.raw<Awaited<CliStep['approval']>>();
 

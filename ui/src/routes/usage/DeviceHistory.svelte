@@ -6,9 +6,8 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import { clock, DASH } from '../../parts/format.ts';
-  import Problem from '../../parts/Problem.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import Section from '../../parts/Section.svelte';
-  import Skeleton from '../../parts/Skeleton.svelte';
   import { columnsOf } from './usage-columns.ts';
 
   /** What ran on a device: one row for each day and job or model. */
@@ -29,10 +28,8 @@
 
 <Section title="What ran here" hint="one row per day and job or model">
   {#snippet controls()}{#if linksUsage && rows.length > 0}<a href="/usage?by=tenant&device={encodeURIComponent(device)}">Usage of this device</a>{/if}{/snippet}
-  {#if history.problem}
-    <Problem problem={history.problem} title="The history could not be read." again />
-  {:else if history.value === null}
-    <Skeleton label="The history is loading" rows={3} />
+  {#if history.problem || history.value === null}
+    <ReadState polled={history} what="history" verb="is" />
   {:else if rows.length === 0}
     <p class="quiet">No finished work{may('GET /api/tenants') || !may('GET /api/jobs') ? '' : ' of your tenant'} is recorded for this device.</p>
   {:else}

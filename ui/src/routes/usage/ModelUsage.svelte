@@ -6,9 +6,8 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import type { CsvColumns } from '../../parts/csv.ts';
   import CsvButton from '../../parts/CsvButton.svelte';
-  import Problem from '../../parts/Problem.svelte';
+  import ReadState from '../../parts/ReadState.svelte';
   import { matchesSearch } from '../../parts/search.ts';
-  import Skeleton from '../../parts/Skeleton.svelte';
   import ModelUsageTable from './ModelUsageTable.svelte';
   import type { Period } from './periods.ts';
 
@@ -39,10 +38,8 @@
   };
 </script>
 
-{#if polled.problem}
-  <Problem problem={polled.problem} title="The usage of models could not be read." again />
-{:else if polled.value === null}
-  <Skeleton label="The usage of models is loading" rows={3} />
+{#if polled.problem || polled.value === null}
+  <ReadState {polled} what="usage of models" verb="is" />
 {:else if rows.length === 0}
   <p class="quiet" role="status">No use of a model matches.</p>
 {:else}

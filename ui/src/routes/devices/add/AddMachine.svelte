@@ -8,7 +8,7 @@
   import { deviceHref } from '../../../app/links.ts';
   import { clusterMapOf } from '../../../live/cluster-map.ts';
   import { reactive } from '../../../live/reactive.svelte.ts';
-  import { createAction } from '../../../parts/action.svelte.ts';
+  import { Action } from '../../../parts/action.svelte.ts';
   import Button from '../../../parts/Button.svelte';
   import Cell from '../../../parts/Cell.svelte';
   import CheckField from '../../../parts/CheckField.svelte';
@@ -47,7 +47,7 @@
   let releaseKey = $state('');
   const options = $state({ name: '', site: '', hosts: '' });
   let shell = $state<Shell>('sh');
-  const action = createAction();
+  const action = new Action();
   let builders = $state.raw<readonly { id: string }[]>([]);
   let result = $state<HTMLElement>();
   let made = $state.raw<{ url: string; token: string; uses: number; lines: Record<Shell, string>; known: ReadonlySet<string>; endsAt: number | undefined } | null>(null);

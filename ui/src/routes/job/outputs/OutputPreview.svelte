@@ -5,7 +5,7 @@
   import { param } from '../../../app/query-params.ts';
   import { useQuery } from '../../../app/query.svelte.ts';
   import { isTransient } from '../../../live/problem.ts';
-  import { createAction } from '../../../parts/action.svelte.ts';
+  import { Action } from '../../../parts/action.svelte.ts';
   import Button from '../../../parts/Button.svelte';
   import { bytes, count } from '../../../parts/format.ts';
   import Problem from '../../../parts/Problem.svelte';
@@ -39,7 +39,7 @@
     };
   });
 
-  const saving = createAction();
+  const saving = new Action();
   /** The preview may have only the beginning. */
   async function saveStdout(): Promise<void> {
     saveFile(`output-${job.slice(0, 8)}-${report.shard}`, new Blob([await http.outputBytes(job, report.shard)], { type: 'application/octet-stream' }));

@@ -5,7 +5,7 @@
   import { useNow, useSession } from '../../../app/context.ts';
   import { param } from '../../../app/query-params.ts';
   import { useQuery } from '../../../app/query.svelte.ts';
-  import { createAction } from '../../../parts/action.svelte.ts';
+  import { Action } from '../../../parts/action.svelte.ts';
   import Button from '../../../parts/Button.svelte';
   import FindField from '../../../parts/FindField.svelte';
   import { count, counted } from '../../../parts/format.ts';
@@ -47,7 +47,7 @@
     query.set(changes);
   }
 
-  const action = createAction();
+  const action = new Action();
   async function save(): Promise<void> {
     saveFile(`${fileNameOf(summary.name)}.csv`, await (await http.openTable(summary.id, 'csv')).blob());
   }

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { groupBy } from '#contract/group-by.ts';
 
-  import { createAction } from '../../../parts/action.svelte.ts';
+  import { Action } from '../../../parts/action.svelte.ts';
   import Button from '../../../parts/Button.svelte';
   import { bytes, count, counted } from '../../../parts/format.ts';
   import Problem from '../../../parts/Problem.svelte';
@@ -11,7 +11,7 @@
   /** The files of a job. The whole window accepts a drop, so that a miss does not open the file in place of the form. */
   const { files, hint, onchange }: { files: readonly DroppedFile[]; hint: string; onchange: (files: readonly DroppedFile[]) => void } = $props();
   const MAX_LISTED = 12;
-  const action = createAction();
+  const action = new Action();
   let isOver = $state(false);
   let filePicker: HTMLInputElement;
   let folderPicker: HTMLInputElement;
