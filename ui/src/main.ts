@@ -2,6 +2,7 @@ import './app/no-eval.ts';
 import './app/fonts.css';
 import './app/tokens.css';
 import './app/base.css';
+import './app/shared.css';
 
 import { mount } from 'svelte';
 

@@ -15,13 +15,13 @@
   }
 </script>
 
-<button type="button" class="account" popovertarget={id} aria-label={identity.current ? `Signed in as ${identity.current.name}` : 'Account'}>
+<button type="button" class="account beside" popovertarget={id} aria-label={identity.current ? `Signed in as ${identity.current.name}` : 'Account'}>
   <span>{identity.current?.name ?? 'Account'}</span>
   <svg width="8" height="5" viewBox="0 0 8 5" aria-hidden="true"><path d="m.7.7 3.3 3.3 3.3-3.3" fill="none" stroke="currentColor" stroke-width="1.4" /></svg>
 </button>
-<div {id} popover bind:this={menu}>
+<div class="raised" {id} popover bind:this={menu}>
   {#if identity.current}
-    <p><b>{identity.current.name}</b><span>{identity.current.role} in the tenant {identity.current.tenant}</span></p>
+    <p><b>{identity.current.name}</b><span class="footnote">{identity.current.role} in the tenant {identity.current.tenant}</span></p>
   {/if}
   <section>
     <a href="/settings?tab=account" onclick={close}>Account and CLI</a>
@@ -29,7 +29,7 @@
   </section>
   {#if diagnostics.length > 0}
     <section aria-label="Diagnostics">
-      <span aria-hidden="true">Diagnostics</span>
+      <span class="footnote" aria-hidden="true">Diagnostics</span>
       {#each diagnostics as { path, nav } (path)}<a href={path} onclick={close}>{nav?.label}</a>{/each}
     </section>
   {/if}
@@ -38,9 +38,7 @@
 
 <style>
   .account {
-    display: flex;
     gap: 6px;
-    align-items: center;
     height: 30px;
     padding: 0 var(--sp-2);
     border-radius: var(--r-2);
@@ -59,19 +57,11 @@
     inset: 44px var(--sp-3) auto auto;
     width: 248px;
     padding: 0;
-    color: var(--ink);
     white-space: normal;
-    background: var(--raise);
-    border: 1px solid var(--line-strong);
-    border-radius: var(--r-2);
   }
   p {
     display: grid;
     padding: var(--sp-3) var(--sp-4);
-  }
-  div span {
-    color: var(--ink-3);
-    font-size: var(--fs-1);
   }
   section {
     display: grid;

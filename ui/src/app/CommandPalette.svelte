@@ -85,7 +85,7 @@
   }
 </script>
 
-<dialog bind:this={dialog} aria-label="Command palette" {onclose} onclick={(event) => event.target === dialog && dialog.close()}>
+<dialog class="raised" bind:this={dialog} aria-label="Command palette" {onclose} onclick={(event) => event.target === dialog && dialog.close()}>
   <input
     role="combobox"
     aria-label="Search"
@@ -103,15 +103,15 @@
   <div {id} role="listbox" aria-label="Results" hidden={items.length === 0}>
     {#each groups as group (group.name)}
       <div role="group" aria-label={group.name}>
-        <p aria-hidden="true">{group.name}</p>
+        <p class="footnote" aria-hidden="true">{group.name}</p>
         {#each group.items as item}
           {@const index = items.indexOf(item)}
-          <button type="button" role="option" id="{id}-{index}" tabindex="-1" aria-selected={index === selected} onclick={() => pick(item)}><span>{item.label}</span> {#if item.detail}<small>{item.detail}</small>{/if}</button>
+          <button class="beside" type="button" role="option" id="{id}-{index}" tabindex="-1" aria-selected={index === selected} onclick={() => pick(item)}><span>{item.label}</span> {#if item.detail}<small class="caption">{item.detail}</small>{/if}</button>
         {/each}
       </div>
     {/each}
   </div>
-  <p role="status">{items.length === 0 ? 'Nothing matches.' : `${counted(items.length, 'result')}.`}{modelsFailed ? ' The models could not be loaded.' : ''}</p>
+  <p class="footnote" role="status">{items.length === 0 ? 'Nothing matches.' : `${counted(items.length, 'result')}.`}{modelsFailed ? ' The models could not be loaded.' : ''}</p>
 </dialog>
 
 <style>
@@ -119,10 +119,6 @@
     margin: min(12vh, 96px) auto auto;
     padding: 0;
     width: min(560px, calc(100vw - 32px));
-    color: var(--ink);
-    background: var(--raise);
-    border: 1px solid var(--line-strong);
-    border-radius: var(--r-2);
   }
   input {
     width: 100%;
@@ -134,10 +130,6 @@
     border-bottom: 1px solid var(--line-strong);
     outline: none;
   }
-  input::placeholder {
-    color: var(--ink-3);
-    opacity: 1;
-  }
   [role='listbox'] {
     max-height: min(56vh, 480px);
     overflow-y: auto;
@@ -145,13 +137,9 @@
   }
   p {
     padding: var(--sp-2) var(--sp-4);
-    color: var(--ink-3);
-    font-size: var(--fs-1);
   }
   button {
-    display: flex;
     justify-content: space-between;
-    align-items: center;
     gap: var(--sp-3);
     width: 100%;
     height: 32px;
@@ -162,10 +150,6 @@
   span {
     overflow: hidden;
     text-overflow: ellipsis;
-  }
-  small {
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   button:hover {
     background: var(--sunken);

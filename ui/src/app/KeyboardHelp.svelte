@@ -32,7 +32,7 @@
 <Dialog bind:this={dialog} title="Keyboard" wide>
   {#snippet children(close)}
     {@render list([{ keys: ['Ctrl or ⌘', 'k'], label: 'Open the command palette' }, ...shortcuts])}
-    <h3>In a grid of shards, or on the cluster map</h3>
+    <h3 class="footnote">In a grid of shards, or on the cluster map</h3>
     {@render list(grid)}
     <p><Button onclick={close}>Close</Button></p>
   {/snippet}
@@ -40,8 +40,6 @@
 
 <style>
   h3 {
-    color: var(--ink-3);
-    font-size: var(--fs-1);
     font-weight: 500;
   }
   dl {

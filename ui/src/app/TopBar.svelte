@@ -37,16 +37,16 @@
 
 <svelte:window {onkeydown} {onclick} />
 
-<header>
+<header class="beside">
   <a class="brand" href="/" aria-label="CorpGrid, start page"><Logo /><b>CorpGrid</b></a>
-  <button type="button" class="menu" bind:this={menuButton} aria-expanded={isMenuOpen} aria-controls={id} onclick={() => (isMenuOpen = !isMenuOpen)}>Menu</button>
+  <button type="button" class="menu caption" bind:this={menuButton} aria-expanded={isMenuOpen} aria-controls={id} onclick={() => (isMenuOpen = !isMenuOpen)}>Menu</button>
   <nav {id} aria-label="Pages" class:open={isMenuOpen}>
     {#each pages as page (page.path)}
       {#if page.nav && !page.nav.isDiagnostic}<a href={page.path} aria-current={current && isWithin(current, page) ? 'page' : undefined}>{page.nav.label}</a>{/if}
     {/each}
   </nav>
-  <div class="tools">
-    <button type="button" class="search" onclick={onsearch} aria-keyshortcuts="Control+K Meta+K">Search<kbd aria-hidden="true">{paletteKey}</kbd></button>
+  <div class="tools beside">
+    <button type="button" class="search caption" onclick={onsearch} aria-keyshortcuts="Control+K Meta+K">Search<kbd aria-hidden="true">{paletteKey}</kbd></button>
     <LiveChip />
     <ThemeButton />
     <AccountMenu diagnostics={pages.filter(({ nav }) => nav?.isDiagnostic)} {onhelp} {onsignout} />
@@ -55,8 +55,6 @@
 
 <style>
   header {
-    display: flex;
-    align-items: center;
     gap: var(--sp-4);
     height: 48px;
     padding: 0 var(--sp-5);
@@ -101,18 +99,13 @@
     font-weight: 560;
   }
   .tools {
-    display: flex;
-    gap: var(--sp-2);
-    align-items: center;
     margin-left: auto;
   }
   button {
     height: 30px;
     min-width: 30px;
     padding: 0 8px;
-    color: var(--ink-2);
     border-radius: var(--r-2);
-    font-size: var(--fs-1);
   }
   button:hover {
     color: var(--ink);

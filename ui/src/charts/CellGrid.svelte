@@ -124,9 +124,9 @@
   {@render frame(selectedCell, 'selected')}
   {@render frame(focused && cursor !== selectedCell ? cursor : null, 'cursor')}
 </div>
-<div class="foot">
+<div class="foot flow">
   {@render children?.()}
-  <p class="tooltip" aria-hidden="true">{focused && !tooltip ? announcement : tooltip}&nbsp;</p>
+  <p class="tooltip caption" aria-hidden="true">{focused && !tooltip ? announcement : tooltip}&nbsp;</p>
 </div>
 <p class="hidden" aria-live="polite">{announcement}</p>
 
@@ -160,8 +160,6 @@
       0 0 0 3px var(--bg);
   }
   .foot {
-    display: flex;
-    flex-wrap: wrap;
     justify-content: space-between;
     gap: 4px var(--sp-4);
     margin-top: var(--sp-3);
@@ -169,7 +167,5 @@
   .tooltip {
     min-width: 18ch;
     text-align: right;
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
 </style>

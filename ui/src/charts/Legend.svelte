@@ -6,21 +6,15 @@
   const { kinds, labels = CELL_LABELS }: { kinds: readonly CellKind[]; labels?: typeof CELL_LABELS } = $props();
 </script>
 
-<ul aria-label="What the cells mean">
-  {#each kinds as kind (kind)}<li><Cell {kind} />{labels[kind]}</li>{/each}
+<ul class="flow caption" aria-label="What the cells mean">
+  {#each kinds as kind (kind)}<li class="beside"><Cell {kind} />{labels[kind]}</li>{/each}
 </ul>
 
 <style>
   ul {
-    display: flex;
-    flex-wrap: wrap;
     gap: 4px var(--sp-4);
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   li {
-    display: flex;
-    align-items: center;
     gap: 6px;
   }
 </style>

@@ -16,7 +16,7 @@
 
 <nav aria-label={label}>
   {#each chips as chip (chip.value)}
-    <a href={href(chip.value)} aria-current={chip.value === chosen ? 'true' : undefined}>{#if chip.kind}<Cell kind={chip.kind} />{/if}{chip.text}{#if chip.count !== null}<b>{chip.count.toLocaleString('en')}{atLeast ? '+' : ''}</b>{/if}</a>
+    <a class="beside caption" href={href(chip.value)} aria-current={chip.value === chosen ? 'true' : undefined}>{#if chip.kind}<Cell kind={chip.kind} />{/if}{chip.text}{#if chip.count !== null}<b>{chip.count.toLocaleString('en')}{atLeast ? '+' : ''}</b>{/if}</a>
   {/each}
 </nav>
 
@@ -31,15 +31,11 @@
     border-radius: var(--r-2);
   }
   a {
-    display: flex;
     gap: 6px;
-    align-items: center;
     white-space: nowrap;
     outline-offset: -1px;
     padding: 2px 10px;
     border-radius: var(--r-1);
-    color: var(--ink-2);
-    font-size: var(--fs-1);
     text-decoration: none;
   }
   a:hover {

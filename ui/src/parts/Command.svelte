@@ -19,9 +19,9 @@
   }
 </script>
 
-<div>
+<div class="well">
   <code class:folded={isFolded} {oncopy}><span aria-hidden="true">$&nbsp;</span>{#each shown.split(' ') as word, n}{n === 0 ? '' : ' '}<b>{word}</b>{/each}</code>
-  {#if isFolded}<button type="button" class="unfold" aria-label="Show the whole command" onclick={() => (isUnfolded = true)}>Show</button>{/if}
+  {#if isFolded}<button type="button" class="caption" aria-label="Show the whole command" onclick={() => (isUnfolded = true)}>Show</button>{/if}
   <CopyButton {text} what="the command: {shown}" bind:failed />
 </div>
 
@@ -29,9 +29,6 @@
   div {
     display: flex;
     align-items: stretch;
-    background: var(--sunken);
-    border: 1px solid var(--line);
-    border-radius: var(--r-2);
     max-width: 100%;
   }
   code {
@@ -46,10 +43,6 @@
     margin-bottom: 8px;
     overflow: clip;
     mask-image: linear-gradient(black 55%, transparent 130%);
-  }
-  .unfold {
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   span {
     color: var(--ink-3);

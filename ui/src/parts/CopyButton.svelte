@@ -22,13 +22,11 @@
   }
 </script>
 
-<button type="button" onclick={copy} onblur={reset} aria-label={copied || failed ? undefined : `Copy ${what}`}>{copied ? 'Copied' : failed ? 'Select it' : 'Copy'}</button>
+<button class="caption" type="button" onclick={copy} onblur={reset} aria-label={copied || failed ? undefined : `Copy ${what}`}>{copied ? 'Copied' : failed ? 'Select it' : 'Copy'}</button>
 
 <style>
   button {
     padding: 0;
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   button:hover {
     color: var(--ink);

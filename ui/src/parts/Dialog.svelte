@@ -27,8 +27,8 @@
   const close = (): void => dialog?.close();
 </script>
 
-<dialog bind:this={dialog} aria-labelledby={id} class:large={wide} {onclose} onclick={(event) => dismissible && event.target === dialog && close()}>
-  <div>
+<dialog class="raised" bind:this={dialog} aria-labelledby={id} class:large={wide} {onclose} onclick={(event) => dismissible && event.target === dialog && close()}>
+  <div class="stack">
     <h2 {id}>{title}</h2>
     {@render children(close)}
   </div>
@@ -39,18 +39,11 @@
     margin: auto;
     padding: 0;
     width: min(460px, calc(100vw - 32px));
-    color: var(--ink);
-    background: var(--raise);
-    border: 1px solid var(--line-strong);
-    border-radius: var(--r-2);
   }
   .large {
     width: min(760px, calc(100vw - 32px));
   }
   div {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
     padding: var(--sp-5);
   }
   h2 {

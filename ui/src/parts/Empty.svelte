@@ -29,7 +29,7 @@
     {/each}
   </svg>
   <h2>{title}</h2>
-  <p>{@render children()}</p>
+  <p class="secondary">{@render children()}</p>
   <ol>
     {#each all as command (command)}<li><Command text={command} secret={session?.key} /></li>{/each}
   </ol>
@@ -46,9 +46,6 @@
   h2 {
     font-size: var(--fs-3);
     margin-top: var(--sp-2);
-  }
-  p {
-    color: var(--ink-2);
   }
   ol {
     display: grid;

@@ -5,7 +5,7 @@
 
 <dl>
   {#each figures as { label, value, note } (label)}
-    <div>
+    <div class="caption">
       <dt>{label}</dt>
       <dd><b>{value}</b></dd>
       {#if note}<dd>{note}</dd>{/if}
@@ -27,8 +27,6 @@
   div {
     padding: var(--sp-3) var(--sp-4);
     background: var(--raise);
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   b {
     color: var(--ink);

@@ -30,10 +30,6 @@
     border: 1px solid var(--line-strong);
     border-radius: var(--r-2);
   }
-  input::placeholder {
-    color: var(--ink-3);
-    opacity: 1;
-  }
   /* Blue in some browsers. */
   input::-webkit-search-cancel-button {
     filter: grayscale(1);

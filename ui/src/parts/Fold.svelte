@@ -7,8 +7,8 @@
 </script>
 
 <details bind:open={isOpen}>
-  <summary><b>{props.title}</b>{#if props.hint}<span>{props.hint}</span>{/if}</summary>
-  <div>{@render props.children()}</div>
+  <summary><b>{props.title}</b>{#if props.hint}<span class="footnote">{props.hint}</span>{/if}</summary>
+  <div class="stack">{@render props.children()}</div>
 </details>
 
 <style>
@@ -17,7 +17,6 @@
   }
   summary {
     padding-top: var(--sp-3);
-    cursor: pointer;
   }
   summary::marker {
     color: var(--ink-3);
@@ -28,13 +27,8 @@
   }
   span {
     margin-left: var(--sp-3);
-    color: var(--ink-3);
-    font-size: var(--fs-1);
   }
   div {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
     padding-top: var(--sp-3);
   }
 </style>

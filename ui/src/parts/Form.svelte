@@ -34,24 +34,17 @@
   }
 </script>
 
-<form bind:this={form} onsubmit={send}>
+<form class="stack" bind:this={form} onsubmit={send}>
   {@render children()}
   {#if action.problem}<Problem problem={action.problem} />{/if}
-  <div>
+  <div class="flow">
     {#if oncancel}<Button onclick={leave}>{cancel}</Button>{/if}
     <Button type="submit" {look} busy={action.busy}>{submit}</Button>
   </div>
 </form>
 
 <style>
-  form {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
-  }
   div {
-    display: flex;
-    flex-wrap: wrap;
     justify-content: flex-end;
     gap: var(--sp-2);
     margin-top: var(--sp-1);

@@ -13,9 +13,9 @@
 </script>
 
 <section aria-labelledby={id}>
-  <header>
+  <header class="flow">
     <h2 {id}>{title}</h2>
-    {#if hint}<p>{hint}</p>{/if}
+    {#if hint}<p class="footnote">{hint}</p>{/if}
     {#if controls}<div>{@render controls()}</div>{/if}
   </header>
   {@render children()}
@@ -27,16 +27,10 @@
     min-width: 0;
   }
   header {
-    display: flex;
-    flex-wrap: wrap;
     align-items: center;
     gap: 2px var(--sp-4);
     min-height: 48px;
     padding: var(--sp-2) 0;
-  }
-  p {
-    color: var(--ink-3);
-    font-size: var(--fs-1);
   }
   div {
     max-width: 100%;

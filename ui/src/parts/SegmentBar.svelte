@@ -6,7 +6,7 @@
 </script>
 
 <div class="bar" class:slim role="img" aria-label={label}>
-  {#each segments as segment (segment.kind)}<i class={segment.kind} style:flex-grow={segment.cells}></i>{/each}
+  {#each segments as segment (segment.kind)}<i class="fill {segment.kind}" style:flex-grow={segment.cells}></i>{/each}
 </div>
 
 <style>
@@ -25,9 +25,6 @@
     min-width: 3px;
     transition: flex-grow 120ms var(--ease);
   }
-  .agreed {
-    background: var(--verdigris);
-  }
   .voting {
     background: var(--verdigris-wash);
     box-shadow: inset 0 0 0 1px var(--verdigris);
@@ -35,21 +32,6 @@
   /* Not filled, because that would read as progress. */
   .running {
     background: linear-gradient(to top, var(--cobalt) 35%, var(--line) 0);
-  }
-  .failed {
-    background: var(--signal);
-  }
-  .waiting {
-    background: var(--line);
-  }
-  .idle {
-    background: var(--line-strong);
-  }
-  .retrying {
-    background: repeating-linear-gradient(135deg, var(--amber) 0 2px, var(--line) 2px 4px);
-  }
-  .draining {
-    background: var(--sky);
   }
   .blocked {
     box-shadow: inset 0 0 0 1px var(--line-strong);

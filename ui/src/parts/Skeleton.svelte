@@ -4,7 +4,7 @@
 </script>
 
 <div class="skeleton" role="status">
-  <span>{label}…</span>
+  <span class="footnote">{label}…</span>
   {#each Array.from({ length: rows }, (_, i) => i) as row (row)}<i style:width="{90 - ((row * 17) % 45)}%"></i>{/each}
 </div>
 
@@ -15,8 +15,6 @@
     padding: 14px 0;
   }
   span {
-    color: var(--ink-3);
-    font-size: var(--fs-1);
     animation: appear 0.6s step-end;
   }
   @keyframes appear {

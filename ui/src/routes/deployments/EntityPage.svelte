@@ -119,9 +119,3 @@
 <Confirm bind:this={confirm} title="Delete this entity?" confirm="Delete the entity" onconfirm={() => http.deleteEntity(at, { kind, id }).then(() => router.go(deploymentHref(at)))}>
   <p>Its state, messages and timers are deleted. Its next message starts it without a state.</p>
 </Confirm>
-
-<style>
-  h1 {
-    overflow-wrap: anywhere;
-  }
-</style>

@@ -22,12 +22,12 @@
 </script>
 
 <div class="strip" role="img" aria-label="Availability: {times.map(({ status, ms }) => `${duration(ms)} ${status}`).join(', ')}">
-  {#each spans as span (span.to)}<i class={span.status === null ? 'unknown' : STATUS_GLYPHS[span.status]} style:flex-grow={span.to - span.from} title={describe(span)}></i>{/each}
+  {#each spans as span (span.to)}<i class="fill {span.status === null ? 'unknown' : STATUS_GLYPHS[span.status]}" style:flex-grow={span.to - span.from} title={describe(span)}></i>{/each}
 </div>
 <p class="ticks" aria-hidden="true">{#each TICKS as hours (hours)}<span>{hours} h ago</span>{/each}</p>
-<ul class="legend" aria-label="Time by status">
-  {#each times as { status, ms } (status)}<li><Cell kind={STATUS_GLYPHS[status]} />{status} <b>{duration(ms)}</b></li>{/each}
-  {#if timeIn(null) > 0}<li><i class="unknown"></i>not recorded <b>{duration(timeIn(null))}</b></li>{/if}
+<ul class="legend flow" aria-label="Time by status">
+  {#each times as { status, ms } (status)}<li class="beside"><Cell kind={STATUS_GLYPHS[status]} />{status} <b>{duration(ms)}</b></li>{/each}
+  {#if timeIn(null) > 0}<li class="beside"><i class="unknown"></i>not recorded <b>{duration(timeIn(null))}</b></li>{/if}
 </ul>
 {#if unavailable.length > 0}
   <details>
@@ -51,26 +51,8 @@
   .strip i:last-child {
     min-width: 3px;
   }
-  .agreed {
-    background: var(--verdigris);
-  }
-  .idle {
-    background: var(--line-strong);
-  }
-  .retrying {
-    background: repeating-linear-gradient(135deg, var(--amber) 0 2px, var(--line) 2px 4px);
-  }
-  .draining {
-    background: var(--sky);
-  }
   .blocked {
     box-shadow: inset 0 0 0 1px var(--ink-3);
-  }
-  .waiting {
-    background: var(--line);
-  }
-  .failed {
-    background: var(--signal);
   }
   .unknown {
     border-bottom: 1px dashed var(--ink-3);
@@ -87,8 +69,6 @@
     border-left: 1px solid var(--line-strong);
   }
   .legend {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-1) var(--sp-4);
   }
   .legend,
@@ -98,8 +78,6 @@
     font-size: var(--fs-1);
   }
   .legend li {
-    display: flex;
-    align-items: center;
     gap: 6px;
   }
   .legend i {
@@ -112,6 +90,5 @@
   summary {
     width: fit-content;
     padding: var(--sp-1) 0;
-    cursor: pointer;
   }
 </style>

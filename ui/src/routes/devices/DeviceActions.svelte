@@ -30,7 +30,7 @@
 </script>
 
 {#if device.state !== 'revoked'}
-  <div>
+  <div class="flow">
     {#if may('PUT /api/devices/:id')}<Button onclick={() => (isEditing = true)}>Edit</Button>{/if}
     {#if isConnected(statusOf(device)) && may('POST /api/devices/:id/drain')}
       <!-- One button for both, so that it keeps the focus. -->
@@ -56,8 +56,6 @@
 
 <style>
   div {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-2);
   }
 </style>

@@ -66,7 +66,7 @@
 {#if figures.length > 0}<FigureBand {figures} />{/if}
 <div>
   {#if settings.length > 0}
-    <dl class="settings">{#each settings as [name, text] (name)}<div><dt>{name}</dt><dd>{text}</dd></div>{/each}</dl>
+    <dl class="settings flow">{#each settings as [name, text] (name)}<div><dt>{name}</dt><dd>{text}</dd></div>{/each}</dl>
   {/if}
   <Fold title="Details" hint="owner, sandbox, agent, key">
     <dl class="properties">{#each details as [name, text] (name)}<dt>{name}</dt><dd>{text}</dd>{/each}</dl>
@@ -75,8 +75,6 @@
 
 <style>
   .settings {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-1) var(--sp-5);
     margin-bottom: var(--sp-4);
   }

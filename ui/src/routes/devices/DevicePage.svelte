@@ -55,12 +55,12 @@
 <svelte:head><title>{device?.name ?? 'Device'} · CorpGrid</title></svelte:head>
 
 <div class="page">
-  <header>
+  <header class="flow">
     <div>
       <p class="trail"><a href="/devices">Devices</a>{#if device}&nbsp;/ <span>{device.name}</span>{/if}</p>
-      <div class="title">
+      <div class="title flow">
         <h1 tabindex="-1">{device?.name ?? (isMissing ? 'There is no such device' : 'Device')}</h1>
-        {#if device && status}<p class="state"><Cell kind={STATUS_GLYPHS[status]} />{status}</p>{/if}
+        {#if device && status}<p class="state beside"><Cell kind={STATUS_GLYPHS[status]} />{status}</p>{/if}
       </div>
     </div>
     {#if device}<DeviceActions {device} {action} onchanged={saved} />{/if}
@@ -97,15 +97,11 @@
 
 <style>
   header {
-    display: flex;
-    flex-wrap: wrap;
     justify-content: space-between;
     align-items: end;
     gap: var(--sp-3);
   }
   .title {
-    display: flex;
-    flex-wrap: wrap;
     align-items: center;
     gap: 2px var(--sp-4);
   }
@@ -116,8 +112,6 @@
     color: var(--ink-2);
   }
   .state {
-    display: flex;
-    align-items: center;
     gap: 8px;
   }
 </style>

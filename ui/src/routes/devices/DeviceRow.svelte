@@ -55,13 +55,10 @@
   <td class="meter desktop-only">{#if load !== null}<i style:transform="scaleX({Math.min(1, load)})"></i>{/if}</td>
   {#if has.models}<td class="desktop-only" title={models}>{models === '' ? DASH : models}</td>{/if}
   <td class="n wide">{connected ? 'now' : device.lastSeenAt === null ? 'never' : ago(device.lastSeenAt, now.current)}</td>
-  <td class="wide"><code title="First 16 digits of the SHA-256 of its public key">{device.fingerprint}</code></td>
+  <td class="wide"><code class="secondary" title="First 16 digits of the SHA-256 of its public key">{device.fingerprint}</code></td>
 </tr>
 
 <style>
-  code {
-    color: var(--ink-2);
-  }
   .meter {
     padding-left: 0;
   }

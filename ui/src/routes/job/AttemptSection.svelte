@@ -27,10 +27,10 @@
         <li>
           <p><a href={deviceHref(line.device)}>{line.deviceName}</a></p>
           <div class="axis">
-            <i class={line.kind} style:left="{line.from * 100}%" style:width="{(line.to - line.from) * 100}%"></i>
+            <i class="attempt-bar {line.kind}" style:left="{line.from * 100}%" style:width="{(line.to - line.from) * 100}%"></i>
             <span class={side(line)} style:--from="{line.from * 100}%" style:--to="{line.to * 100}%">{line.label} · {duration(line.milliseconds)}</span>
           </div>
-          {#if line.reason !== null}<p class="reason">{line.reason}</p>{/if}
+          {#if line.reason !== null}<p class="reason caption">{line.reason}</p>{/if}
         </li>
       {/each}
     </ol>
@@ -52,9 +52,6 @@
   .reason {
     grid-column: -2;
     padding-bottom: 6px;
-    color: var(--ink-2);
-    font-size: var(--fs-1);
-    overflow-wrap: anywhere;
   }
   p:not(.reason) {
     overflow: hidden;
@@ -73,9 +70,6 @@
   i {
     position: absolute;
     inset-block: 0;
-    min-width: 3px;
-    border-left: 3px solid var(--tone);
-    background: color-mix(in oklab, var(--tone) 18%, var(--bg));
   }
   span {
     position: absolute;
@@ -93,21 +87,7 @@
     right: calc(100% - var(--from) + 8px);
   }
   .good {
-    --tone: var(--verdigris);
     background: var(--verdigris-wash);
-  }
-  .working {
-    --tone: var(--cobalt);
-  }
-  .suspended {
-    --tone: var(--amber);
-  }
-  .lost {
-    --tone: var(--amber);
-    background: repeating-linear-gradient(135deg, color-mix(in oklab, var(--amber) 26%, var(--bg)) 0 3px, transparent 3px 7px);
-  }
-  .bad {
-    --tone: var(--signal);
   }
   .lost + .inside {
     padding: 0 4px;

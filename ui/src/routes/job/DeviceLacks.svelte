@@ -14,6 +14,5 @@
   ul {
     display: grid;
     gap: var(--sp-1);
-    overflow-wrap: anywhere;
   }
 </style>

@@ -28,7 +28,7 @@
       {#if description.kind === 'command'}<CopyButton {text} what="the command" />{/if}
     {/if}
   </div>
-  <dl>
+  <dl class="flow">
     {#each facts as { label, text: fact } (label)}
       <div>
         <dt>{label}</dt>
@@ -74,8 +74,6 @@
     color: var(--ink-3);
   }
   dl {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-1) var(--sp-5);
     padding: 10px var(--sp-4);
     font-size: var(--fs-1);

@@ -25,13 +25,13 @@
   onDestroy(clearOnReconnect(socket.connection, () => action.problem, () => action.clear()));
 </script>
 
-<header>
+<header class="flow">
   <div class="heading">
     <p class="trail"><a href="/jobs">Jobs</a>{#if summary}&nbsp;/ <span title={summary.id}>{summary.id.slice(0, 8)}</span>{/if}</p>
-    <div class="title">
+    <div class="title flow">
       <h1 tabindex="-1" class:hidden={!summary && !refused}>{summary?.name ?? (refused ? 'This job cannot be shown' : 'Job')}</h1>
       {#if summary}
-        <p>
+        <p class="flow">
           <span class="state {summary.state}"><Cell kind={glyphOfJob(jobStatus(summary))} />{jobStatus(summary)}</span>
           <span>Submitted by {summary.submittedBy}, {clock(summary.submittedAt, now.current)}</span>
           {#if summary.schedule}<span>A run of <a href={scheduleHref(summary.schedule.name, summary.tenant)}>{summary.schedule.name}</a></span>{/if}
@@ -49,8 +49,6 @@
 
 <style>
   header {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-3) var(--sp-5);
     align-items: end;
   }
@@ -59,14 +57,10 @@
     min-width: 0;
   }
   .title {
-    display: flex;
-    flex-wrap: wrap;
     align-items: baseline;
     gap: 2px var(--sp-5);
   }
   .title p {
-    display: flex;
-    flex-wrap: wrap;
     align-items: baseline;
     gap: 2px var(--sp-4);
     color: var(--ink-2);

@@ -118,7 +118,7 @@
     <p class="quiet">Its client has appended no shards{summary.finishedAt === null ? ' yet' : ''}.</p>
   {:else if summary && selected !== null}
     <div class:columns={summary.shards > 1}>
-      <div class="column">
+      <div class="column stack">
         {#if summary.view?.kind === 'tiles'}
           <TilePicture job={id} name={summary.name} picture={summary.view} tiles={summary.shards - (summary.hasMerge ? 1 : 0)} view={view.current} onchoose={choose} />
         {/if}
@@ -149,7 +149,7 @@
         </ShardPanel>
       </div>
       {#if summary.shards > 1}
-        <div class="column">
+        <div class="column stack">
           {#snippet list()}
             <ShardList view={view.current} {summary} {page} reports={reports.value} {selected} bind:onlyFailed={() => query.current.failed, (failed) => query.set({ failed })} onchoose={choose} />
           {/snippet}
@@ -179,8 +179,6 @@
     align-items: start;
   }
   .column {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
     gap: var(--sp-5);
   }
   @media (max-width: 1180px) {

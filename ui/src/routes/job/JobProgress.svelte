@@ -56,7 +56,7 @@
   {#if !summary.shardsUnknown}
     <!-- A full bar would suggest that an open job is done. -->
     {#if !isGrowing(summary)}<SegmentBar {segments} label={segmentsText(segments, labels)} />{/if}
-    <p class="figures">
+    <p class="figures flow">
       <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} done</span>
       {#each figures as figure (figure.label)}<span class:bad={figure.label === 'failed'}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
       <span>{summary.finishedAt === null ? `${took} so far` : `took ${took}`}</span>
@@ -82,7 +82,7 @@
   {#if waiting > 0 || (summary.waiting && activity.suspended === 0)}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
   <!-- For a queued job, WhyWaiting shows the same reasons, and for a failed one JobFailure does. -->
   {#if summary.reasons.length > 0 && summary.state !== 'failed' && !(summary.state === 'queued' && waiting > 0)}
-    <ul aria-label="Reasons">
+    <ul class="flow" aria-label="Reasons">
       {#each summary.reasons as { reason, shards } (reason)}
         <li>{#if shards > 1}<b>{counted(shards, 'shard')}:</b>&nbsp;{/if}{reason}</li>
       {/each}
@@ -96,8 +96,6 @@
     gap: var(--sp-2);
   }
   .figures {
-    display: flex;
-    flex-wrap: wrap;
     gap: 2px var(--sp-6);
     color: var(--ink-2);
   }
@@ -108,8 +106,6 @@
     color: var(--cobalt);
   }
   ul {
-    display: flex;
-    flex-wrap: wrap;
     gap: 2px var(--sp-6);
     color: var(--ink-2);
   }

@@ -42,12 +42,12 @@
       {#each timeline.lanes as lane (lane.device)}
         {@const height = lane.tracks > 4 ? 8 : 22}
         <li>
-          <a href={deviceHref(lane.device)}>{lane.deviceName}</a>
+          <a class="truncated" href={deviceHref(lane.device)}>{lane.deviceName}</a>
           <div style:height="{lane.tracks * height}px">
             {#each lane.bars as bar}
               {@const text = `shard ${count(bar.shard)}, ${duration(bar.milliseconds)}, ${bar.label}`}
               <!-- The keyboard selects shards in the grid and the list: hundreds of tab stops here would not help. -->
-              <button type="button" tabindex="-1" class={bar.kind} class:selected={bar.shard === selected} title={text} aria-label={text} style:left="{bar.from * 100}%" style:width="{(bar.to - bar.from) * 100}%" style:top="{bar.track * height}px" style:height="{height - 2}px" onclick={() => onchoose(bar.shard)}>
+              <button type="button" tabindex="-1" class="attempt-bar {bar.kind}" class:selected={bar.shard === selected} title={text} aria-label={text} style:left="{bar.from * 100}%" style:width="{(bar.to - bar.from) * 100}%" style:top="{bar.track * height}px" style:height="{height - 2}px" onclick={() => onchoose(bar.shard)}>
                 {#if height > 8}<span>shard {count(bar.shard)}{bar.kind === 'bad' ? ' ✕' : ''}{bar.note ? `, ${bar.note}` : ''}</span>{/if}
               </button>
             {/each}
@@ -82,25 +82,19 @@
   }
   a {
     padding-right: var(--sp-2);
-    overflow: hidden;
     font-weight: 520;
-    text-overflow: ellipsis;
-    white-space: nowrap;
   }
   li div {
     position: relative;
   }
   button {
     position: absolute;
-    min-width: 3px;
     padding: 0;
     overflow: hidden;
     container-type: inline-size;
     font-size: var(--fs-1);
     text-align: left;
     white-space: nowrap;
-    border-left: 3px solid var(--tone);
-    background: color-mix(in oklab, var(--tone) 18%, var(--bg));
   }
   button span {
     padding-left: 6px;
@@ -109,22 +103,6 @@
     button span {
       display: none;
     }
-  }
-  .good {
-    --tone: var(--verdigris);
-  }
-  .working {
-    --tone: var(--cobalt);
-  }
-  .bad {
-    --tone: var(--signal);
-  }
-  .suspended {
-    --tone: var(--amber);
-  }
-  .lost {
-    --tone: var(--amber);
-    background: repeating-linear-gradient(135deg, color-mix(in oklab, var(--amber) 26%, var(--bg)) 0 3px, transparent 3px 7px);
   }
   .selected {
     outline: 1px solid var(--ink);

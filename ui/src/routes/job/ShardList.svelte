@@ -32,7 +32,7 @@
   }
 </script>
 
-<div class="list">
+<div class="list stack">
   <table class="data-table" aria-label="Shards by input">
     <thead>
       <tr>
@@ -77,8 +77,6 @@
 
 <style>
   .list {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
     gap: var(--sp-2);
   }
   .index {

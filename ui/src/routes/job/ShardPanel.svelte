@@ -52,7 +52,7 @@
   {#if detail}
     {@const kind = kindOfState(detail.state, stopped)}
     {@const glyph = stopped && OPEN.has(detail.state) ? kind : glyphOfShard(detail, kind)}
-    <p class="facts">
+    <p class="facts flow caption">
       <span class="state">{#if report?.suspended}<Cell kind="retrying" />suspended{:else}<Cell kind={glyph} />{labelsOf(summary.state)[glyph]}{/if}</span>
       {#if report?.device}<span>on <a href={deviceHref(report.device)}>{report.deviceName}</a></span>{/if}
       {#if runTime !== null}<span>{duration(runTime)}</span>{/if}
@@ -63,7 +63,7 @@
 {/snippet}
 
 <Section title="Shard {count(shard)}{isMerge ? ' (merge)' : ''}" hint={report ? inputLabel(report.input) : ''} {controls}>
-  <div class="panel">
+  <div class="panel stack">
     {#if view.phase === 'failed' && view.problem}
       <Problem problem={view.problem} title="This shard could not be read." again={isTransient(view.problem)} />
     {/if}
@@ -88,17 +88,11 @@
 
 <style>
   .panel {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
     gap: var(--sp-2);
   }
   .facts {
-    display: flex;
-    flex-wrap: wrap;
     align-items: baseline;
     gap: 2px var(--sp-3);
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   .state {
     color: var(--ink);

@@ -56,8 +56,8 @@
   {#if shards > 1}
     <div class="controls">
     {#if failed > 0}<button type="button" onclick={() => toFailed()}>Next failed</button>{/if}
-    <form {onsubmit}>
-      <label>Go to shard <input type="number" min="0" max={shards - 1} step="1" required bind:value={wanted} placeholder="0 – {count(shards - 1)}" /></label>
+    <form class="footnote" {onsubmit}>
+      <label class="footnote">Go to shard <input type="number" min="0" max={shards - 1} step="1" required bind:value={wanted} placeholder="0 – {count(shards - 1)}" /></label>
     </form>
     </div>
   {/if}
@@ -79,7 +79,7 @@
   </CellGrid>
   {#if perCell > 1 && selected !== null}
     <div class="run">
-      <h3>Shards {count(runStart)} to {count(Math.min(runStart + perCell, shards) - 1)}</h3>
+      <h3 class="caption">Shards {count(runStart)} to {count(Math.min(runStart + perCell, shards) - 1)}</h3>
       <CellGrid
         states={view.states}
         version={view.version}
@@ -107,8 +107,6 @@
     display: flex;
     align-items: baseline;
     gap: var(--sp-2);
-    color: var(--ink-3);
-    font-size: var(--fs-1);
   }
   input {
     width: 108px;
@@ -123,10 +121,6 @@
   input::-webkit-inner-spin-button {
     appearance: none;
   }
-  input::placeholder {
-    color: var(--ink-3);
-    opacity: 1;
-  }
   .run {
     margin-top: var(--sp-3);
   }
@@ -138,8 +132,6 @@
   }
   h3 {
     margin-bottom: var(--sp-2);
-    font-size: var(--fs-1);
     font-weight: 520;
-    color: var(--ink-2);
   }
 </style>

@@ -59,9 +59,9 @@
             {@const isBlocked = blockerOf(job, jobs) !== undefined}
             <li style:left="{x}px" style:top="{y}px" style:width="{BOX.width}px" style:height="{BOX.height}px">
               <a href={jobHref(job.id)} aria-current={!steps && job.id === summary.id ? 'page' : undefined} title={before === '' ? job.name : `${job.name}, after ${before}`}>
-                <b><Cell kind={isBlocked ? 'blocked' : glyphOfJob(jobStatus(job))} /> {job.name}</b>
-                <span class:bad={job.state === 'failed' && !isBlocked}>{statusOf(job)}</span>
-                {#if noteOf(job) !== ''}<span>{noteOf(job)}</span>{/if}
+                <b class="truncated"><Cell kind={isBlocked ? 'blocked' : glyphOfJob(jobStatus(job))} /> {job.name}</b>
+                <span class="truncated caption" class:bad={job.state === 'failed' && !isBlocked}>{statusOf(job)}</span>
+                {#if noteOf(job) !== ''}<span class="truncated caption">{noteOf(job)}</span>{/if}
               </a>
             </li>
           {/each}
@@ -105,18 +105,8 @@
   a[aria-current] {
     background: var(--verdigris-wash);
   }
-  b,
-  span {
-    overflow: hidden;
-    text-overflow: ellipsis;
-    white-space: nowrap;
-  }
   b :global(svg) {
     margin-right: 4px;
-  }
-  span {
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   .bad {
     color: var(--signal);

@@ -12,7 +12,7 @@
   const SIGNATURE_LABELS = { recorded: 'signature recorded', checking: 'checking signature', valid: 'signature valid', invalid: 'signature INVALID', 'not in the receipt': 'not in the receipt' };
 </script>
 
-<li>
+<li class="beside">
   <Cell kind={verdict.glyph} size={14} />
   <div class="device">
     <p><a href={deviceHref(vote.device)}>{vote.deviceName}</a> <code>{vote.device}</code></p>
@@ -27,9 +27,7 @@
 
 <style>
   li {
-    display: flex;
     gap: var(--sp-3);
-    align-items: center;
     padding: 10px 0;
     border-bottom: 1px solid var(--line);
   }

@@ -56,7 +56,7 @@
   }
 </script>
 
-<details bind:this={details} ontoggle={(event) => follow(event.currentTarget.open)}>
+<details class="secondary" bind:this={details} ontoggle={(event) => follow(event.currentTarget.open)}>
   <summary>Why {shard !== undefined ? 'does this shard' : waiting === 1 ? 'does 1 shard' : `do ${count(waiting)} shards`} wait?</summary>
   {#if problem}
     <Problem {problem} title="The reason could not be loaded." />
@@ -75,11 +75,7 @@
 </details>
 
 <style>
-  details {
-    color: var(--ink-2);
-  }
   summary {
-    cursor: pointer;
     width: fit-content;
   }
   p,

@@ -149,9 +149,9 @@
                 {#if note === null}<SegmentBar slim {segments} label={segmentsText(segments, labelsOf(job.state))} />{:else}<p class="note"><Sentence text={note.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/g, '$1')} isFragment /></p>{/if}
               </td>
               <td class="n accepted">{count(acceptedOf(job.counts))} <span>of {count(job.shards)}{isGrowing(job) ? '+' : ''}<i>&nbsp;{job.shards === 1 ? 'shard' : 'shards'}</i></span></td>
-              <td class="n took">{duration((job.finishedAt ?? now.current) - job.submittedAt)}</td>
-              <td class="who">{job.schedule ? `schedule ${job.schedule.name}` : job.submittedBy}{#if hasTenants}{' '}<span class="id">{job.tenant}</span>{/if}</td>
-              <td class="n when">{ago(job.submittedAt, now.current)}</td>
+              <td class="n secondary">{duration((job.finishedAt ?? now.current) - job.submittedAt)}</td>
+              <td class="who secondary">{job.schedule ? `schedule ${job.schedule.name}` : job.submittedBy}{#if hasTenants}{' '}<span class="id">{job.tenant}</span>{/if}</td>
+              <td class="n when secondary">{ago(job.submittedAt, now.current)}</td>
             </tr>
           {/each}
         </tbody>
@@ -159,7 +159,7 @@
     </div>
   {/if}
   {#if known && hasMore}
-    <p class="older">
+    <p class="older flow">
       <span>These are the newest {count(list.current.rows.length)} jobs.</span>
       <Button busy={isLoadingOlder} onclick={showOlder}>Show older jobs</Button>
     </p>
@@ -167,11 +167,6 @@
 </div>
 
 <style>
-  .took,
-  .who,
-  .when {
-    color: var(--ink-2);
-  }
   td .id {
     margin-left: var(--sp-1);
     color: var(--ink-3);
@@ -181,8 +176,6 @@
     align-items: center;
   }
   .older {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-2) var(--sp-4);
     align-items: center;
     color: var(--ink-2);
@@ -198,7 +191,6 @@
     z-index: 1;
     margin-right: 10px;
     vertical-align: -2px;
-    accent-color: var(--verdigris);
   }
   .unplaceable {
     color: var(--amber);

@@ -25,7 +25,7 @@
   const total = $derived(fitting + fit.counts.none);
 </script>
 
-<div class="fit">
+<div class="stack">
   <Notice tone={fitting > 0 || fit.split?.stages ? 'good' : 'warn'}>
     <p>
       {#if total === 0}<b>No connected device serves models.</b>
@@ -73,11 +73,6 @@
 </div>
 
 <style>
-  .fit {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
-  }
   thead .n {
     width: 120px;
   }

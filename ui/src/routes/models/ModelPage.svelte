@@ -63,7 +63,7 @@
 
 <div class="page">
   <header>
-    <p class="trail"><a href="/models">Models</a> / {name}</p>
+    <p class="trail small"><a href="/models">Models</a> / {name}</p>
     <div class="toolbar">
       <h1 tabindex="-1">{name}</h1>
       {#if model}
@@ -129,9 +129,6 @@
   [role='status'] :global(svg),
   code {
     margin-right: var(--sp-1);
-  }
-  header > p {
-    font-size: var(--fs-1);
   }
   .columns,
   .columns > div {

@@ -57,7 +57,7 @@
       <Form submit="Pull" onsubmit={pull} oncancel={onclose} cancel="Close">
         <TextField label="Source" name="source" required maxlength={2_000} placeholder="e.g. hf:OWNER/REPOSITORY" hint="A Hugging Face repository with GGUF or safetensors files, or the URL of a GGUF file." bind:value={source} />
         <SelectField label="Quantization" name="quantize" options={[{ value: '', text: 'The repository’s default' }, ...Quantization.options.map((value) => ({ value, text: value }))]} bind:value={quantize} />
-        <div class="pair">
+        <div class="pair stack">
           <TextField label="Name" name="name" maxlength={120} placeholder={preview?.name ?? 'from the source'} bind:value={name} />
           <NumberField label="Context in tokens" name="contextSize" min={64} max={1_048_576} step={1} placeholder={String(preview?.contextSize ?? 'as fits')} bind:value={contextSize} />
         </div>
@@ -68,15 +68,15 @@
         </Fold>
       </Form>
     {/key}
-    <div class="preview">
+    <div class="stack">
       {#if base === ''}
-        <p class="ask">
+        <p class="ask beside">
           <Button busy={reading.busy} onclick={() => reading.run(readPreview)}>Preview fit</Button>
           <span class="quiet" role="status">{reading.busy ? 'Reading the header of the file …' : 'Reads only the header of the file.'}</span>
         </p>
       {/if}
       {#if reading.problem}<Problem problem={reading.problem} title="The preview failed." />{/if}
-      <div class="preview" aria-live="polite">
+      <div class="stack" aria-live="polite">
         {#if preview}
           {@const { architecture, contextLength } = preview.facts}
           <p><b>{preview.file ?? preview.name}</b>: {bytes(preview.size)} to download{preview.isConverted ? ' and convert' : ''}, {kindOf(preview.facts)} ({architecture}){contextLength === null ? '' : `, trained for ${counted(contextLength, 'token')}`}</p>
@@ -95,19 +95,11 @@
     gap: var(--sp-4) var(--sp-6);
     align-items: start;
   }
-  .pair,
-  .preview {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
-  }
   .pair {
     grid-template-columns: repeat(2, minmax(0, 1fr));
   }
   .ask {
-    display: flex;
     gap: var(--sp-3);
-    align-items: center;
     margin-top: 21px;
   }
   @media (max-width: 980px) {

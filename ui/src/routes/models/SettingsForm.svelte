@@ -51,7 +51,7 @@
       <NumberField label="Sequences" name="sequences" min={1} max={64} step={1} placeholder="auto" bind:value={values.sequences} />
       <SelectField label="KV cache" name="kvCache" options={KV_CACHE_TYPES.map((value) => ({ value, text: value }))} bind:value={values.kvCache} />
     </div>
-    <p class="quiet">Changing one of these three reloads the model.</p>
+    <p class="quiet small">Changing one of these three reloads the model.</p>
   {/if}
   <div class="grid">
     {#each SAMPLING_KEYS as key (key)}<NumberField {...SAMPLING_FIELDS[key]} placeholder="default" bind:value={values.sampling[key]} />{/each}
@@ -65,7 +65,7 @@
   <TextField label="Sites" name="sites" hint="Only devices of these sites run the model. Separated by commas; empty for any." bind:value={values.sites} />
   <TextField label="Pools" name="pools" hint="Only devices of these pools run the model. Separated by commas; empty for any." bind:value={values.pools} />
   <CheckField label="Run only on trusted devices" bind:checked={values.trustedOnly} />
-  {#each model.settings.baseLimits ?? [] as base (base.model)}<p class="quiet">The device limits of the base model {base.model} apply as well.</p>{/each}
+  {#each model.settings.baseLimits ?? [] as base (base.model)}<p class="quiet small">The device limits of the base model {base.model} apply as well.</p>{/each}
 {/snippet}
 
 {#if may('PUT /api/models/:name/settings')}
@@ -93,8 +93,5 @@
   }
   .grid {
     grid-template-columns: repeat(auto-fill, minmax(112px, 1fr));
-  }
-  p.quiet {
-    font-size: var(--fs-1);
   }
 </style>

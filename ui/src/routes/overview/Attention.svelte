@@ -16,7 +16,7 @@
     {#each isUnfolded ? items : items.slice(0, MAX_FOLDED) as { key, tone, title, detail, href } (key)}
       <li>
         <Cell kind={tone === 'bad' ? 'failed' : 'retrying'} />
-        <p>{#if href === null}<b>{title}</b>{:else}<a {href}>{title}</a>{/if} <span><Sentence text={detail ?? ''} isFragment /></span></p>
+        <p>{#if href === null}<b>{title}</b>{:else}<a {href}>{title}</a>{/if} <span class="secondary"><Sentence text={detail ?? ''} isFragment /></span></p>
       </li>
     {/each}
   </ul>
@@ -45,9 +45,6 @@
   b {
     margin-right: var(--sp-2);
     font-weight: 560;
-  }
-  span {
-    color: var(--ink-2);
   }
   .more {
     margin-top: var(--sp-3);

@@ -32,7 +32,7 @@
 
 {#snippet step(number: number, title: string, isDone: boolean, body: Snippet)}
   <li>
-    <h3><Cell kind={isDone ? 'agreed' : 'blocked'} size={12} />{number}. {title}{#if isDone}<span>done</span>{/if}</h3>
+    <h3 class="beside"><Cell kind={isDone ? 'agreed' : 'blocked'} size={12} />{number}. {title}{#if isDone}<span>done</span>{/if}</h3>
     {@render body()}
   </li>
 {/snippet}
@@ -83,9 +83,6 @@
     background: var(--raise);
   }
   h3 {
-    display: flex;
-    align-items: center;
-    gap: var(--sp-2);
     font-size: var(--fs-3);
     font-weight: 600;
   }

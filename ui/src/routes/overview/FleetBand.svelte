@@ -30,7 +30,7 @@
     <dt>Devices</dt>
     <dd><b>{count(totals.connected)}</b> of {count(totals.devices)} connected</dd>
     <dd><SegmentBar slim {segments} {label} /></dd>
-    <dd class="legend">
+    <dd class="legend flow">
       {#each statuses as { status, devices } (status)}
         <a href={href(status)}><Cell kind={STATUS_GLYPHS[status]} />{status} <strong>{count(devices)}</strong></a>
       {/each}
@@ -109,8 +109,6 @@
     transition: transform 120ms var(--ease);
   }
   .legend {
-    display: flex;
-    flex-wrap: wrap;
     gap: 0 var(--sp-4);
   }
   .legend a:hover {

@@ -34,10 +34,10 @@
 </script>
 
 <figure>
-  <figcaption>
+  <figcaption class="flow">
     <h3>{chart.title}</h3>
-    <span>{cursor !== null ? clock(times[cursor] ?? null, Date.now(), 'seconds') : chart.isCount ? 'in total' : 'latest'}</span>
-    <ul>
+    <span class="footnote">{cursor !== null ? clock(times[cursor] ?? null, Date.now(), 'seconds') : chart.isCount ? 'in total' : 'latest'}</span>
+    <ul class="flow caption">
       {#each chart.lines as { series, label, colour } (series)}
         <li><i style:background={palette[colour]}></i>{label} <b>{format(cursor === null ? headline(values[series], chart.isCount === true) : values[series][cursor])}</b></li>
       {/each}
@@ -57,8 +57,6 @@
   }
   figcaption,
   ul {
-    display: flex;
-    flex-wrap: wrap;
     align-items: baseline;
     gap: 2px var(--sp-3);
   }
@@ -66,14 +64,8 @@
     font-size: var(--fs-2);
     font-weight: 560;
   }
-  span {
-    color: var(--ink-3);
-    font-size: var(--fs-1);
-  }
   ul {
     width: 100%;
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   i {
     display: inline-block;

@@ -34,7 +34,7 @@
         {:else}
           <span>{status}</span>
           <!-- "Needs attention" says why a job is unplaceable. -->
-          {#if note !== null && status !== 'unplaceable'}<p><Sentence text={note} isFragment /></p>{/if}
+          {#if note !== null && status !== 'unplaceable'}<p class="small"><Sentence text={note} isFragment /></p>{/if}
         {/if}
       </li>
     {/each}
@@ -64,8 +64,5 @@
   div,
   p {
     width: 100%;
-  }
-  p {
-    font-size: var(--fs-1);
   }
 </style>

@@ -73,7 +73,7 @@
 <div class="page">
   <header class="toolbar">
     <h1 tabindex="-1">Overview</h1>
-    {#if isLoaded}<p>{isEmpty ? 'This grid has no devices yet.' : healthSentence(totals, open, items.length)}</p>{/if}
+    {#if isLoaded}<p class="secondary">{isEmpty ? 'This grid has no devices yet.' : healthSentence(totals, open, items.length)}</p>{/if}
   </header>
   {#if problem}<Problem {problem} title="The state of the grid could not be read." again={isTransient(problem)} />{/if}
   {#if !isLoaded}
@@ -102,9 +102,6 @@
 <style>
   header {
     align-items: baseline;
-  }
-  header p {
-    color: var(--ink-2);
   }
   .work {
     display: grid;

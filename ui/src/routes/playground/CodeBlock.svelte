@@ -4,8 +4,8 @@
   const { text, label = '' }: { text: string; label?: string } = $props();
 </script>
 
-<div class="block">
-  <div><span>{label}</span><CopyButton {text} what="this code" /></div>
+<div class="block well">
+  <div class="footnote"><span>{label}</span><CopyButton {text} what="this code" /></div>
   <pre><code>{text}</code></pre>
 </div>
 
@@ -13,17 +13,12 @@
   .block {
     min-width: 0;
     padding: var(--sp-2) var(--sp-3) var(--sp-3);
-    background: var(--sunken);
-    border: 1px solid var(--line);
-    border-radius: var(--r-2);
   }
   .block > div {
     display: flex;
     justify-content: space-between;
     gap: var(--sp-3);
     margin-bottom: var(--sp-1);
-    color: var(--ink-3);
-    font-size: var(--fs-1);
   }
   pre {
     font-size: var(--fs-1);

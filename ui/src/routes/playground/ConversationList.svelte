@@ -23,8 +23,8 @@
       {@const title = titleOf(conversation)}
       <li>
         <a href="/playground?chat={encodeURIComponent(conversation.id)}" aria-current={conversation.id === current ? 'true' : undefined}>
-          <b>{title}</b>
-          <span>{ago(conversation.updatedAt, now.current)}</span>
+          <b class="truncated">{title}</b>
+          <span class="footnote">{ago(conversation.updatedAt, now.current)}</span>
         </a>
         <button type="button" aria-label="Delete the conversation {title}" onclick={() => onremove(conversation.id)}>×</button>
       </li>
@@ -60,17 +60,10 @@
   }
   b {
     display: block;
-    overflow: hidden;
     font-weight: inherit;
-    text-overflow: ellipsis;
-    white-space: nowrap;
   }
   [aria-current] b {
     font-weight: 600;
-  }
-  span {
-    color: var(--ink-3);
-    font-size: var(--fs-1);
   }
   li button {
     width: 28px;

@@ -44,7 +44,7 @@
   }
 </script>
 
-<div class="exchange">
+<div class="exchange stack">
   <p class="prompt" data-verbatim><span class="hidden">You: </span>{exchange.prompt}</p>
   {#if reply.reasoning}
     <details>
@@ -56,11 +56,11 @@
     <div class="reply" data-verbatim>{#if isMarkdown}<Markdown text={reply.content} />{:else}<p class="text">{reply.content}</p>{/if}</div>
   {/if}
   {#if phase === 'streaming'}
-    <p class="facts"><span><Cell kind="running" /> {reply.firstTokenMs === null ? `${wait ?? 'Waiting for the model. The first request loads it, which can take minutes'}…` : 'Generating…'}</span></p>
+    <p class="facts flow footnote"><span><Cell kind="running" /> {reply.firstTokenMs === null ? `${wait ?? 'Waiting for the model. The first request loads it, which can take minutes'}…` : 'Generating…'}</span></p>
   {:else}
     {@const { completion, receipt } = reply}
     {#if ENDS[reply.end]}<p class="end">{ENDS[reply.end]}</p>{/if}
-    <p class="facts">
+    <p class="facts flow footnote">
       <span>{reply.model}{#if reply.device}&nbsp;on <DeviceLink device={reply.device} />{/if}</span>
       {#if reply.tokens !== null}<span>{counted(reply.tokens, 'token')}</span>{/if}
       {#if reply.tokensPerSecond !== null}<span>{speedText(reply.tokensPerSecond)} tokens/s</span>{/if}
@@ -82,8 +82,6 @@
 
 <style>
   .exchange {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
     gap: var(--sp-2);
   }
   .prompt {
@@ -112,15 +110,10 @@
     width: max-content;
     padding: 3px 0;
     font-size: var(--fs-1);
-    cursor: pointer;
   }
   .facts {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-1) var(--sp-4);
     align-items: center;
-    color: var(--ink-3);
-    font-size: var(--fs-1);
   }
   .facts :global(svg) {
     margin-right: 3px;

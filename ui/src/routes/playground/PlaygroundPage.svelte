@@ -205,8 +205,6 @@
     max-width: min(100%, 320px);
     height: 30px;
     padding: 0 6px;
-    color: inherit;
-    font: inherit;
     background: var(--field);
     border: 1px solid var(--line-strong);
     border-radius: var(--r-2);
@@ -292,18 +290,12 @@
     width: 100%;
     max-height: 40vh;
     padding: 0 var(--sp-1);
-    color: inherit;
-    font: inherit;
     font-size: var(--fs-3);
     resize: none;
     field-sizing: content;
     background: none;
     border: 0;
     outline: none;
-  }
-  textarea::placeholder {
-    color: var(--ink-3);
-    opacity: 1;
   }
   form > div {
     display: flex;

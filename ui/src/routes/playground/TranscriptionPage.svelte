@@ -81,7 +81,7 @@
 
 <div class="page">
   <header>
-    <p class="trail"><a href="/playground">Playground</a> / Transcription</p>
+    <p class="trail small"><a href="/playground">Playground</a> / Transcription</p>
     <div class="toolbar"><h1 tabindex="-1">Transcription</h1></div>
   </header>
   {#if list.problem}<Problem problem={list.problem} title="The list of models could not be read." again />{/if}
@@ -90,7 +90,7 @@
     <Section title="Recording" hint={file ? `${file.name}, ${bytes(file.size)}` : model}>
       {#if model !== ''}
         <div class="stack">
-          <div class="row">
+          <div class="row flow">
             <input bind:this={picker} type="file" hidden aria-label="Recording" {onchange} />
             {#if action.busy}
               <Button onclick={() => stopping?.abort()}>Stop</Button>
@@ -106,7 +106,7 @@
           {#each transcript?.warnings ?? [] as warning (warning)}<Notice tone="note" role="status"><p><Sentence text={warning} isFragment /></p></Notice>{/each}
           {#if transcript?.text}
             {@const done = transcript}
-            <div class="row">
+            <div class="row flow">
               <p role="status">{capitalized(done.language)}, {clockOf(done.duration)} <CopyButton text={done.text} what="the text" /></p>
               {#each DOWNLOADS as [label, format, extension] (format)}
                 <Button onclick={() => saveFile(`${file?.name.replace(/\.[^.]*$/, '')}.${extension}`, new Blob([formatTranscript(done, format)]))}>Save {label}</Button>
@@ -145,9 +145,6 @@
 </div>
 
 <style>
-  header > p {
-    font-size: var(--fs-1);
-  }
   .columns {
     display: grid;
     grid-template-columns: minmax(0, 1fr) 290px;
@@ -161,14 +158,11 @@
     gap: var(--sp-3);
   }
   .row {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-2);
     align-items: center;
   }
   .row p {
     flex: 1 1 14em;
-    overflow-wrap: anywhere;
   }
   ol {
     gap: var(--sp-2);
@@ -187,7 +181,6 @@
     width: max-content;
     padding: var(--sp-2) 0;
     color: var(--ink-2);
-    cursor: pointer;
   }
   @media (max-width: 760px) {
     .columns {

@@ -29,7 +29,7 @@
   const lines = $derived(url === null ? null : { ...loginLines({ ...source, url, key, sso }), variables: exportLine(url, key, source.pin) });
 </script>
 
-<div>
+<div class="stack">
   {#if isLoopback(location.origin)}
     <TextField label="Address of the grid" name="url" hint="Only this machine can reach {location.host}. For another, enter the grid’s network address." bind:value={address} />
   {/if}
@@ -44,11 +44,3 @@
     <Notice tone="warn"><p>This grid has no TLS, so others on the network can read the key. Start it with <code>--tls auto</code>.</p></Notice>
   {/if}
 </div>
-
-<style>
-  div {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
-  }
-</style>

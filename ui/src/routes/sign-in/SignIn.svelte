@@ -40,14 +40,14 @@
 <SignInFrame title="Sign in">
   {#if oidc}
     <Button look="solid" busy={verifying} onclick={useProvider}>Continue with {oidc.provider}</Button>
-    <p class="or">or</p>
+    <p class="or beside secondary">or</p>
   {/if}
   <form {onsubmit}>
-    <label for={id}>API key</label>
+    <label class="secondary" for={id}>API key</label>
     <div class="field">
       <!-- svelte-ignore a11y_autofocus -- the only field of the page -->
       <input {id} type={shown ? 'text' : 'password'} bind:value={key} autocomplete="off" spellcheck="false" autocapitalize="off" autofocus required aria-describedby="{id}-hint" />
-      <button type="button" aria-pressed={shown} onclick={() => (shown = !shown)}>{shown ? 'Hide' : 'Show'}</button>
+      <button class="caption" type="button" aria-pressed={shown} onclick={() => (shown = !shown)}>{shown ? 'Hide' : 'Show'}</button>
     </div>
     <Button look={oidc ? 'line' : 'solid'} type="submit" busy={verifying}>{verifying ? 'Signing in' : 'Sign in'}</Button>
   </form>
@@ -63,20 +63,11 @@
     display: grid;
     gap: var(--sp-2);
   }
-  .or {
-    display: flex;
-    align-items: center;
-    gap: var(--sp-2);
-    color: var(--ink-2);
-  }
   .or::before,
   .or::after {
     content: '';
     flex: 1;
     border-top: 1px solid var(--line);
-  }
-  label {
-    color: var(--ink-2);
   }
   .field {
     display: flex;
@@ -103,8 +94,6 @@
   }
   .field button {
     padding: 0 12px;
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   .hint {
     display: grid;

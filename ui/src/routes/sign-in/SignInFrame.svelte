@@ -12,7 +12,7 @@
 
 <div class="theme"><ThemeButton /></div>
 <main>
-  <p class="brand"><Logo /><b>CorpGrid</b></p>
+  <p class="brand beside"><Logo /><b>CorpGrid</b></p>
   <h1>{title}</h1>
   {@render children()}
 </main>
@@ -31,8 +31,6 @@
     padding: max(72px, 16vh) var(--sp-4) var(--sp-6);
   }
   .brand {
-    display: flex;
-    align-items: center;
     gap: 10px;
     font-size: var(--fs-3);
     margin-bottom: var(--sp-5);

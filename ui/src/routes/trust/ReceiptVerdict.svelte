@@ -35,7 +35,7 @@
 {#if check.checks.length > 0}
   <ul aria-label="Checks">
     {#each check.checks as { name, ok, detail } (name)}
-      <li><Cell kind={ok ? 'agreed' : 'failed'} /><code>{name}</code><span><span class="hidden">{ok ? 'passed' : 'failed'}: </span>{detail}</span></li>
+      <li><Cell kind={ok ? 'agreed' : 'failed'} /><code>{name}</code><span class="secondary"><span class="hidden secondary">{ok ? 'passed' : 'failed'}: </span>{detail}</span></li>
     {/each}
   </ul>
 {/if}
@@ -49,8 +49,5 @@
     align-items: baseline;
     padding: var(--sp-1) 0;
     border-bottom: 1px solid var(--line);
-  }
-  span {
-    color: var(--ink-2);
   }
 </style>

@@ -41,7 +41,7 @@
   }
 </script>
 
-<div class="lists">
+<div class="stack">
   <div class="toolbar">
     <Chips label="Lists" chips={VIEWS.map((value) => ({ value, text: tables[value].title, count: totals[value] ?? tables[value].rows.length }))} chosen={query.current.view} href={(view) => query.href({ view })} />
     <FindField label="Find a device, job or model" value={query.current.find} onfind={(find) => query.set({ find })} />
@@ -71,7 +71,7 @@
   {:else}
     <p class="none" role="status">{#if table.rows.length > 0}Nothing {noMatchText(query.current.find, null)}.{:else}<Sentence text={table.empty} />{/if}</p>
   {/if}
-  <p class="quiet scope">Each list has at most {count(MAX_TRUST_ROWS)} entries. Shards are those of the {count(TRUST_JOBS)} newest jobs.</p>
+  <p class="quiet small">Each list has at most {count(MAX_TRUST_ROWS)} entries. Shards are those of the {count(TRUST_JOBS)} newest jobs.</p>
 </div>
 
 <Confirm bind:this={confirm} title="End the quarantine?" confirm="End it" look="solid" onconfirm={pardon}>
@@ -79,11 +79,6 @@
 </Confirm>
 
 <style>
-  .lists {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
-  }
   th.n {
     width: 108px;
   }
@@ -100,9 +95,6 @@
     padding: var(--sp-4) 0;
     border-block: 1px solid var(--line);
     color: var(--ink-2);
-  }
-  .scope {
-    font-size: var(--fs-1);
   }
   @media (min-width: 641px) {
     td {

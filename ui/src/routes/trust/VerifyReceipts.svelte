@@ -105,11 +105,11 @@
       <label class="drop" class:isOver>
         <input class="hidden" type="file" multiple aria-label="Receipt files" {onchange} />
         <b>Drop or paste receipts, or choose files</b>
-        <span>{files.length > 0 ? files.slice(0, 3).map(({ name }) => name).join(', ') + (files.length > 3 ? ', …' : '') : 'receipts.json of a job, or the receipt of a shard or a completion'}</span>
+        <span class="secondary">{files.length > 0 ? files.slice(0, 3).map(({ name }) => name).join(', ') + (files.length > 3 ? ', …' : '') : 'receipts.json of a job, or the receipt of a shard or a completion'}</span>
       </label>
       {#if hasCompletion}<TextField label="Text of the completion" hint="The receipt has only its hash. Paste the text to compare them." rows={3} bind:value={text} />{/if}
       <details>
-        <summary>Receipts of another grid</summary>
+        <summary class="secondary">Receipts of another grid</summary>
         <Field label="Expected grid key" hint="Empty: the key of this grid, {ownKey.slice(0, 16)}…">
           {#snippet children(control)}<input class="mono" type="text" autocomplete="off" spellcheck="false" {...control} bind:value={otherKey} />{/snippet}
         </Field>
@@ -162,14 +162,9 @@
     outline: 2px solid var(--verdigris);
     outline-offset: 2px;
   }
-  span,
-  summary {
-    color: var(--ink-2);
-  }
   summary {
     width: max-content;
     padding: 3px 0;
-    cursor: pointer;
   }
   @media (min-width: 980px) {
     .columns {

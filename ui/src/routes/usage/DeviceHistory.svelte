@@ -47,10 +47,10 @@
           <tr>
             <th scope="row" class="wrap">
               {#if row.job?.name != null && may('GET /api/jobs/:id')}<a href={jobHref(row.job.id)}>{nameOf(row)}</a>{:else}{nameOf(row)}{/if}
-              {#if row.job?.name == null}<small>{row.job === null ? 'model' : 'deleted job'}</small>{/if}
+              {#if row.job?.name == null}<small class="footnote">{row.job === null ? 'model' : 'deleted job'}</small>{/if}
             </th>
             <td class="wrap">{clock(row.lastAt, now.current)}</td>
-            <td class="desktop-only wrap">{row.key} <small>{row.tenant}</small></td>
+            <td class="desktop-only wrap">{row.key} <small class="footnote">{row.tenant}</small></td>
             {#each columns as { title, value, format, onPhones } (title)}<td class="n" class:desktop-only={!onPhones}>{value(row) === 0 ? DASH : format(value(row))}</td>{/each}
           </tr>
         {/each}
@@ -76,8 +76,6 @@
   }
   small {
     margin-left: var(--sp-1);
-    color: var(--ink-3);
-    font-size: var(--fs-1);
     white-space: nowrap;
   }
   .pages {

@@ -50,10 +50,6 @@
   th:nth-child(n + 4) {
     width: 140px;
   }
-  tfoot :is(th, td) {
-    border-bottom: 0;
-    font-weight: 600;
-  }
   @media (max-width: 640px) {
     th:last-child {
       width: 92px;

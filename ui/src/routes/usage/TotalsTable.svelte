@@ -72,10 +72,6 @@
     margin-left: auto;
     background: var(--verdigris);
   }
-  tfoot :is(th, td) {
-    border-bottom: 0;
-    font-weight: 600;
-  }
   p {
     margin-top: var(--sp-3);
   }

@@ -26,11 +26,11 @@
   const dayText = (time: number): string => periodText({ from: time, to: time + 1 });
 </script>
 
-<figure>
-  <figcaption>
+<figure class="stack">
+  <figcaption class="flow">
     <h2>{title}</h2>
     <span>{pointed === null ? 'highest: ' : ''}{periodText(shown.bar)}</span>
-    <ul>
+    <ul class="flow caption">
       {#each series as { label, colour }, n (label)}<li><i style:background={colour}></i>{label} <b>{format(shown.values[n] ?? 0)}</b></li>{/each}
     </ul>
   </figcaption>
@@ -49,15 +49,10 @@
 
 <style>
   figure {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
     align-content: space-between;
   }
   figcaption,
   ul {
-    display: flex;
-    flex-wrap: wrap;
     align-items: baseline;
     gap: 2px var(--sp-3);
   }
@@ -68,8 +63,6 @@
   }
   ul {
     width: 100%;
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   li i {
     display: inline-block;

@@ -114,10 +114,10 @@
     <h1 tabindex="-1">Usage</h1>
     <Chips label="Period" chips={presets.map((value) => ({ value, text: PRESETS[value], count: null }))} chosen={ownPeriod === null ? query.current.period : ''}
       href={(value) => query.href({ period: value || '30d', first: '', last: '', month: '', by: view })} />
-    <p class="dates">
-      <input type="date" aria-label="First day" value={dates.first} onchange={(event) => setDates({ ...dates, first: event.currentTarget.value })} />
+    <p class="dates beside footnote">
+      <input class="raised" type="date" aria-label="First day" value={dates.first} onchange={(event) => setDates({ ...dates, first: event.currentTarget.value })} />
       to
-      <input type="date" aria-label="Last day" value={dates.last} onchange={(event) => setDates({ ...dates, last: event.currentTarget.value })} />
+      <input class="raised" type="date" aria-label="Last day" value={dates.last} onchange={(event) => setDates({ ...dates, last: event.currentTarget.value })} />
       UTC
     </p>
     {#if may('PUT /api/usage/prices') && days.value}
@@ -127,7 +127,7 @@
   {#if filters.length > 0}
     <ul class="toolbar filters" aria-label="Filters">
       {#each filters as [name, value] (name)}
-        <li>
+        <li class="beside">
           {TITLES[name as View]}
           {#if name !== 'device'}<b>{value}</b>{:else if may('GET /api/devices/:id')}<a href={deviceHref(value)}><b>{deviceName}</b></a>{:else}<b>{deviceName}</b>{/if}
           <a class="remove" href={query.href({ [name]: '' } as { tenant?: string })} aria-label="Remove the filter by {name}">×</a>
@@ -145,7 +145,7 @@
     </Empty>
   {:else}
     <UsageSummary days={days.value} />
-    <section aria-label="Usage by {view}">
+    <section class="stack" aria-label="Usage by {view}">
       <div class="toolbar">
         <Chips label="Group by" chips={VIEWS.map((value) => ({ value, text: TITLES[value], count: null }))} chosen={view} href={viewHref} />
         <FindField label="Find a {view === 'model' ? 'key or model' : view}" value={find} onfind={(text) => query.set({ find: text, model: '', by: view })} />
@@ -175,34 +175,20 @@
 
 <style>
   section {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
     padding-top: var(--sp-4);
     border-top: 1px solid var(--line-strong);
   }
   .dates {
-    display: flex;
-    align-items: center;
-    gap: var(--sp-2);
-    color: var(--ink-3);
-    font-size: var(--fs-1);
     white-space: nowrap;
   }
   input {
     height: 28px;
     padding: 0 6px;
-    color: var(--ink);
-    background: var(--raise);
-    border: 1px solid var(--line-strong);
-    border-radius: var(--r-2);
   }
   .filters {
     gap: var(--sp-2);
   }
   li {
-    display: flex;
-    align-items: center;
     gap: 6px;
     padding-left: 10px;
     background: var(--verdigris-wash);

@@ -87,7 +87,7 @@
     </Fold>
   </Form>
 {:else}
-  <div class="result">
+  <div class="stack">
     <p tabindex="-1" bind:this={result}>
       Run this line on {made.uses === 1 ? 'the machine' : `up to ${counted(made.uses, 'machine')}`}. It contains a secret token, which only Copy includes in full.
     </p>
@@ -115,11 +115,6 @@
 {/if}
 
 <style>
-  .result {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
-  }
   p:focus {
     outline: none;
   }

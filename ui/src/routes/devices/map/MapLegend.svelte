@@ -6,7 +6,7 @@
   const { metric, markHref, isMarkChosen }: { metric: Metric; markHref: string; isMarkChosen: boolean } = $props();
 </script>
 
-<ul aria-label="Legend">
+<ul class="flow caption" aria-label="Legend">
   <li>
     {metric.from}
     <span aria-hidden="true">{#each { length: RAMP_STEPS }, step}<i style:background={rampColour(step, 'var(--line)', `var(--${metric.colour})`)}></i>{/each}</span>
@@ -19,11 +19,7 @@
 
 <style>
   ul {
-    display: flex;
-    flex-wrap: wrap;
     gap: var(--sp-1) var(--sp-4);
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
   li,
   a,

@@ -76,9 +76,6 @@
     place-items: center;
     height: 32px;
   }
-  input {
-    accent-color: var(--verdigris);
-  }
   a {
     font-weight: 560;
     text-decoration: none;

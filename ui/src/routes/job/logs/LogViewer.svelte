@@ -90,7 +90,7 @@
   }
 </script>
 
-<div class="viewer">
+<div class="stack">
   <div class="toolbar">
     {#if shards > 1}
       {@const chips = [{ value: 'shard', text: `Shard ${count(shard)}`, count: null }, { value: 'all', text: 'All shards', count: null }] as const}
@@ -107,7 +107,7 @@
   {#if view.problem && view.problem.code !== UNREACHABLE.code}<Problem problem={view.problem} title="The log could not be read." again={isTransient(view.problem)} />{/if}
   {#if view.buffer.isFull}<p class="quiet">The viewer is full. Select one shard or stream, or use <code>corpgrid logs</code>.</p>{/if}
   <!-- svelte-ignore a11y_no_noninteractive_tabindex -- a scrolling region must be reachable by keyboard -->
-  <div class="log mono" role="region" aria-label="Log lines" tabindex="0" data-verbatim bind:this={scroller} {onscroll} style:max-height="{HEIGHT_PX}px" style:--digits={String(total).length}>
+  <div class="log mono well" role="region" aria-label="Log lines" tabindex="0" data-verbatim bind:this={scroller} {onscroll} style:max-height="{HEIGHT_PX}px" style:--digits={String(total).length}>
     {#if rowCount === 0}
       <p class="empty">{view.isLoading ? 'Loading the log…' : total > 0 ? 'No line matches.' : lastWords !== '' && stream === 'both' ? lastWords : isOpen ? 'Nothing has been written yet.' : 'Nothing was written.'}</p>
     {/if}
@@ -120,21 +120,10 @@
 </div>
 
 <style>
-  .viewer {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
-  }
   .log {
     min-height: 56px;
     overflow: auto;
     overflow-anchor: none;
-    background: var(--sunken);
-    border: 1px solid var(--line);
-    border-radius: var(--r-2);
-  }
-  .log > div {
-    box-sizing: border-box;
   }
   .log div p {
     width: max-content;

@@ -57,7 +57,7 @@
 {:else if files?.length === 0}
   <p class="quiet">No file matched the declared outputs.</p>
 {:else}
-  <div class="output" class:listed={files !== null && files.length > 1}>
+  <div class="output stack" class:listed={files !== null && files.length > 1}>
     {#if files !== null && files.length > 1}
       <ul aria-label="Output files">
         {#each files.slice(0, MAX_LISTED) as file (file.path)}
@@ -66,7 +66,7 @@
         {#if files.length > MAX_LISTED}<li class="quiet">and {count(files.length - MAX_LISTED)} more</li>{/if}
       </ul>
     {/if}
-    <div class="file">
+    <div class="file stack">
       <div class="toolbar">
         <p><b>{path ?? 'Standard output'}</b> <span class="quiet">of shard {count(report.shard)}{shown === null ? '' : `, ${bytes(shown.size)}`}</span></p>
         {#if path !== null && shown !== null && shown.bytes.length === shown.size}<div class="end"><Button onclick={save}>Save file</Button></div>{/if}
@@ -77,7 +77,7 @@
         {#if imageUrl !== null}<img src={imageUrl} alt="Preview of {path ?? 'the standard output'}" />{/if}
       {:else if preview?.kind === 'text' || preview?.kind === 'table'}
         <!-- svelte-ignore a11y_no_noninteractive_tabindex -- a scrolling region must be reachable by keyboard -->
-        <div class="box" role="region" aria-label="Preview" tabindex="0">
+        <div class="box well" role="region" aria-label="Preview" tabindex="0">
           {#if preview.kind === 'text'}
             <pre class="mono" data-verbatim>{preview.text}</pre>
           {:else}
@@ -98,8 +98,6 @@
 <style>
   .output,
   .file {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
     gap: var(--sp-3) var(--sp-5);
     align-items: start;
   }
@@ -132,11 +130,6 @@
   small {
     color: var(--ink-3);
     white-space: nowrap;
-  }
-  .box {
-    background: var(--sunken);
-    border: 1px solid var(--line);
-    border-radius: var(--r-2);
   }
   pre {
     padding: var(--sp-2) var(--sp-3);

@@ -126,8 +126,6 @@
   th button,
   td button {
     padding: 0;
-    font: inherit;
-    color: inherit;
   }
   th button {
     min-width: 24px;

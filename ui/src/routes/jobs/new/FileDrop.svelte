@@ -44,7 +44,7 @@
 
 <svelte:window {ondragover} {ondrop} ondragleave={() => (isOver = false)} />
 
-<div class="drop" class:over={isOver} role="group" aria-label="Files">
+<div class="drop stack" class:over={isOver} role="group" aria-label="Files">
   <div class="toolbar">
     <p><b>{action.busy ? 'Listing the files…' : 'Drop files or folders here'}</b><br /><span class="quiet">{hint}</span></p>
     <div class="end">
@@ -77,9 +77,6 @@
 
 <style>
   .drop {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
     padding: var(--sp-4);
     border: 1px dashed var(--line-strong);
     border-radius: var(--r-2);
