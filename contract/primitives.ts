@@ -8,6 +8,7 @@ export const Signature = z.string().regex(/^[0-9a-f]{128}$/, 'expected 128 lower
 /** Lower case, as the database returns it, because a job's partition depends on the exact text. */
 export const JobId = z.uuid().toLowerCase();
 export const DeviceId = z.string().regex(/^dev-[0-9a-z]{10}$/, 'expected a device id like dev-0k3v9t2m1x');
+export const Count = z.number().int().nonnegative();
 export const Label = z.string().min(1).max(120);
 
 export const MIB = 1024 * 1024;

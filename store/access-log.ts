@@ -1,4 +1,4 @@
-import type { AuditEvent, Role } from '#contract/api/access.ts';
+import type { AuditEvent, KeySummary } from '#contract/api/access.ts';
 
 export type NewAuditEvent = Omit<AuditEvent, 'id'>;
 
@@ -19,11 +19,8 @@ export interface AuditEventQuery {
 }
 
 /** What a single-use sign-in link grants. The code itself is never stored. */
-export interface SignInCodeRow {
+export interface SignInCodeRow extends Pick<KeySummary, 'tenant' | 'name' | 'role'> {
   readonly hash: string;
-  readonly tenant: string;
-  readonly name: string;
-  readonly role: Role;
   readonly expiresAt: number;
   /** The key that asked for the link; null for the link that a coordinator prints at its start. */
   readonly issuedBy: string | null;

@@ -1,11 +1,6 @@
-import type { JobState } from '#contract/jobs/job-states.ts';
+import type { AttemptRow, JobRow } from './rows.ts';
 
-import type { AttemptRow } from './rows.ts';
-
-export interface OpenJob {
-  readonly id: string;
-  readonly partition: number;
-  readonly state: JobState;
+export interface OpenJob extends Pick<JobRow, 'id' | 'partition' | 'state'> {
   readonly priority: number;
 }
 

@@ -179,13 +179,8 @@ export interface ManifestRow {
   readonly sealedAt: number;
 }
 
-export interface NewJob {
-  readonly id: string;
-  readonly tenant: string;
-  readonly submittedBy: string;
+export interface NewJob extends Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'notify' | 'spec'> {
   readonly submittedKey?: string | undefined;
-  readonly notify?: readonly StoredTarget[];
-  readonly spec: JobSpec;
   readonly at: number;
   /** Shards that start as accepted, with the results of the job `spec.retryOf`. */
   readonly inherited?: readonly InheritedShard[];

@@ -1,10 +1,8 @@
-export interface SecretRow {
-  readonly tenant: string;
-  readonly name: string;
+import type { SecretSummary } from '#contract/api/secrets.ts';
+
+export interface SecretRow extends Omit<SecretSummary, 'readable'> {
   /** In base64. The key is never in the database. */
   readonly ciphertext: string;
-  readonly updatedAt: number;
-  readonly updatedBy: string;
 }
 
 /** The encrypted secrets of tenants. */

@@ -9,11 +9,7 @@ export interface StoredAdapter extends AdapterPart {
 }
 
 /** A projector in the object store: the file with which a model reads images. */
-export interface StoredProjector {
-  readonly sha256: string;
-  readonly size: number;
-  readonly chunks: string;
-}
+export type StoredProjector = Pick<StoredModelRow, 'sha256' | 'size' | 'chunks'>;
 
 /** A model file in the object store, with its adapter. The row refers to both by hash, so it does not depend on other models' names. */
 export interface StoredModelRow {

@@ -1,14 +1,11 @@
+import type { UsageReport } from '#contract/api/usage.ts';
+
 /** The usage of one completion, or of several with the same outcome in the same second. A merged row has the id and time of the first. */
-export interface UsageRow {
+export interface UsageRow extends Pick<UsageReport, 'tenant' | 'apiKey' | 'model' | 'promptTokens' | 'completionTokens'> {
   readonly id: string;
-  readonly tenant: string;
-  readonly apiKey: string;
-  readonly model: string;
   readonly device: string | null;
   /** The number of completions in this row. */
   readonly requests: number;
-  readonly promptTokens: number;
-  readonly completionTokens: number;
   readonly outcome: string;
   readonly at: number;
 }

@@ -3,7 +3,7 @@ import type { Outcome } from '#contract/deployments/turns.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ErrorCode } from '#runtime/errors.ts';
-import type { EntityName, VersionRow } from '#store/deployments.ts';
+import type { EntityName, MessageRow, VersionRow } from '#store/deployments.ts';
 
 export interface ClientCall {
   readonly message: string;
@@ -37,11 +37,7 @@ export interface PartsPage {
   readonly values: readonly string[];
 }
 
-export interface QueuedMessage {
-  readonly message: string;
-  readonly payload: string;
-  readonly crashes: number;
-}
+export type QueuedMessage = Pick<MessageRow, 'message' | 'payload' | 'crashes'>;
 
 export interface DeploymentStatus {
   readonly queued: number;

@@ -56,11 +56,7 @@ export interface OutputOffer {
 }
 
 /** A device's message about a checkpoint of one of its attempts. */
-export interface CheckpointEvent {
-  readonly job: string;
-  readonly index: number;
-  readonly device: string;
-  readonly from: DeviceRef;
+export interface CheckpointEvent extends Pick<OutputOffer, 'job' | 'index' | 'device' | 'from'> {
   readonly message: CheckpointMessage;
 }
 

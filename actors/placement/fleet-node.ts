@@ -319,11 +319,7 @@ export function fitsGpu(demand: Demand, gpu: NodeGpu): boolean {
 }
 
 /** The resources that a lease reserved, so that exactly these are released. */
-export interface Claim {
-  readonly cores: number;
-  readonly memoryMiB: number;
-  readonly diskMiB: number;
-  readonly inputMiB?: number;
+export interface Claim extends Pick<Demand, 'cores' | 'memoryMiB' | 'diskMiB' | 'inputMiB'> {
   readonly gpus: readonly { readonly index: number; readonly memoryMiB: number }[];
 }
 

@@ -1,16 +1,10 @@
+import { overlap } from '#contract/inference/reasoning-text.ts';
+
 export interface StopStrings {
   /** Returns the text that can be sent. If `stopped` is true, a stop string was found and no more text follows. */
   push(text: string): { text: string; stopped: boolean };
   /** Returns the text that was held back as the possible start of a stop string. */
   end(): string;
-}
-
-/** The length of the longest suffix of `text` that is a proper prefix of `stop`. */
-function overlap(text: string, stop: string): number {
-  for (let length = Math.min(text.length, stop.length - 1); length > 0; length--) {
-    if (text.endsWith(stop.slice(0, length))) return length;
-  }
-  return 0;
 }
 
 /**

@@ -7,16 +7,13 @@ import { EVERY_TENANT, FolderTenants, MAX_SHARED_FOLDERS } from '#contract/agent
 import { canonicalPattern, MAX_HOST_PATTERNS, splitPattern } from '#contract/jobs/host-pattern.ts';
 import { MountName } from '#contract/jobs/job-access.ts';
 import { GridError } from '#runtime/errors.ts';
+import { badFlag } from '#sdk/client/run-flags/units.ts';
 
 /** The options with which an admin or a machine's owner lets jobs reach hosts and folders. */
 
 export interface AccessOptions {
   readonly allowHost?: readonly string[] | undefined;
   readonly share?: readonly string[] | undefined;
-}
-
-function badOption(flag: string, message: string, fix: string): GridError {
-  return new GridError('BAD_CONFIGURATION', message, { path: flag, fix });
 }
 
 /** Commas, spaces and line breaks separate the items, as in a list that `$(cat hosts.txt)` supplies. */
@@ -39,24 +36,24 @@ export function parseHosts(values: readonly string[], flag = '--allow-host'): st
     if (pattern !== null && (!isIPv4(host) || text.split(':')[0] === host)) return pattern;
     const fix =
       "give HOST or HOST:PORT without a scheme, such as api.example.com, db.example.com:5432, '[2001:db8::1]', '*.example.com' or '*'";
-    throw badOption(flag, `${JSON.stringify(text)} is not a host`, fix);
+    throw badFlag(flag, `${JSON.stringify(text)} is not a host`, fix);
   });
   const hosts = [...new Set(patterns)];
   if (hosts.length <= MAX_HOST_PATTERNS) return hosts;
-  throw badOption(flag, `${hosts.length} hosts are more than ${MAX_HOST_PATTERNS}`, "use wildcards such as '*.example.com'");
+  throw badFlag(flag, `${hosts.length} hosts are more than ${MAX_HOST_PATTERNS}`, "use wildcards such as '*.example.com'");
 }
 
 function parseShare(text: string): SharedFolder {
   const [, name = '', folder = '', list = 'default'] = /^([^=]*)=(.*?)(?::([^:/]*))?$/.exec(text.trim()) ?? [];
   const tenants = itemsOf(list);
   const fix = `write NAME=/PATH:TENANT,TENANT, such as datasets=/srv/data:research, or '${EVERY_TENANT}' for every tenant`;
-  const refuse = (problem: string): GridError => badOption('--share', `${JSON.stringify(text)} ${problem}`, fix);
+  const refuse = (problem: string): GridError => badFlag('--share', `${JSON.stringify(text)} ${problem}`, fix);
   if (!MountName.safeParse(name).success) throw refuse('needs a name of lower-case letters, digits, - and _');
   if (!path.isAbsolute(folder)) throw refuse('needs an absolute path');
   // Docker's syntax would share the folder with a tenant of that name.
   if (list === 'ro' || list === 'rw') {
     const instead = `leave :${list} out, as shared folders are always read-only; for a tenant of that name, write :${list}, with the comma`;
-    throw badOption('--share', `${JSON.stringify(text)} has a mount option where the tenants belong`, instead);
+    throw badFlag('--share', `${JSON.stringify(text)} has a mount option where the tenants belong`, instead);
   }
   if (!FolderTenants.safeParse(tenants).success) throw refuse('has an invalid list of tenants');
   return { name, path: folder, tenants };
@@ -66,9 +63,8 @@ function parseShare(text: string): SharedFolder {
 export function ownerAccessOf({ allowHost = [], share = [] }: AccessOptions): OwnerAccess {
   const folders = share.map(parseShare);
   const twice = folders.find(({ name }, n) => folders.findIndex((other) => other.name === name) < n);
-  if (twice !== undefined)
-    throw badOption('--share', `the name ${twice.name} is given twice`, 'list all tenants of a folder in one option');
+  if (twice !== undefined) throw badFlag('--share', `the name ${twice.name} is given twice`, 'list all tenants of a folder in one option');
   if (folders.length > MAX_SHARED_FOLDERS)
-    throw badOption('--share', `at most ${MAX_SHARED_FOLDERS} folders can be shared`, 'share their parent');
+    throw badFlag('--share', `at most ${MAX_SHARED_FOLDERS} folders can be shared`, 'share their parent');
   return { hosts: parseHosts(allowHost), folders };
 }

@@ -79,6 +79,13 @@ export function printJson(value: unknown): void {
   process.stdout.write(`${text}\n`);
 }
 
+/** Prints the result of a command: as one document with `--json`, and otherwise as a line, or through a function that prints it. */
+export function printResult<T>({ json }: { readonly json?: boolean }, result: T, text: string | ((result: T) => void)): void {
+  if (json) printJson(result);
+  else if (typeof text === 'string') print(text);
+  else text(result);
+}
+
 type Cell = string | number | null | undefined;
 
 /** A table with a row for each item. `columns` maps each heading to the function that gives its cell. */

@@ -87,7 +87,6 @@ export const VoteReport = z.strictObject({
   /** `logs` lacks stdout, because that is the output. */
   stdoutIsOutput: z.literal(true).optional(),
 });
-export type VoteReport = z.infer<typeof VoteReport>;
 
 /** The feature of an agent that uploads the declared outputs of a failed attempt, when a command asks for that. */
 export const FAILED_FILES = 'failed-files';

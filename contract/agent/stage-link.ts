@@ -5,7 +5,7 @@ import { KvCache, Sequences } from '../inference/model-settings.ts';
 import { ContextSize } from '../inference/models.ts';
 import { Layer, MAX_STAGES, StagePart } from '../inference/split-plan.ts';
 import { MAX_FRAME_BYTES, MAX_ROUTE } from '../inference/stage-frame.ts';
-import { Bytes, Label, Sha256 } from '../primitives.ts';
+import { Bytes, Count, Label, Sha256 } from '../primitives.ts';
 
 /**
  * The link messages of split models. A coordinator sends them only to agents with the feature `stages`, and an agent sends them only about
@@ -19,7 +19,6 @@ export const MAX_LISTED_SLICES = 64;
 /** Identifies one load of a stage within a session. It is shorter than the model's name, which matters in every frame. */
 const StageId = z.number().int().nonnegative();
 const Route = z.number().int().min(0).max(MAX_ROUTE);
-const Count = z.number().int().nonnegative();
 const Gpus = z.array(z.number().int().min(0).max(63)).max(64);
 const Reason = z.string().max(2000);
 const Speed = z.number().positive();

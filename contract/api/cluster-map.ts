@@ -41,10 +41,7 @@ export interface MapSnapshot {
 }
 
 /** Applies to the state with `seq - 1` of the same epoch. */
-export interface MapDelta {
-  readonly epoch: string;
-  readonly seq: number;
-  readonly totals: FleetTotals;
+export interface MapDelta extends Pick<MapSnapshot, 'epoch' | 'seq' | 'totals'> {
   /** Devices that are new, or whose site changed. */
   readonly devices: readonly (readonly [index: number, device: MapDevice])[];
   readonly changes: Uint8Array;

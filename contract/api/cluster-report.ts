@@ -1,9 +1,7 @@
 import { z } from 'zod';
 
 import { GpuBackend } from '../jobs/requirements.ts';
-import { DeviceId } from '../primitives.ts';
-
-const Count = z.number().int().nonnegative();
+import { Count, DeviceId } from '../primitives.ts';
 
 /** The GPU memory of one backend: the total, the part reserved for attempts, and the part that models and other programs use. */
 export const GpuTotals = z.strictObject({
@@ -35,12 +33,7 @@ export const ClusterReport = z.strictObject({
   /** Enrolled and not revoked. */
   devices: Count,
   present: Count,
-  cores: z.number().nonnegative(),
-  coresClaimed: z.number().nonnegative(),
-  memoryBytes: Count,
-  memoryClaimedBytes: Count,
-  slots: Count,
-  slotsFree: Count,
+  ...DeviceLedger.omit({ device: true, gpus: true }).shape,
   running: Count,
   gpus: z.array(GpuTotals),
   ledgers: z.array(DeviceLedger),

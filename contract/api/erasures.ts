@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { DeviceId } from '../primitives.ts';
+import { Count, DeviceId } from '../primitives.ts';
 import { TenantName } from './tenant-policy.ts';
 
 /**
@@ -11,8 +11,6 @@ import { TenantName } from './tenant-policy.ts';
  */
 export const ErasureReason = z.enum(['deleted', 'job-ended', 'requested', 'left-pool']);
 export type ErasureReason = z.infer<typeof ErasureReason>;
-
-const Count = z.number().int().nonnegative();
 
 /** An order to erase data, and how many of the machines that held the data are in each state. */
 export const ErasureSummary = z.object({

@@ -5,4 +5,3 @@ export const ReuseReport = z.strictObject({
   /** Why a job with `cache` took no result from earlier jobs. Null if it took some, has no `cache`, or has not started. */
   why: z.string().nullable(),
 });
-export type ReuseReport = z.infer<typeof ReuseReport>;

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { DeviceId, JobId, Sha256 } from '../primitives.ts';
+import { Count, DeviceId, JobId, Sha256 } from '../primitives.ts';
 
 /** `GET /api/trust`. Lists are newest first unless they say otherwise, and have at most `MAX_TRUST_ROWS` entries. */
 
@@ -8,7 +8,6 @@ export const MAX_TRUST_ROWS = 500;
 /** The number of most recent jobs from which disagreements and shard audits are read. */
 export const TRUST_JOBS = 200;
 
-const Count = z.number().int().nonnegative();
 const OfShard = { job: JobId, jobName: z.string(), shard: Count };
 
 export const TrustReport = z.strictObject({

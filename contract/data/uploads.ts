@@ -23,7 +23,6 @@ export const UploadQuery = z.object({
   session: z.string().max(200).optional(),
   offset: z.coerce.number().int().nonnegative().optional(),
 });
-export type UploadQuery = z.infer<typeof UploadQuery>;
 
 /** The response of `POST /api/objects`. */
 export type ObjectOffer =

@@ -97,7 +97,6 @@ export const Resume = z.strictObject({
   /** The UTF-16 units of text already reported. The next text starts there, even if it belongs to one of `tokens`. */
   textLength: Count,
 });
-export type Resume = z.infer<typeof Resume>;
 
 /** The feature of agents that understand `nativeTemplate`. A change to their prompts or grammars needs a new feature. */
 export const NATIVE_TEMPLATES = 'native-templates';

@@ -16,7 +16,6 @@ export const FitQuery = z.strictObject({
   sequences: z.union([z.literal('auto'), z.coerce.number().int().min(1).max(64)]).optional(),
   kvCache: KvCache.optional(),
 });
-export type FitQuery = z.infer<typeof FitQuery>;
 
 export const PreviewModel = PullModel.pick({ source: true, contextSize: true, withProjector: true, quantize: true });
 export type PreviewModel = z.infer<typeof PreviewModel>;

@@ -6,7 +6,7 @@ import { toHex } from '../hex.ts';
 import { AdapterPart } from '../inference/adapted-model.ts';
 import { MAX_IMAGES } from '../inference/chat-image.ts';
 import { StagePart } from '../inference/split-plan.ts';
-import { DeviceId, Label, PublicKey, Sha256, Signature } from '../primitives.ts';
+import { Count, DeviceId, Label, PublicKey, Sha256, Signature } from '../primitives.ts';
 import type { Sha256Function } from './merkle.ts';
 
 /**
@@ -20,7 +20,6 @@ import type { Sha256Function } from './merkle.ts';
  */
 
 const encoder = new TextEncoder();
-const Count = z.number().int().nonnegative();
 
 /** The number of next-token likelihoods in a statement. */
 export const MAX_LIKELIHOODS = 20;

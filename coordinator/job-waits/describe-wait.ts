@@ -4,6 +4,7 @@ import type { ExplainedWait } from '#actors/job/explain/read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { reputationBlock } from '#actors/placement/hard-filters.ts';
+import { mibWords } from '#contract/agent/machine-limits.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
 import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
@@ -15,10 +16,6 @@ import { idleNodeOf } from '../demand/waiting-work.ts';
 
 /** The monitor passes the same rows for many jobs and polls. */
 const idleNodes = new WeakMap<DeviceRow, FleetNode>();
-
-function size(mib: number): string {
-  return mib < 1024 ? `${mib} MiB` : `${Number((mib / 1024).toFixed(1))} GiB`;
-}
 
 /** Each text continues "no device". The entries are in the order in which placement checks them. */
 const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => string>>> = {
@@ -41,10 +38,10 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   excluded: () => 'is left after constraints.excludeDevices',
   sandbox: ({ sandboxRank }) => (sandboxRank > 0 ? `has a ${SANDBOX_GRADES[sandboxRank]} sandbox` : 'has a sandbox that may run this job'),
   coresTotal: ({ cores }) => `has ${cores} cores`,
-  memoryTotal: ({ memoryMiB }) => `has ${size(memoryMiB)} of memory`,
+  memoryTotal: ({ memoryMiB }) => `has ${mibWords(memoryMiB)} of memory`,
   driver: ({ minDriver }) => `has an NVIDIA driver of version ${minDriver} or newer`,
   backend: ({ gpus, backend }) => `has ${gpus === 1 ? 'a' : gpus} ${backend === null ? '' : `${backend} `}GPU${gpus === 1 ? '' : 's'}`,
-  vramTotal: ({ gpus, vramMiB }) => `has ${gpus === 1 ? 'a GPU' : `${gpus} GPUs`} with ${size(vramMiB ?? 0)} of memory`,
+  vramTotal: ({ gpus, vramMiB }) => `has ${gpus === 1 ? 'a GPU' : `${gpus} GPUs`} with ${mibWords(vramMiB ?? 0)} of memory`,
 };
 
 const BARS: Readonly<Partial<Record<DeviceReason, string>>> = {

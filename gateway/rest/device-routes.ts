@@ -1,4 +1,8 @@
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
+import { readAvailability } from '#actors/history/availability.ts';
+import { readHistory } from '#actors/history/read-history.ts';
 import { defaultSystem } from '#actors/job/local-agent-work.ts';
+import { readTrustReport } from '#actors/quorum/trust-report.ts';
 import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -6,7 +10,7 @@ import type { Serve } from '../http/router.ts';
 
 const PACKAGE_URL_SECONDS = 3_600;
 
-export function deviceRoutes(serve: Serve, { deviceService, pools, services, host, randomId }: GatewayArgs): void {
+export function deviceRoutes(serve: Serve, { deviceService, pools, services, host, randomId, models }: GatewayArgs): void {
   serve('GET /api/devices', async () => {
     const [devices, system] = await Promise.all([deviceService.list(), defaultSystem(services)]);
     return system === undefined ? devices : devices.map((device) => ({ ...device, defaultSystem: system }));
@@ -49,4 +53,15 @@ export function deviceRoutes(serve: Serve, { deviceService, pools, services, hos
 
   serve('POST /api/devices/:id/pardon', ({ params, body }) => deviceService.pardon(params.id, body.app));
   serve('POST /api/devices/:id/revoke', ({ params }) => deviceService.revoke(params.id));
+
+  serve('GET /api/trust', async ({ by, scope }) => {
+    const served = (await models.names(undefined, SLOW_ASK)).map(({ model }) => model);
+    return readTrustReport(services.store, { tenant: scope, models: by.models }, served, host.clock.wall());
+  });
+
+  serve('GET /api/history', ({ query, scope }) => readHistory(services.store, query.span, scope, host.clock.wall()));
+
+  serve('GET /api/devices/:id/availability', async ({ params }) => {
+    return readAvailability(services.store, await deviceService.find(params.id), host.clock.wall());
+  });
 }

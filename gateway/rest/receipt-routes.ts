@@ -1,5 +1,7 @@
 import { MAX_SIGNING_MS } from '#actors/audit/answers.protocol.ts';
+import { toHex } from '#contract/hex.ts';
 import { answerManifestBytes, AnswerStatement, AuditFinding, type AnswerReceipt } from '#contract/receipts/answer-receipt.ts';
+import { type KeyList, keyListBytes } from '#contract/receipts/former-keys.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import type { AnswerRow } from '#store/answers.ts';
@@ -10,8 +12,8 @@ import type { Serve } from '../http/router.ts';
 const ASK = { timeoutMs: MAX_SIGNING_MS + 10_000 };
 const UUID_LENGTH = 36;
 
-/** The signed receipts of completions. */
-export function receiptRoutes(serve: Serve, { services, answers }: GatewayArgs): void {
+/** The signed receipts of completions, and the log against which receipts are checked. */
+export function receiptRoutes(serve: Serve, { services, answers, jobs, host }: GatewayArgs): void {
   serve('GET /api/receipts/:id', async ({ params, scope }) => {
     const id = params.id.slice(-UUID_LENGTH);
     await answers.flush(id, ASK);
@@ -23,6 +25,16 @@ export function receiptRoutes(serve: Serve, { services, answers }: GatewayArgs):
       });
     }
     return receiptOf(row, services.key);
+  });
+
+  /** The log of manifests: its signed head, and consistency proofs. Neither names a tenant or a job. */
+  serve('GET /api/log', () => jobs.logHead());
+  serve('GET /api/log/growth', ({ query }) => jobs.logGrowth(query.from));
+
+  serve('GET /api/log/keys', async () => {
+    const keys = [...(await services.store.formerKeys())];
+    const list: KeyList = { version: 1, gridKey: services.key.publicKey, at: host.clock.wall(), keys };
+    return { list, signature: toHex(services.key.sign(keyListBytes(list))) };
   });
 }
 

@@ -16,6 +16,7 @@ import { grantFor, type OidcSettings } from '../access/oidc-settings.ts';
 import { noRole } from '../access/oidc-user.ts';
 import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
+import { actionsOf } from '../openapi/document.ts';
 
 const SESSION_SECONDS = 12 * 3_600;
 /** 32 characters, without 0, 1, I and O. Twelve of them are 60 bits. */
@@ -34,7 +35,7 @@ function linkEnded(): GridError {
 }
 
 /** Sign-in to the web UI and the CLI (contract/api/cli-sign-in.ts). Each way ends in a session: an API key that expires. No cookie is involved. */
-export function signInRoutes(serve: Serve, { tenants, services, host, randomBytes, oidc: settings }: GatewayArgs): void {
+export function signInRoutes(serve: Serve, { tenants, services, host, randomBytes, oidc: settings, tls }: GatewayArgs): void {
   const provider = settings && { ...settings, ...createOidc(settings, services.log) };
 
   function oidc(): Oidc & OidcSettings {
@@ -136,5 +137,13 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
   serve('POST /api/sign-out', async ({ by: { keyId } }) => {
     const isSession = (await services.store.findApiKey(keyId))?.session === true;
     return { id: keyId, revoked: isSession && (await tenants.revokeKey(keyId, ASK)) };
+  });
+
+  /** Describes the caller's key. The web UI uses `actions` to hide what the key's role may not do. */
+  serve('GET /api/whoami', async ({ by: { keyId, name, tenant, role, models } }) => {
+    const { expiresAt, session, cli } = (await services.store.findApiKey(keyId)) ?? {};
+    const limits = { ...(models && { models }), ...(expiresAt !== undefined && { expiresAt }) };
+    const origin = { ...(session && { session }), ...(cli && { cli }), ...(tls?.isSelfSigned === true && { pin: tls.pin }) };
+    return { keyId, name, tenant, role, ...limits, ...origin, gridKey: services.key.publicKey, actions: actionsOf(role) };
   });
 }

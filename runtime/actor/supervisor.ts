@@ -1,6 +1,6 @@
 import type { AnyChildSpec, Strategy, SupervisionOptions } from './actor.ts';
 import { backoffMs, type BackoffOptions } from './backoff.ts';
-import type { CrashOutcome } from './crash-report.ts';
+import type { CrashReport } from './crash-report.ts';
 import { Delay } from './delay.ts';
 import type { Kernel } from './kernel.ts';
 import type { Ending, Phase } from './phase.ts';
@@ -11,11 +11,7 @@ const DEFAULT_PERIOD_MS = 10_000;
 const DEFAULT_BACKOFF: BackoffOptions = { minMs: 50, maxMs: 5_000, jitter: 0.2 };
 
 /** The decision about a failed child. */
-export interface Verdict {
-  readonly outcome: CrashOutcome;
-  readonly restartsInPeriod: number;
-  readonly delayMs?: number;
-}
+export type Verdict = Pick<CrashReport, 'outcome' | 'restartsInPeriod' | 'delayMs'>;
 
 /** A node of the supervision tree: a supervisor's owner or one of its children. `Cell` implements and documents the members. */
 export interface Supervised<Cell> {

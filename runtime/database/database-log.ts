@@ -1,6 +1,4 @@
+import type { Log } from '#runtime/observe/log.ts';
+
 /** The logger for database events. A pino logger satisfies it. */
-export interface DatabaseLog {
-  info(fields: object, message: string): void;
-  warn(fields: object, message: string): void;
-  error(fields: object, message: string): void;
-}
+export type DatabaseLog = Pick<Log, 'info' | 'warn' | 'error'>;

@@ -1,10 +1,8 @@
 import { randomBytes } from 'node:crypto';
 
-import type { Host } from '#runtime/actor/host.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
-import type { KeyPair } from '#runtime/identity/keys.ts';
 
-import { createAttempt, type Attempt } from './attempt.ts';
+import { type Attempt, type AttemptOptions, createAttempt } from './attempt.ts';
 import type { Down } from './channel.ts';
 import { createConversation, windowsOf } from './conversation.ts';
 import { Dialer, LiveSocket } from './dialer.ts';
@@ -70,15 +68,11 @@ export interface LinkClientEvents<In, Out = unknown> {
   readonly onFault?: (error: unknown) => void;
 }
 
-export interface LinkClientOptions<In, Out> extends LinkClientEvents<In, Out> {
-  readonly host: Host;
+export interface LinkClientOptions<In, Out> extends LinkClientEvents<In, Out>, Pick<AttemptOptions, 'host' | 'key' | 'serverKey'> {
   /** Opens a socket to the server. It may still be connecting when it is returned. */
   readonly connect: () => SocketLike | Promise<SocketLike>;
   /** This peer's name, by which the server finds its public key. */
   readonly peer: string;
-  readonly key: KeyPair;
-  /** The server's key, pinned at enrolment: 64 lower-case hex digits. */
-  readonly serverKey: string;
   /** Returns the owner's payload of the hello, for each attempt. It is signed but not secret. */
   readonly hello: () => unknown;
   /** Validates a received message. An exception ends the session with the reason `protocol`, and the client starts a new one. */

@@ -1,11 +1,10 @@
-import type { Cancellable, Host } from '#runtime/actor/host.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
 
 import type { Channel, Down } from './channel.ts';
-import { type Conversation, createConversation, type Terms } from './conversation.ts';
+import { type Conversation, type ConversationOptions, createConversation, type Terms } from './conversation.ts';
 import type { HelloFields } from './hello.ts';
-import type { Lane, LanePosition, PerLane } from './lane.ts';
-import type { LinkLimits } from './limits.ts';
+import type { LanePosition, PerLane } from './lane.ts';
 import { Signal } from './signal.ts';
 import type { SocketLike } from './socket.ts';
 
@@ -66,14 +65,10 @@ export interface ServerSession<In, Out> {
   close(reason: string): void;
 }
 
-export interface SessionOptions<In, Out> {
-  readonly host: Host;
-  readonly limits: LinkLimits;
+export interface SessionOptions<In, Out> extends Pick<ConversationOptions<In, Out>, 'host' | 'limits' | 'decode' | 'lane'> {
   readonly id: string;
   readonly peer: string;
   readonly bootId: string;
-  readonly decode: (raw: unknown) => In;
-  readonly lane: (message: Out) => Lane;
   /** Reports a protocol violation by the peer, or an exception of a callback, for the log. */
   readonly onFault: (peer: string, error: unknown) => void;
   readonly onEnded: () => void;

@@ -3,7 +3,6 @@ import { link, mkdir, open, readdir, rm, stat, statfs } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { dirname, join } from 'node:path';
 
-import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
 import { objectReserve } from '#runtime/os/disk-space.ts';
@@ -17,7 +16,7 @@ import { resumeOnDisk } from './disk-resume.ts';
 import { checkedName, checkExpectation, checkReceived, tooLarge } from './validation.ts';
 import { createObjectHandler, type MayRead } from './object-handler.ts';
 import { isSha256, type ObjectRef, type Objects } from './objects.ts';
-import { createUrlSigner } from './signed-url.ts';
+import { createUrlSigner, type UrlSignerOptions } from './signed-url.ts';
 import { stagingArea } from './staging.ts';
 
 /**
@@ -35,17 +34,9 @@ import { stagingArea } from './staging.ts';
  * before the upload is confirmed.
  */
 
-export interface DiskObjectsOptions {
+export interface DiskObjectsOptions extends UrlSignerOptions {
   /** Created if it is missing. The file system must support hard links. */
   readonly folder: string;
-  /** The key for signed URLs: at least 32 bytes, and stable across restarts. */
-  readonly secret: Uint8Array;
-  /**
-   * The URL at which `handle` is served, such as `http://grid.example:8080`; empty for relative URLs. It is called for each URL, because a
-   * server learns its port late.
-   */
-  readonly baseUrl: () => string;
-  readonly clock: Clock;
   /** Receives internal errors, such as an unreadable disk. Clients see only INTERNAL. */
   readonly onDefect: (error: unknown) => void;
   /** The maximum size of an object in bytes. Default: 4 GiB. */

@@ -36,9 +36,9 @@ export interface UrlSigner {
 }
 
 export interface UrlSignerOptions {
-  /** At least 32 bytes. Anyone who knows them can read and write every object. */
+  /** At least 32 bytes, and stable across restarts. Anyone who knows them can read and write every object. */
   readonly secret: Uint8Array;
-  /** The server's URL, such as `http://grid.example:8080`, or empty. It is called for each signed URL. */
+  /** The server's URL, such as `http://grid.example:8080`, or empty for relative URLs. A function, because a server learns its port late. */
   readonly baseUrl: () => string;
   readonly clock: Clock;
 }

@@ -24,6 +24,17 @@ export const UsageEntry = defineEntity({
   },
 });
 
+const amounts = () => ({
+  shards: p.double(),
+  coreSeconds: p.double(),
+  gpuSeconds: p.double(),
+  lostCoreSeconds: p.double(),
+  lostGpuSeconds: p.double(),
+  requests: p.double(),
+  promptTokens: p.double(),
+  completionTokens: p.double(),
+});
+
 /** A tenant's usage in one day or month (UTC), by key, by pool and by device. */
 export const UsageTotal = defineEntity({
   name: 'UsageTotal',
@@ -37,14 +48,7 @@ export const UsageTotal = defineEntity({
     tenant: p.text().primary(),
     /** The name of the key or pool, or the id of the device; empty for none. */
     name: p.text().primary(),
-    shards: p.double(),
-    coreSeconds: p.double(),
-    gpuSeconds: p.double(),
-    lostCoreSeconds: p.double(),
-    lostGpuSeconds: p.double(),
-    requests: p.double(),
-    promptTokens: p.double(),
-    completionTokens: p.double(),
+    ...amounts(),
   },
 });
 
@@ -61,14 +65,7 @@ export const DeviceWork = defineEntity({
     job: p.text().primary(),
     model: p.text().primary(),
     lastAt: p.bigint('number'),
-    shards: p.double(),
-    coreSeconds: p.double(),
-    gpuSeconds: p.double(),
-    lostCoreSeconds: p.double(),
-    lostGpuSeconds: p.double(),
-    requests: p.double(),
-    promptTokens: p.double(),
-    completionTokens: p.double(),
+    ...amounts(),
   },
 });
 

@@ -1,7 +1,7 @@
 import { sql, type RawBuilder } from 'kysely';
 
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
-import type { AttemptState, ShardState } from '#contract/jobs/job-states.ts';
+import type { AttemptState } from '#contract/jobs/job-states.ts';
 
 import { poolsField } from '../pools.ts';
 import type { AttemptRow, Interruptions, Decided, DeviceRow, JobRow, ShardRow } from '../rows.ts';
@@ -41,12 +41,8 @@ export function sealedState(state: RawBuilder<unknown>, jobState: RawBuilder<unk
   return sql`case when ${state} = 'provisional' and ${jobState} = 'done' then 'sealed' else ${state} end`;
 }
 
-export interface ShardRecord {
-  id: number;
+export interface ShardRecord extends Pick<ShardRow, 'id' | 'state' | 'wanted' | 'failures'> {
   shard_index: number;
-  state: ShardState;
-  wanted: number;
-  failures: number;
   output_sha256: string | null;
   output_size: number | null;
   core_only: boolean;

@@ -1,6 +1,6 @@
 import type { AttemptEvent, IncomingVote } from '#actors/job/job-events.ts';
 import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
-import { type FromAgent, type AttemptSpec, objectsOfAttempt, type ToAgent } from '#contract/agent/agent-link.ts';
+import { type FromAgent, type AttemptSpec, objectsOfAttempt } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, type AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { type CallMessage, LEASE_TERMS, type LeaseReport, WORKER_LEASES } from '#contract/agent/lease-link.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
@@ -18,7 +18,7 @@ import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 import { commandFor, lacksChunks, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
 import { attemptEndOf, isCrowdedOut } from './attempt-ends.ts';
 import { AwaitedCommands, type Grant } from './awaited-commands.ts';
-import { type CommandBatcher, createCommandBatcher } from './command-batcher.ts';
+import { type CommandBatcher, type CommandBatcherOptions, createCommandBatcher } from './command-batcher.ts';
 import { type DeviceGate, NOT_ALLOWED } from '../device-gate.ts';
 import type { StopOrder, VoteOutcome } from '../device.protocol.ts';
 import { HeldAttempts, type HeldAttempt } from './held-attempts.ts';
@@ -35,15 +35,12 @@ const MAX_UNLEASED_STOPS = 4_096;
 type AttemptMessage = Extract<FromAgent, { type: 'vote' | 'votes' | 'offer' | 'attemptReport' | 'checkpoint' | 'offerFailedFiles' }>;
 type EndMessage = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
 
-export interface DeviceAttemptsOptions extends ReportingSession {
-  readonly features: ReadonlySet<string>;
+export interface DeviceAttemptsOptions extends ReportingSession, CommandBatcherOptions {
   /** The device's identity, which accompanies its votes. */
   readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from' | 'trusted'>;
   readonly gate: () => DeviceGate;
   readonly isConnected: () => boolean;
   readonly placement: () => PlacementRef;
-  readonly send: (message: ToAgent) => void;
-  readonly after: (ms: number, run: () => void) => unknown;
   /** Called after attempts were started or released, with the number that the device held before. */
   readonly onChange: (heldBefore: number) => void;
 }

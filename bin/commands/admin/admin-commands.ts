@@ -8,7 +8,7 @@ import { keyState, signInOf } from '#contract/api/key-state.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 import { findKey } from '#sdk/client/find-one.ts';
 
-import { printColumns } from '../../terminal/print.ts';
+import { printColumns, printResult } from '../../terminal/print.ts';
 import type { CreateKeyOptions } from './create-key.ts';
 import type { TokenOptions } from './create-token.ts';
 import { withGrid } from '../jobs/job-commands.ts';
@@ -76,8 +76,7 @@ export function adminCommands(program: Command): void {
   ).action(async (options: GridOptions) => {
     const client = clientOf(options);
     const { path, expiresAt } = await client.createSignInLink();
-    if (options.json) printJson({ url: `${client.url}${path}`, expiresAt });
-    else print(`${client.url}${path}`);
+    printResult(options, { url: `${client.url}${path}`, expiresAt }, `${client.url}${path}`);
   });
   keys
     .command('recover')

@@ -19,7 +19,7 @@ import { GridError } from '#runtime/errors.ts';
 import { listCoordinators } from '#sdk/client/list-coordinators.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
 
-import { printColumns } from '../../terminal/print.ts';
+import { printColumns, printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { parseNames } from '../name-lists.ts';
 import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
@@ -145,8 +145,7 @@ function setCommand(devices: Command): void {
       };
       const client = clientOf(options);
       const device = await client.changeDevice(await findDevice(client, given), change);
-      if (options.json) printJson(device);
-      else printDevices([device]);
+      printResult(options, device, () => printDevices([device]));
     });
 }
 
@@ -218,9 +217,7 @@ export function deviceCommands(program: Command): void {
       .description('end a device’s quarantine and its backoff after failures'),
   ).action(async (id: string, app: string, options: GridOptions) => {
     const client = clientOf(options);
-    const trust = await client.pardon(await findDevice(client, id), app);
-    if (options.json) printJson(trust);
-    else printTrust(trust);
+    printResult(options, await client.pardon(await findDevice(client, id), app), printTrust);
   });
 
   withGrid(program.command('drain').argument('<id>', DEVICE).description('let a device finish its running work and assign it no more'))
@@ -233,8 +230,7 @@ export function deviceCommands(program: Command): void {
       const graceSeconds = parseWhole(options.grace, '--grace', 0, MAX_GRACE_SECONDS);
       const client = clientOf(options);
       const device = await client.deviceAction(await findDevice(client, id), 'drain', { graceSeconds });
-      if (options.json) printJson(device);
-      else printDevices([device]);
+      printResult(options, device, () => printDevices([device]));
     });
 
   const about = {
@@ -246,8 +242,7 @@ export function deviceCommands(program: Command): void {
       async (id: string, options: GridOptions) => {
         const client = clientOf(options);
         const device = await client.deviceAction(await findDevice(client, id), action);
-        if (options.json) printJson(device);
-        else printDevices([device]);
+        printResult(options, device, () => printDevices([device]));
       },
     );
   }

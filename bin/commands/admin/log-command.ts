@@ -10,6 +10,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 
+import { printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
@@ -36,8 +37,7 @@ async function readKept(file: string): Promise<SignedHead | null> {
 async function saveKeys(file: string, answer: unknown, options: GridOptions): Promise<void> {
   const signed = SignedKeyList.parse(answer);
   await saveFile(file, `${JSON.stringify(signed, null, 2)}\n`, '--keys');
-  if (options.json) printJson(signed);
-  else print(`${signed.list.keys.length} former keys, signed by ${signed.list.gridKey}`);
+  printResult(options, signed, `${signed.list.keys.length} former keys, signed by ${signed.list.gridKey}`);
 }
 
 export function logCommand(program: Command): void {

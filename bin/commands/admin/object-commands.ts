@@ -1,9 +1,10 @@
 import type { Command } from 'commander';
 
-import { print, printJson } from '#bin/terminal/print.ts';
+import { print } from '#bin/terminal/print.ts';
 import type { VerifyReport } from '#contract/api/object-faults.ts';
 import type { SweepReport } from '#contract/api/sweep-report.ts';
 
+import { printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { failOnFaults, hasFaults, printFaults } from './report-faults.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
@@ -19,9 +20,7 @@ export function objectCommands(program: Command): void {
   )
     .option('--dry-run', 'report what would be deleted, without deleting it')
     .action(async (options: GridOptions & { dryRun?: true }) => {
-      const report = await clientOf(options).sweepObjects(options.dryRun === true);
-      if (options.json) printJson(report);
-      else printSwept(report);
+      printResult(options, await clientOf(options).sweepObjects(options.dryRun === true), printSwept);
     });
   withGrid(objects.command('verify').description('read every stored object and check its SHA-256; exits 1 if any is damaged or missing'))
     .option('--quarantine', 'move damaged objects aside, so that the next submission uploads them again')
@@ -29,8 +28,7 @@ export function objectCommands(program: Command): void {
       const quarantine = options.quarantine === true;
       const report = await clientOf(options).verifyObjects(quarantine);
       failOnFaults(report);
-      if (options.json) printJson(report);
-      else printVerified(report, quarantine);
+      printResult(options, report, () => printVerified(report, quarantine));
     });
 }
 

@@ -10,7 +10,7 @@ import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import { settingWords } from '#contract/setting.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
-import { printColumns } from '../../terminal/print.ts';
+import { printColumns, printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { parseNames } from '../name-lists.ts';
 import { changeOf, withSettings } from '../setting-options.ts';
@@ -128,8 +128,6 @@ export function poolCommands(program: Command): void {
   withGrid(
     pools.command('delete').argument('<name>').description('delete a pool; its devices get no other work, and its work no other devices'),
   ).action(async (name: string, options: GridOptions) => {
-    const deleted = await clientOf(options).deletePool(name);
-    if (options.json) printJson(deleted);
-    else printDeleted(deleted);
+    printResult(options, await clientOf(options).deletePool(name), printDeleted);
   });
 }

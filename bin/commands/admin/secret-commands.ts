@@ -7,7 +7,7 @@ import { readPipedSecret } from '#bin/terminal/read-piped-secret.ts';
 import { BUCKET_SETTINGS, isBucketSecret, StoredSecretName } from '#contract/data/bucket-secret.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { printColumns } from '../../terminal/print.ts';
+import { printColumns, printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
@@ -42,15 +42,13 @@ export function secretCommands(program: Command): void {
     const value = await (process.stdin.isTTY ? promptFor(name) : readPipedSecret(process.stdin));
     const secret = await client.setSecret(checked, value, options.tenant);
     const use = isBucketSecret(name) ? 'only the coordinator uses it, for s3:// URLs' : `a job gets it with --secret ${name}`;
-    if (options.json) printJson(secret);
-    else print(`stored ${name} for the tenant ${secret.tenant}; ${use}`);
+    printResult(options, secret, `stored ${name} for the tenant ${secret.tenant}; ${use}`);
   });
 
   ofTenant(secrets.command('delete').argument('<name>').description('delete a secret; jobs that still need it fail')).action(
     async (name: string, options: Options) => {
       const deleted = await clientOf(options).deleteSecret(checkedName(name), options.tenant);
-      if (options.json) printJson(deleted);
-      else print(`deleted ${name} of the tenant ${deleted.tenant}`);
+      printResult(options, deleted, `deleted ${name} of the tenant ${deleted.tenant}`);
     },
   );
 }

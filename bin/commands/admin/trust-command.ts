@@ -1,8 +1,9 @@
 import type { Command } from 'commander';
 
-import { print, printJson, printTable } from '#bin/terminal/print.ts';
+import { print, printTable } from '#bin/terminal/print.ts';
 import type { TrustReport } from '#contract/api/trust-report.ts';
 
+import { printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
@@ -11,9 +12,7 @@ const MAX_ROWS = 20;
 export function trustCommand(program: Command): void {
   withGrid(program.command('trust').description('show reputations, quarantines, disagreements and audits')).action(
     async (options: GridOptions) => {
-      const report = await clientOf(options).trust();
-      if (options.json) printJson(report);
-      else printReport(report);
+      printResult(options, await clientOf(options).trust(), printReport);
     },
   );
 }

@@ -12,6 +12,7 @@ import { parseMiB, parseSeconds, parseWhole } from '#sdk/client/run-flags/units.
 import { deploymentHandle } from '#sdk/deployments/deployment-handle.ts';
 import type { Deployment, EntityStream } from '#sdk/deployments/deployments.ts';
 
+import { printResult } from '../../terminal/print.ts';
 import { printDeployed } from './deploy-command.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
@@ -145,8 +146,7 @@ export function deploymentCommands(program: Command): void {
     async (name: string, options: Options) => {
       const deployment = handleOf(name, options);
       const [detail, setAsideMessages] = await Promise.all([deployment.status(), deployment.setAside()]);
-      if (options.json) printJson({ ...detail, setAsideMessages });
-      else printDeployment(detail, setAsideMessages);
+      printResult(options, { ...detail, setAsideMessages }, () => printDeployment(detail, setAsideMessages));
     },
   );
 

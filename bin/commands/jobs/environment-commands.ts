@@ -7,7 +7,7 @@ import { shortId } from '#contract/jobs/short-id.ts';
 import { findDevice, findEnvironment, findLock } from '#sdk/client/find-one.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
 
-import { printColumns } from '../../terminal/print.ts';
+import { printColumns, printResult } from '../../terminal/print.ts';
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
@@ -56,9 +56,7 @@ export function environmentCommands(program: Command): void {
   withGrid(environments.command('show').argument('<id>', ID).description('show an environment')).action(
     async (given: string, options: GridOptions) => {
       const client = clientOf(options);
-      const environment = await client.environment(await findEnvironment(client, given));
-      if (options.json) printJson(environment);
-      else printEnvironment(environment);
+      printResult(options, await client.environment(await findEnvironment(client, given)), printEnvironment);
     },
   );
   withGrid(
@@ -74,8 +72,7 @@ export function environmentCommands(program: Command): void {
     const client = clientOf(options);
     const id = await findEnvironment(client, given);
     const deleted = await client.deleteEnvironment(id);
-    if (options.json) printJson(deleted);
-    else print(`deleted the environment ${id.slice(0, SHORT_ID)}`);
+    printResult(options, deleted, `deleted the environment ${id.slice(0, SHORT_ID)}`);
   });
 
   const builders = program.command('builders').description('list and choose the devices that build environments');

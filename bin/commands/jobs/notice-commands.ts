@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { print, printJson, printTable, timeText } from '#bin/terminal/print.ts';
 import { findJob, newest } from '#sdk/client/find-one.ts';
 
+import { printResult } from '../../terminal/print.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 import { withGrid } from './job-commands.ts';
 
@@ -31,7 +32,6 @@ export function noticeCommands(program: Command): void {
     .option('--rotate', 'replace it first; the old one signs no more')
     .action(async (options: Options) => {
       const found = await clientOf(options).noticeSecret(options.tenant, options.rotate);
-      if (options.json) printJson(found);
-      else print(found.secret);
+      printResult(options, found, found.secret);
     });
 }

@@ -8,6 +8,7 @@ import type { ModelReport } from '#contract/inference/models.ts';
 import { placementText } from '#contract/inference/replica-placement.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 
+import { printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { arrivalsOf, untilLoaded } from './load-model.ts';
 import { modelSettingsCommand, settingsText } from './model-settings.ts';
@@ -132,6 +133,5 @@ async function act(name: string, action: 'load' | 'unload', options: LoadOptions
   // Existing scripts rely on a load that returns at once.
   const waits = action === 'load' && (options.wait ?? (split !== undefined || process.stderr.isTTY));
   const model = waits ? await untilLoaded(client, started.name, options.device) : started;
-  if (options.json) printJson(model);
-  else printModels([model]);
+  printResult(options, model, () => printModels([model]));
 }

@@ -38,10 +38,6 @@ export interface AudioForm {
   readonly ignored: readonly string[];
 }
 
-export function missingParameter(name: string): BadChatRequest {
-  return new BadChatRequest('missing_required_parameter', name, `Missing required parameter: '${name}'.`);
-}
-
 const quoted = (text: string): string => `'${text.slice(0, 100)}'`;
 
 /** An empty field counts as unset. @throws BadChatRequest */

@@ -16,7 +16,9 @@ import { recordingTooLarge } from '#gateway/transcription/check-upload.ts';
 import type { SpeechModel, Transcriber, Transcription } from '#gateway/transcription/transcriber.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { type AudioForm, MAX_FIELD_BYTES, missingParameter, parseAudioForm } from './audio-form.ts';
+import { missingParameter } from '../../inference/request/bad-request.ts';
+import { type AudioForm, MAX_FIELD_BYTES, parseAudioForm } from './audio-form.ts';
+import { SSE_DONE, sseEvent } from './chunks.ts';
 import { openAiError, refuse } from './errors.ts';
 import { readText, streamMultipart } from './multipart.ts';
 
@@ -118,19 +120,17 @@ async function sendWhole(transcription: Transcription, request: AudioRequest, re
   else void reply.type('text/plain; charset=utf-8').send(formatTranscript(transcript, format));
 }
 
-const event = (data: unknown): string => `data: ${JSON.stringify(data)}\n\n`;
-
 /** The deltas add up to the text of the last event. With `srt` and `vtt` that is the subtitle file. */
 async function sendStream({ args }: InferenceContext, transcription: Transcription, request: AudioRequest, reply: FastifyReply) {
   const { recording, found, settings, format, headers, showsProgress } = request;
   const errorReply = (error: unknown) => openAiError(error, reply.request.id);
-  const errorEvent = (error: unknown): string => event(errorReply(error).body);
+  const errorEvent = (error: unknown): string => sseEvent(errorReply(error).body);
   const plain = { prologue: [], kept: undefined, onLeft() {}, keepAliveEvent: () => undefined };
   const stream = new EventStream({ framing: 'server-sent-events', host: args.host, reply, headers, errorReply, errorEvent, ...plain });
   let [text, shown] = ['', ''];
   function sendDelta(delta: string, details?: object): void {
     text += delta;
-    if (delta !== '') stream.write(event({ type: 'transcript.text.delta', delta, ...details }), 0);
+    if (delta !== '') stream.write(sseEvent({ type: 'transcript.text.delta', delta, ...details }), 0);
   }
   const header = (): string => (format === 'vtt' && text === '' ? VTT_HEADER : '');
   try {
@@ -141,7 +141,7 @@ async function sendStream({ args }: InferenceContext, transcription: Transcripti
         sendDelta(text === '' ? textOf(segments).trimStart() : textOf(segments), details);
       },
       progressed(progress) {
-        const next = event({ type: 'transcript.progress', ...progress });
+        const next = sseEvent({ type: 'transcript.progress', ...progress });
         // The first event sends the status, so it waits until the file may no longer be refused at once.
         if (showsProgress && next !== shown && (shown !== '' || (progress.duration ?? progress.waiting) !== null)) stream.write((shown = next), 0); // prettier-ignore
       },
@@ -150,7 +150,7 @@ async function sendStream({ args }: InferenceContext, transcription: Transcripti
     const { task, language, duration, warnings } = transcript;
     const usage = { type: 'tokens', input_tokens: inputTokens, output_tokens: outputTokens, total_tokens: inputTokens + outputTokens };
     const done = { type: 'transcript.text.done', text, usage, warnings, ...(format === 'verbose_json' && { task, language, duration }) };
-    stream.end(`${event(done)}data: [DONE]\n\n`);
+    stream.end(sseEvent(done) + SSE_DONE);
   } catch (error) {
     // Until the stream has begun, the route's error handler responds, and adds the headers of a rate limit.
     if (!reply.raw.headersSent) throw error;

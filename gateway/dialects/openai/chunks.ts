@@ -115,18 +115,6 @@ export class WholeChoice {
     this.#finish = finishOf(reason, this.#reader);
   }
 
-  get content(): string {
-    return this.#content;
-  }
-
-  get calls(): readonly ToolCallObject[] {
-    return this.#calls;
-  }
-
-  get finish(): FinishReason {
-    return this.#finish;
-  }
-
   toJSON(): object {
     const calls = this.#calls.length === 0 ? {} : { tool_calls: this.#calls };
     const content = this.#calls.length > 0 && this.#content === '' ? null : this.#content;

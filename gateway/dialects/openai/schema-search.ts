@@ -5,7 +5,7 @@ import { checkFinal } from '#gateway/inference/request/final-check.ts';
 import { ModelName, optional, Text } from '#gateway/inference/request/schema-parts.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
 
-import { BadChatRequest } from './errors.ts';
+import { missingParameter } from '../../inference/request/bad-request.ts';
 import { bodyParser } from './request-body.ts';
 import { isTokens, Tokens } from './schema-others.ts';
 import { ServiceTier, tierOf } from './service-tier.ts';
@@ -101,13 +101,9 @@ export const RerankBody = z.strictObject({
 });
 const parseRerank = bodyParser(RerankBody, {}, Object.keys(RerankOptions));
 
-export interface RerankRequest {
+export interface RerankRequest extends Pick<EmbeddingRequest, 'ignored' | 'tier' | 'task'> {
   /** Undefined only with `texts`: text-embeddings-inference serves one model, so its clients name none. */
   readonly model: string | undefined;
-  /** The fields that have no effect. */
-  readonly ignored: readonly string[];
-  readonly tier: Tier;
-  readonly task: ModelTask;
   /** The field that has the documents. It selects the form of the response. */
   readonly field: 'documents' | 'texts';
   readonly documents: readonly string[];
@@ -115,10 +111,6 @@ export interface RerankRequest {
   readonly returnDocuments: boolean;
   /** Scores are logits. */
   readonly rawScores: boolean;
-}
-
-export function missingParameter(name: string, advice = ''): BadChatRequest {
-  return new BadChatRequest('missing_required_parameter', name, `Missing required parameter: '${name}'.${advice}`);
 }
 
 /**

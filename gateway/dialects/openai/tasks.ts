@@ -6,8 +6,9 @@ import { withAliases } from '#gateway/inference/model-names.ts';
 import { startTask } from '#gateway/inference/task.ts';
 import { Vectors } from '#gateway/inference/vectors.ts';
 
+import { missingParameter } from '../../inference/request/bad-request.ts';
 import { BadChatRequest, openAiError, type OpenAiErrorReply } from './errors.ts';
-import { missingParameter, parseEmbeddingRequest, parseRerankRequest } from './schema-search.ts';
+import { parseEmbeddingRequest, parseRerankRequest } from './schema-search.ts';
 
 /** `POST /v1/embeddings` and `POST /v1/rerank`: tasks that return numbers instead of text. */
 

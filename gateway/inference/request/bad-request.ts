@@ -19,3 +19,7 @@ export function refuse(param: string, why: string): never {
 export function unsupportedParameter(param: string, advice: string): BadChatRequest {
   return new BadChatRequest('unsupported_parameter', param, `Unsupported parameter: '${param}' is not supported by this grid. ${advice}`);
 }
+
+export function missingParameter(name: string, advice = ''): BadChatRequest {
+  return new BadChatRequest('missing_required_parameter', name, `Missing required parameter: '${name}'.${advice}`);
+}

@@ -14,7 +14,7 @@ import { choosePort, isFree } from './free-port.ts';
 import { connectToOwn, serverUrl } from './identity.ts';
 import { parentDeathGuard } from './run-as.ts';
 import { stopLeftovers, findRunning, type RunningServer } from './running-server.ts';
-import { launchServer, type ServerProcess } from './server-process.ts';
+import { type LaunchOptions, launchServer, type ServerProcess } from './server-process.ts';
 
 /**
  * The embedded PostgreSQL and its supervisor.
@@ -84,11 +84,8 @@ async function storePort({ folder, state }: Cluster, port: number): Promise<void
   if (state.port !== port) await writeClusterState(folder.state, { ...state, port });
 }
 
-interface Supervised {
-  readonly cluster: Cluster;
+interface Supervised extends Pick<LaunchOptions, 'cluster' | 'guard' | 'host'> {
   readonly first: RunningServer;
-  readonly guard: readonly string[];
-  readonly host: Host;
   readonly log: DatabaseLog;
   readonly release: () => Promise<void>;
 }

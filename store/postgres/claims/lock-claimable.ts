@@ -1,22 +1,17 @@
 import { sql } from 'kysely';
 
-import type { ShardState } from '#contract/jobs/job-states.ts';
-
+import type { ShardRow } from '../../rows.ts';
 import { BARRING_ATTEMPT_STATES } from '../../rules/attempt-rules.ts';
 import { OPEN_SHARD_STATES } from '../../rules/shard-rules.ts';
 import type { ClaimRequest } from '../../claims.ts';
 import { words } from '../arrays.ts';
 import { type AskingDevices, isBarred } from './barred.ts';
-import { stateList } from '../rows.ts';
+import { type ShardRecord, stateList } from '../rows.ts';
 import type { Tx } from '../transaction.ts';
 
 /** A locked shard that needs attempts. */
-export interface ClaimableShard {
-  readonly id: number;
+export interface ClaimableShard extends Pick<ShardRow, 'id' | 'index' | 'wanted' | 'state'> {
   readonly job: string;
-  readonly index: number;
-  readonly wanted: number;
-  readonly state: ShardState;
   /** The shard has no row yet. */
   readonly isUnbegun: boolean;
   readonly copyOf?: number;
@@ -78,12 +73,8 @@ function alike(jobs: readonly RunningJob[]): RunningJob[][] {
   return runs;
 }
 
-interface Row {
-  id: number;
+interface Row extends Pick<ShardRecord, 'id' | 'shard_index' | 'wanted' | 'state'> {
   job_id: string;
-  shard_index: number;
-  wanted: number;
-  state: ShardState;
   memory_mib: number | null;
   /** 0 for a shard with a row. Otherwise the number of shards without rows that start at this one. */
   unbegun: number;

@@ -11,11 +11,7 @@ import type { Storage } from './storage.ts';
 const CALLBACK_PATH = '/sign-in';
 const PENDING = 'corpgrid.sign-in';
 
-interface Address {
-  readonly pathname: string;
-  readonly search: string;
-  readonly hash: string;
-}
+type Address = Pick<URL, 'pathname' | 'search' | 'hash'>;
 
 /** A step of `corpgrid login --sso`. */
 export interface CliStep {

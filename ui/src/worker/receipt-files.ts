@@ -1,3 +1,5 @@
+import { parseJson } from '#contract/json-value.ts';
+
 /** Reads receipts from files as users save them: from the CLI, a browser, `curl -i`, PowerShell or a chat message. */
 
 export const MAX_RECEIPT_BYTES = 256 * 1024 ** 2;
@@ -14,7 +16,8 @@ export function readReceipts(bytes: Uint8Array): ReadReceipts {
   const text = FENCED.exec(whole)?.[1] ?? whole;
   if (text === '') return { cause: 'it is empty' };
   if (!/^\s*[[{]/.test(text)) return { cause: 'it is not JSON' };
-  const documents = parseJson(text) ?? parseLines(text);
+  const single = parseJson(text);
+  const documents = single === undefined ? parseLines(text) : [single];
   if (documents === null) return { cause: 'it is not valid JSON; it may be cut off or edited' };
   const receipts = documents.flat();
   if (receipts.some(looksLikeReceipt)) return { receipts };
@@ -28,21 +31,14 @@ function encodingOf([first, second]: Uint8Array): string {
   return (first === 0xff && second === 0xfe) || second === 0 ? 'utf-16le' : 'utf-8';
 }
 
-function parseJson(text: string): unknown[] | null {
-  try {
-    return [JSON.parse(text)];
-  } catch {
-    return null;
-  }
-}
-
 /** One document per line, as `jq -c` writes them. */
 function parseLines(text: string): unknown[] | null {
   const documents: unknown[] = [];
   for (const line of text.split('\n')) {
-    const parsed = line.trim() === '' ? [] : parseJson(line);
-    if (parsed === null) return null;
-    documents.push(...parsed);
+    if (line.trim() === '') continue;
+    const parsed = parseJson(line);
+    if (parsed === undefined) return null;
+    documents.push(parsed);
   }
   return documents;
 }

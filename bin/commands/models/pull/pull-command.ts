@@ -2,7 +2,6 @@ import { existsSync } from 'node:fs';
 
 import type { Command } from 'commander';
 
-import { print, printJson } from '#bin/terminal/print.ts';
 import { type Progress, withHeartbeat } from '#bin/terminal/progress.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import { libraryNameFix, withHubScheme } from '#contract/inference/hub-names.ts';
@@ -12,6 +11,7 @@ import { GridError } from '#runtime/errors.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
+import { printResult } from '../../../terminal/print.ts';
 import { withGrid } from '../../jobs/job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from '../../settings.ts';
 import { followPull } from './follow-pull.ts';
@@ -53,8 +53,7 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
       if (!REMOTE.test(String(options.projector))) refuseUrl(options.projector, '--projector');
       if (options.dryRun) return preview(source, options);
       const model = await withHeartbeat(`preparing to pull ${source}`, (progress) => pull(source, options, progress));
-      if (options.json) printJson(model);
-      else printModels([model]);
+      printResult(options, model, () => printModels([model]));
     });
 
   withGrid(models.command('cancel').argument('<name>'))
@@ -79,8 +78,7 @@ async function preview(source: string, options: PullOptions): Promise<void> {
   const wanted = { source, contextSize: contextOf(options), withProjector: options.projector !== false, quantize: options.quantize };
   const found = await withHeartbeat(`reading the header of ${source}`, () => clientOf(options).previewModel(wanted));
   const named = { ...found, name: options.name ?? found.name };
-  if (options.json) printJson(named);
-  else printPreview(named);
+  printResult(options, named, printPreview);
 }
 
 async function cancel(name: string, options: GridOptions): Promise<void> {
@@ -92,8 +90,7 @@ async function cancel(name: string, options: GridOptions): Promise<void> {
     throw new GridError('NOT_FOUND', `this coordinator is not pulling ${name}`, { path: 'name', ...fix });
   }
   const report = await client.cancelPull(found.id);
-  if (options.json) printJson(report);
-  else print(`the pull of ${name} is cancelled`);
+  printResult(options, report, `the pull of ${name} is cancelled`);
 }
 
 function contextOf({ context }: PullOptions): number | undefined {

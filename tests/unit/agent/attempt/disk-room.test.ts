@@ -5,7 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { inputRoom } from '#agent/bundle/disk-room.ts';
-import { type Body, fenceText } from '#contract/primitives.ts';
+import { type Body, fenceText, MIB } from '#contract/primitives.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -13,7 +13,6 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 import { attemptCommand } from './attempt-command.ts';
 
-const MIB = 1024 ** 2;
 const GIB = 1024 ** 3;
 const log: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, child: () => log };
 

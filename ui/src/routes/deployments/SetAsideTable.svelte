@@ -19,7 +19,6 @@
   const may = useMay();
   const mayResolve = $derived(may('PUT /api/deployments/:name/retry/:number'));
   const retrying = new Action();
-  let discarding = $state(0);
   let confirm: Confirm;
 
   let left = $state(0);
@@ -27,11 +26,6 @@
   async function retryAll(): Promise<void> {
     ({ left } = await http.retryAllMessages(at));
     onchange();
-  }
-
-  function askToDiscard(number: number): void {
-    discarding = number;
-    confirm.open();
   }
 </script>
 
@@ -53,14 +47,14 @@
         {#if mayResolve}
           <Column name="Actions" kind="actions" width="170px">
             <Button aria-label="Retry message {number}" busy={retrying.busy} onclick={() => retrying.run(() => http.retryMessage(at, number).then(onchange))}>Retry</Button>
-            <Button aria-label="Discard message {number}" onclick={() => askToDiscard(number)}>Discard</Button>
+            <Button aria-label="Discard message {number}" onclick={() => confirm.ask(`Discard message ${number}?`, () => http.discardMessage(at, number).then(onchange))}>Discard</Button>
           </Column>
         {/if}
       {/snippet}
     </DataTable>
   </Section>
 {/if}
-<Confirm bind:this={confirm} title="Discard message {discarding}?" confirm="Discard the message" onconfirm={() => http.discardMessage(at, discarding).then(onchange)}>
+<Confirm bind:this={confirm} confirm="Discard the message">
   <p>Its entity will never handle it.</p>
 </Confirm>
 

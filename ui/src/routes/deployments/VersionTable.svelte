@@ -13,13 +13,7 @@
   const now = useNow();
   const { http } = useSession();
   const may = useMay();
-  let chosen = $state(0);
   let confirm: Confirm;
-
-  function askToRollBack(version: number): void {
-    chosen = version;
-    confirm.open();
-  }
 </script>
 
 <DataTable rows={versions} key={({ version }) => version}>
@@ -31,11 +25,11 @@
     <Column name="Note" class="wrap"><span>{reason ?? (copyOf === undefined ? DASH : `rollback to version ${copyOf}`)}</span></Column>
     <Column name="Actions" kind="actions" width="120px">
       {#if state === 'replaced' && may('POST /api/deployments/:name/rollback')}
-        <Button aria-label="Roll back to version {version}" onclick={() => askToRollBack(version)}>Roll back</Button>
+        <Button aria-label="Roll back to version {version}" onclick={() => confirm.ask(`Roll back to version ${version}?`, () => http.rollback(at, { version }).then(onchange))}>Roll back</Button>
       {/if}
     </Column>
   {/snippet}
 </DataTable>
-<Confirm bind:this={confirm} title="Roll back to version {chosen}?" confirm="Roll back" look="solid" onconfirm={() => http.rollback(at, { version: chosen }).then(onchange)}>
+<Confirm bind:this={confirm} confirm="Roll back" look="solid">
   <p>Its code and settings are deployed as a new version. The entities keep their present state.</p>
 </Confirm>
