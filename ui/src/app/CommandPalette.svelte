@@ -106,7 +106,7 @@
         <p class="footnote" aria-hidden="true">{group.name}</p>
         {#each group.items as item}
           {@const index = items.indexOf(item)}
-          <button class="beside" type="button" role="option" id="{id}-{index}" tabindex="-1" aria-selected={index === selected} onclick={() => pick(item)}><span>{item.label}</span> {#if item.detail}<small class="caption">{item.detail}</small>{/if}</button>
+          <button class="beside" type="button" role="option" id="{id}-{index}" tabindex="-1" aria-selected={index === selected} onclick={() => pick(item)}><span class="truncated">{item.label}</span> {#if item.detail}<small class="caption">{item.detail}</small>{/if}</button>
         {/each}
       </div>
     {/each}
@@ -146,10 +146,6 @@
     padding: 0 var(--sp-4);
     scroll-margin-top: 34px;
     white-space: nowrap;
-  }
-  span {
-    overflow: hidden;
-    text-overflow: ellipsis;
   }
   button:hover {
     background: var(--sunken);

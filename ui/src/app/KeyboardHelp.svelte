@@ -24,7 +24,7 @@
 {#snippet list(rows: readonly { readonly keys: readonly string[]; readonly label: string }[])}
   <dl>
     {#each rows as row (row.label)}
-      <div><dt>{row.label}</dt><dd>{#each row.keys as key (key)}<kbd>{key}</kbd>{/each}</dd></div>
+      <div class="beside"><dt>{row.label}</dt><dd>{#each row.keys as key (key)}<kbd>{key}</kbd>{/each}</dd></div>
     {/each}
   </dl>
 {/snippet}
@@ -34,7 +34,7 @@
     {@render list([{ keys: ['Ctrl or ⌘', 'k'], label: 'Open the command palette' }, ...shortcuts])}
     <h3 class="footnote">In a grid of shards, or on the cluster map</h3>
     {@render list(grid)}
-    <p><Button onclick={close}>Close</Button></p>
+    <p class="dialog-end"><Button onclick={close}>Close</Button></p>
   {/snippet}
 </Dialog>
 
@@ -49,9 +49,7 @@
   dl div {
     gap: var(--sp-3);
     break-inside: avoid;
-    display: flex;
     justify-content: space-between;
-    align-items: center;
     min-height: 34px;
     border-bottom: 1px solid var(--line);
   }
@@ -59,9 +57,5 @@
     display: flex;
     flex: none;
     gap: 4px;
-    margin: 0;
-  }
-  p {
-    text-align: right;
   }
 </style>

@@ -7,9 +7,3 @@
   <path fill="var(--verdigris)" d="M16 0h6v6h-6zM8 8h6v6H8zM0 8h6v6H0z" />
   <path fill="var(--copper)" d="M16 16h6v6h-6z" />
 </svg>
-
-<style>
-  svg {
-    flex: none;
-  }
-</style>

@@ -6,15 +6,6 @@
   const { kinds, labels = CELL_LABELS }: { kinds: readonly CellKind[]; labels?: typeof CELL_LABELS } = $props();
 </script>
 
-<ul class="flow caption" aria-label="What the cells mean">
-  {#each kinds as kind (kind)}<li class="beside"><Cell {kind} />{labels[kind]}</li>{/each}
+<ul class="flow caption cell-legend" aria-label="What the cells mean">
+  {#each kinds as kind (kind)}<li><Cell {kind} />{labels[kind]}</li>{/each}
 </ul>
-
-<style>
-  ul {
-    gap: 4px var(--sp-4);
-  }
-  li {
-    gap: 6px;
-  }
-</style>

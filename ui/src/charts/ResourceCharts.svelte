@@ -20,9 +20,6 @@
 
 <style>
   .charts {
-    display: grid;
-    grid-template-columns: repeat(auto-fit, minmax(min(300px, 100%), 1fr));
-    gap: var(--sp-4) var(--sp-5);
     margin-top: var(--sp-2);
   }
 </style>

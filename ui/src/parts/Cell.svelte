@@ -36,7 +36,6 @@
 
 <style>
   svg {
-    flex: none;
     display: inline-block;
   }
 </style>

@@ -46,7 +46,6 @@
 <style>
   div {
     justify-content: flex-end;
-    gap: var(--sp-2);
     margin-top: var(--sp-1);
   }
 </style>

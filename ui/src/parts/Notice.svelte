@@ -39,7 +39,6 @@
     color: var(--ink-2);
   }
   svg {
-    flex: none;
     margin-top: 2px;
     color: var(--tone);
   }

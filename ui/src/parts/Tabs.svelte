@@ -24,26 +24,21 @@
   }
 </script>
 
-<div class="tabs">
-  <div role="tablist" aria-label={label}>
+<div class="stack">
+  <div class="flow" role="tablist" aria-label={label}>
     {#each tabs as { value, text } (value)}
       <button type="button" role="tab" id="{id}-{value}" aria-selected={value === selected} aria-controls={id} tabindex={value === selected ? 0 : -1} onclick={() => onselect(value)} {onkeydown}>{text}</button>
     {/each}
   </div>
-  <div role="tabpanel" {id} aria-labelledby="{id}-{selected}">{@render children()}</div>
+  <div class="stack" role="tabpanel" {id} aria-labelledby="{id}-{selected}">{@render children()}</div>
 </div>
 
 <style>
-  .tabs,
-  [role='tabpanel'] {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
+  .stack {
     gap: var(--sp-4);
     align-content: start;
   }
   [role='tablist'] {
-    display: flex;
-    flex-wrap: wrap;
     gap: 0 var(--sp-4);
     border-bottom: 1px solid var(--line);
   }

@@ -48,15 +48,11 @@
     {:else if !polled.problem}
       <Skeleton label="The actor is loading" rows={4} />
     {/if}
-    <p class="close"><Button onclick={close}>Close</Button></p>
+    <p class="dialog-end"><Button onclick={close}>Close</Button></p>
   {/snippet}
 </Modal>
 
 <style>
-  h3 {
-    font-size: var(--fs-2);
-    font-weight: 600;
-  }
   pre {
     padding: var(--sp-3);
     background: var(--sunken);
@@ -67,8 +63,5 @@
   }
   li span {
     margin-right: var(--sp-2);
-  }
-  .close {
-    text-align: right;
   }
 </style>

@@ -25,12 +25,12 @@
   {#each spans as span (span.to)}<i class="fill {span.status === null ? 'unknown' : STATUS_GLYPHS[span.status]}" style:flex-grow={span.to - span.from} title={describe(span)}></i>{/each}
 </div>
 <p class="ticks" aria-hidden="true">{#each TICKS as hours (hours)}<span>{hours} h ago</span>{/each}</p>
-<ul class="legend flow" aria-label="Time by status">
-  {#each times as { status, ms } (status)}<li class="beside"><Cell kind={STATUS_GLYPHS[status]} />{status} <b>{duration(ms)}</b></li>{/each}
-  {#if timeIn(null) > 0}<li class="beside"><i class="unknown"></i>not recorded <b>{duration(timeIn(null))}</b></li>{/if}
+<ul class="flow caption cell-legend" aria-label="Time by status">
+  {#each times as { status, ms } (status)}<li><Cell kind={STATUS_GLYPHS[status]} />{status} <b>{duration(ms)}</b></li>{/each}
+  {#if timeIn(null) > 0}<li><i class="unknown"></i>not recorded <b>{duration(timeIn(null))}</b></li>{/if}
 </ul>
 {#if unavailable.length > 0}
-  <details>
+  <details class="caption">
     <summary>Why it took no work</summary>
     <ul>
       {#each unavailable.slice(0, MAX_LISTED) as span (span.to)}<li>{describe(span)}</li>{/each}
@@ -68,19 +68,11 @@
     padding-left: var(--sp-1);
     border-left: 1px solid var(--line-strong);
   }
-  .legend {
-    gap: var(--sp-1) var(--sp-4);
-  }
-  .legend,
+  .cell-legend,
   details {
     margin-top: var(--sp-3);
-    color: var(--ink-2);
-    font-size: var(--fs-1);
   }
-  .legend li {
-    gap: 6px;
-  }
-  .legend i {
+  .cell-legend i {
     width: 10px;
     height: 10px;
   }

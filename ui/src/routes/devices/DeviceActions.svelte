@@ -53,9 +53,3 @@
     {#snippet children(close)}<DeviceForm {device} onsaved={onchanged} onclose={close} />{/snippet}
   </Modal>
 {/if}
-
-<style>
-  div {
-    gap: var(--sp-2);
-  }
-</style>

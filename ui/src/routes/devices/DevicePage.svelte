@@ -111,7 +111,4 @@
     max-width: 640px;
     color: var(--ink-2);
   }
-  .state {
-    gap: 8px;
-  }
 </style>

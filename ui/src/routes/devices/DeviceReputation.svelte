@@ -37,7 +37,7 @@
 
 <style>
   p:not(:first-of-type),
-  table + p {
+  :global(table) + p {
     margin-top: var(--sp-2);
   }
 </style>

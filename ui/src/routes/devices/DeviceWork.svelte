@@ -25,7 +25,7 @@
 </script>
 
 <Section title="Running now">
-  <ul>
+  <ul class="divided">
     {#each running.slice(0, MAX_LISTED) as { job, shard, leasedAt, suspended } (`${job} ${shard}`)}
       <li><a href={jobHref(job, shard)}>{nameOf(job)}, shard {shard}</a> {suspended ? 'suspended' : `for ${duration(Math.max(1_000, now.current - leasedAt))}`}</li>
     {/each}
@@ -43,11 +43,7 @@
 <style>
   li {
     padding: 6px 0;
-    border-bottom: 1px solid var(--line);
     color: var(--ink-2);
-  }
-  li:last-child {
-    border-bottom: 0;
   }
   a {
     margin-right: 6px;

@@ -43,7 +43,7 @@
           {did}
           {#if name !== null}<a href={nameHref(act)}><b>{name}</b></a>{/if}
           {rest}
-          {#if details !== ''}<small class="footnote" class:failure={event.status >= 400}>{details}</small>{/if}
+          {#if details !== ''}<small class="footnote" class:fault={event.status >= 400}>{details}</small>{/if}
         </td>
         {#if showsTenant}<td class="desktop-only">{#if event.tenant !== null}<a href={href({ tenant: event.tenant })}>{event.tenant}</a>{/if}</td>{/if}
         <td class="desktop-only" title={event.address}><span>{event.address}</span></td>
@@ -61,9 +61,6 @@
   }
   small {
     margin-left: var(--sp-2);
-  }
-  .failure {
-    color: var(--signal);
   }
   @media (max-width: 640px) {
     th.time {

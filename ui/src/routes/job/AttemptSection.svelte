@@ -25,7 +25,7 @@
     <ol>
       {#each chart.lines as line (line.id)}
         <li>
-          <p><a href={deviceHref(line.device)}>{line.deviceName}</a></p>
+          <p class="truncated"><a href={deviceHref(line.device)}>{line.deviceName}</a></p>
           <div class="axis">
             <i class="attempt-bar {line.kind}" style:left="{line.from * 100}%" style:width="{(line.to - line.from) * 100}%"></i>
             <span class={side(line)} style:--from="{line.from * 100}%" style:--to="{line.to * 100}%">{line.label} · {duration(line.milliseconds)}</span>
@@ -52,11 +52,6 @@
   .reason {
     grid-column: -2;
     padding-bottom: 6px;
-  }
-  p:not(.reason) {
-    overflow: hidden;
-    text-overflow: ellipsis;
-    white-space: nowrap;
   }
   a {
     font-weight: 520;

@@ -70,7 +70,7 @@
   }
 </script>
 
-<div class="actions flow" bind:this={buttons}>
+<div class="flow" bind:this={buttons}>
   {#if isOpen && may(`POST /api/jobs/:id/${toggle}`)}
     <Button busy={action.busy} onclick={() => action.run(() => http.control(summary.id, toggle))}>{toggle === 'resume' ? 'Resume' : 'Pause'}</Button>
   {/if}
@@ -107,7 +107,7 @@
       void action.run(() => erase(route));
     }}
     <p>The devices that ran the job erase their copies of its data. Deleting the job also removes its results, logs and receipts from the grid, and cannot be undone.</p>
-    <div class="actions end flow">
+    <div class="end flow">
       <Button onclick={close}>Keep everything</Button>
       <Button onclick={() => choose(http.eraseJob)}>Erase from devices</Button>
       <Button look="danger" onclick={() => choose(http.deleteJob)}>Delete the job</Button>
@@ -119,7 +119,7 @@
 <Dialog bind:this={cancelDialog} title="Cancel {summary.name}?">
   {#snippet children(close)}
     <p>{counted(remaining, 'shard')} without a result will not run. This cannot be undone.</p>
-    <div class="actions end flow">
+    <div class="end flow">
       <Button onclick={close}>Keep the job</Button>
       <Button
         look="danger"
@@ -133,9 +133,6 @@
 </Dialog>
 
 <style>
-  .actions {
-    gap: var(--sp-2);
-  }
   .download {
     display: flex;
   }

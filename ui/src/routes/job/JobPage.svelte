@@ -173,17 +173,14 @@
     gap: var(--sp-4);
   }
   .columns {
-    display: grid;
-    grid-template-columns: minmax(0, 3fr) minmax(0, 2fr);
     gap: var(--sp-5) var(--sp-6);
-    align-items: start;
   }
   .column {
     gap: var(--sp-5);
   }
-  @media (max-width: 1180px) {
+  @media (width > 1180px) {
     .columns {
-      grid-template-columns: minmax(0, 1fr);
+      grid-template-columns: minmax(0, 3fr) minmax(0, 2fr);
     }
   }
 </style>

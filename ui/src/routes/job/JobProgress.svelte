@@ -82,7 +82,7 @@
   {#if waiting > 0 || (summary.waiting && activity.suspended === 0)}<WhyWaiting job={summary.id} waiting={waiting || counts.leased + counts.voting} {isStalled} />{/if}
   <!-- For a queued job, WhyWaiting shows the same reasons, and for a failed one JobFailure does. -->
   {#if summary.reasons.length > 0 && summary.state !== 'failed' && !(summary.state === 'queued' && waiting > 0)}
-    <ul class="flow" aria-label="Reasons">
+    <ul class="figures flow" aria-label="Reasons">
       {#each summary.reasons as { reason, shards } (reason)}
         <li>{#if shards > 1}<b>{counted(shards, 'shard')}:</b>&nbsp;{/if}{reason}</li>
       {/each}
@@ -105,17 +105,12 @@
   .running {
     color: var(--cobalt);
   }
-  ul {
-    gap: 2px var(--sp-6);
-    color: var(--ink-2);
-  }
   .bad,
   .bad b {
     color: var(--signal);
   }
   @media (max-width: 640px) {
-    .figures,
-    ul {
+    .figures {
       column-gap: var(--sp-4);
     }
   }

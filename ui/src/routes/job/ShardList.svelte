@@ -112,9 +112,6 @@
     position: absolute;
     inset: 0;
   }
-  .end {
-    align-items: center;
-  }
   @media (max-width: 640px) {
     .index {
       width: 56px;

@@ -60,7 +60,7 @@
             <li style:left="{x}px" style:top="{y}px" style:width="{BOX.width}px" style:height="{BOX.height}px">
               <a href={jobHref(job.id)} aria-current={!steps && job.id === summary.id ? 'page' : undefined} title={before === '' ? job.name : `${job.name}, after ${before}`}>
                 <b class="truncated"><Cell kind={isBlocked ? 'blocked' : glyphOfJob(jobStatus(job))} /> {job.name}</b>
-                <span class="truncated caption" class:bad={job.state === 'failed' && !isBlocked}>{statusOf(job)}</span>
+                <span class="truncated caption" class:fault={job.state === 'failed' && !isBlocked}>{statusOf(job)}</span>
                 {#if noteOf(job) !== ''}<span class="truncated caption">{noteOf(job)}</span>{/if}
               </a>
             </li>
@@ -107,9 +107,6 @@
   }
   b :global(svg) {
     margin-right: 4px;
-  }
-  .bad {
-    color: var(--signal);
   }
   .edge {
     fill: none;

@@ -15,13 +15,13 @@
 <li class="beside">
   <Cell kind={verdict.glyph} size={14} />
   <div class="device">
-    <p><a href={deviceHref(vote.device)}>{vote.deviceName}</a> <code>{vote.device}</code></p>
-    <p class="result">result <code title={vote.sha256}>{shortHash(vote.sha256)}</code> · {bytes(vote.size)}</p>
-    {#if vote.reason}<p class="bad">{vote.reason}</p>{/if}
+    <p><a href={deviceHref(vote.device)}>{vote.deviceName}</a> <code class="secondary">{vote.device}</code></p>
+    <p class="result caption">result <code title={vote.sha256}>{shortHash(vote.sha256)}</code> · {bytes(vote.size)}</p>
+    {#if vote.reason}<p class="fault">{vote.reason}</p>{/if}
   </div>
   <div class="status">
-    <p class:bad={verdict.glyph === 'failed'}>{verdict.status}</p>
-    <p class="signature" class:bad={verdict.signature === 'invalid'} title={vote.signature}>{SIGNATURE_LABELS[verdict.signature]}</p>
+    <p class:fault={verdict.glyph === 'failed'}>{verdict.status}</p>
+    <p class="signature caption" class:fault={verdict.signature === 'invalid'} title={vote.signature}>{SIGNATURE_LABELS[verdict.signature]}</p>
   </div>
 </li>
 
@@ -43,17 +43,8 @@
   .device code {
     display: inline-block;
   }
-  .device code,
-  .result,
-  .signature {
-    color: var(--ink-2);
-    font-size: var(--fs-1);
-  }
   .status {
     text-align: right;
     white-space: nowrap;
-  }
-  .bad {
-    color: var(--signal);
   }
 </style>

@@ -172,9 +172,6 @@
     color: var(--ink-3);
     font-size: var(--fs-1);
   }
-  .end {
-    align-items: center;
-  }
   .older {
     gap: var(--sp-2) var(--sp-4);
     align-items: center;

@@ -8,6 +8,8 @@
   import Cell from '../../parts/Cell.svelte';
   import { bytes, count, counted, DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
+  import Column from '../../parts/table/Column.svelte';
+  import DataTable from '../../parts/table/DataTable.svelte';
   import { needsText, speedText, stageText, type StateLabel } from './model-state.ts';
 
   /** How a model fits the connected devices. `action` fills the last cell of a row. */
@@ -44,36 +46,17 @@
     {/if}
   </Notice>
   {#if fit.devices.length > 0}
-    <table class="data-table stacked">
-      <thead>
-        <tr>
-          <th scope="col">Device</th>
-          <th scope="col">Fit</th>
-          <th scope="col" class="n">Memory</th>
-          <th scope="col" class="n">GPU memory</th>
-          {#if action}<th scope="col" class="n"><span class="hidden">Action</span></th>{/if}
-        </tr>
-      </thead>
-      <tbody>
-        {#each showsAll ? fit.devices : fit.devices.slice(0, FIRST_ROWS) as device, index (index)}
-          <tr>
-            <th scope="row"><a href={deviceHref(device.device)}>{device.name}</a></th>
-            <td data-label="Fit"><Cell kind={FITS[device.fit].kind} />{FITS[device.fit].text}</td>
-            <td data-label="Memory" class="n">{bytes(device.memoryBytes)}</td>
-            <td data-label="GPU memory" class="n">{device.gpuBytes === 0 ? DASH : bytes(device.gpuBytes)}</td>
-            {#if action}<td class="n">{@render action(device)}</td>{/if}
-          </tr>
-        {/each}
-      </tbody>
-    </table>
+    <DataTable rows={showsAll ? fit.devices : fit.devices.slice(0, FIRST_ROWS)}>
+      {#snippet columns(device)}
+        <Column name="Device" kind="header"><a href={deviceHref(device.device)}>{device.name}</a></Column>
+        <Column name="Fit"><Cell kind={FITS[device.fit].kind} />{FITS[device.fit].text}</Column>
+        <Column name="Memory" kind="number" width="120px">{bytes(device.memoryBytes)}</Column>
+        <Column name="GPU memory" kind="number" width="120px">{device.gpuBytes === 0 ? DASH : bytes(device.gpuBytes)}</Column>
+        {#if action}<Column name="Action" kind="actions" width="120px">{@render action(device)}</Column>{/if}
+      {/snippet}
+    </DataTable>
     {#if fit.devices.length > FIRST_ROWS}
       <p><Button onclick={() => (showsAll = !showsAll)}>{showsAll ? 'Show fewer' : `Show the best ${count(fit.devices.length)}`}</Button></p>
     {/if}
   {/if}
 </div>
-
-<style>
-  thead .n {
-    width: 120px;
-  }
-</style>

@@ -90,24 +90,20 @@
 
 <style>
   .columns {
-    display: grid;
-    grid-template-columns: minmax(0, 480px) minmax(0, 1fr);
     gap: var(--sp-4) var(--sp-6);
-    align-items: start;
   }
   .pair {
     grid-template-columns: repeat(2, minmax(0, 1fr));
   }
   .ask {
     gap: var(--sp-3);
-    margin-top: 21px;
   }
-  @media (max-width: 980px) {
+  @media (width > 980px) {
     .columns {
-      grid-template-columns: minmax(0, 1fr);
+      grid-template-columns: minmax(0, 480px) minmax(0, 1fr);
     }
     .ask {
-      margin-top: 0;
+      margin-top: 21px;
     }
   }
 </style>

@@ -78,10 +78,8 @@
 
 <style>
   .columns {
-    display: grid;
     grid-template-columns: repeat(auto-fit, minmax(min(100%, 320px), 480px));
     gap: var(--sp-5) var(--sp-6);
-    align-items: start;
   }
   .other {
     display: grid;

@@ -12,7 +12,7 @@
 </script>
 
 <Section title="Needs attention">
-  <ul>
+  <ul class="divided">
     {#each isUnfolded ? items : items.slice(0, MAX_FOLDED) as { key, tone, title, detail, href } (key)}
       <li>
         <Cell kind={tone === 'bad' ? 'failed' : 'retrying'} />
@@ -29,10 +29,6 @@
     align-items: baseline;
     gap: var(--sp-2);
     padding: 7px 0;
-    border-bottom: 1px solid var(--line);
-  }
-  li:last-child {
-    border-bottom: 0;
   }
   li p {
     display: -webkit-box;

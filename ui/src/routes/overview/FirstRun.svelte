@@ -84,7 +84,6 @@
   }
   h3 {
     font-size: var(--fs-3);
-    font-weight: 600;
   }
   h3 span {
     color: var(--verdigris);

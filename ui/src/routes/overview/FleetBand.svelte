@@ -25,7 +25,7 @@
   <i class="meter"><i style:transform="scaleX({whole === 0 ? 0 : Math.min(1, part / whole)})"></i></i>
 {/snippet}
 
-<dl>
+<dl class="caption">
   <div class="devices">
     <dt>Devices</dt>
     <dd><b>{count(totals.connected)}</b> of {count(totals.devices)} connected</dd>
@@ -81,17 +81,10 @@
   div + div {
     border-left: 1px solid var(--line);
   }
-  dt,
-  dd {
-    margin: 0;
-    color: var(--ink-2);
-    font-size: var(--fs-1);
-  }
   b {
     margin-right: 3px;
     color: var(--ink);
     font-size: var(--fs-5);
-    font-weight: 600;
     font-stretch: 106%;
     letter-spacing: -0.01em;
     line-height: 1.2;

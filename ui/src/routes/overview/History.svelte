@@ -47,14 +47,9 @@
 </Section>
 
 <style>
-  .charts {
-    display: grid;
-    grid-template-columns: repeat(auto-fit, minmax(30%, 1fr));
-    gap: var(--sp-4) var(--sp-5);
-  }
-  @media (max-width: 1000px) {
+  @media (width > 1000px) {
     .charts {
-      grid-template-columns: repeat(auto-fit, minmax(min(300px, 100%), 1fr));
+      grid-template-columns: repeat(auto-fit, minmax(30%, 1fr));
     }
   }
 </style>

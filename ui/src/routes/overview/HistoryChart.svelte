@@ -34,7 +34,7 @@
 </script>
 
 <figure>
-  <figcaption class="flow">
+  <figcaption class="flow chart-head">
     <h3>{chart.title}</h3>
     <span class="footnote">{cursor !== null ? clock(times[cursor] ?? null, Date.now(), 'seconds') : chart.isCount ? 'in total' : 'latest'}</span>
     <ul class="flow caption">
@@ -55,17 +55,8 @@
   div {
     overflow: hidden;
   }
-  figcaption,
-  ul {
-    align-items: baseline;
-    gap: 2px var(--sp-3);
-  }
   h3 {
-    font-size: var(--fs-2);
     font-weight: 560;
-  }
-  ul {
-    width: 100%;
   }
   i {
     display: inline-block;
@@ -73,8 +64,5 @@
     height: 3px;
     margin-right: 6px;
     vertical-align: middle;
-  }
-  b {
-    color: var(--ink);
   }
 </style>

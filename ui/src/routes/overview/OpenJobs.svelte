@@ -20,7 +20,7 @@
 </script>
 
 <Section {title}>
-  <ul>
+  <ul class="divided">
     {#each groups.slice(0, MAX_LISTED) as { job, all } (job.id)}
       {@const note = jobStatusNote(job)}
       {@const status = jobStatus(job)}
@@ -51,11 +51,7 @@
     justify-content: space-between;
     gap: var(--sp-1) var(--sp-3);
     padding: 7px 0;
-    border-bottom: 1px solid var(--line);
     color: var(--ink-2);
-  }
-  ul :global(li:last-child) {
-    border-bottom: 0;
   }
   ul :global(a) {
     color: var(--ink);

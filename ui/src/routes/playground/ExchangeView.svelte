@@ -47,7 +47,7 @@
 <div class="exchange stack">
   <p class="prompt" data-verbatim><span class="hidden">You: </span>{exchange.prompt}</p>
   {#if reply.reasoning}
-    <details>
+    <details class="secondary">
       <summary>{phase === 'streaming' && reply.content === '' ? 'Reasoning …' : 'Reasoning'}</summary>
       <p class="text" data-verbatim>{reply.reasoning}</p>
     </details>
@@ -59,7 +59,7 @@
     <p class="facts flow footnote"><span><Cell kind="running" /> {reply.firstTokenMs === null ? `${wait ?? 'Waiting for the model. The first request loads it, which can take minutes'}…` : 'Generating…'}</span></p>
   {:else}
     {@const { completion, receipt } = reply}
-    {#if ENDS[reply.end]}<p class="end">{ENDS[reply.end]}</p>{/if}
+    {#if ENDS[reply.end]}<p class="end secondary">{ENDS[reply.end]}</p>{/if}
     <p class="facts flow footnote">
       <span>{reply.model}{#if reply.device}&nbsp;on <DeviceLink device={reply.device} />{/if}</span>
       {#if reply.tokens !== null}<span>{counted(reply.tokens, 'token')}</span>{/if}
@@ -101,10 +101,6 @@
   .reply {
     font-size: var(--fs-3);
     line-height: 1.6;
-  }
-  details,
-  .end {
-    color: var(--ink-2);
   }
   summary {
     width: max-content;

@@ -137,7 +137,7 @@
     {/if}
 
     <section class="chat" class:empty={exchanges.length === 0} aria-label={conversation.mode === 'chat' ? 'Chat' : 'Text completion'}>
-      <div class="log" role="log" aria-label="Messages" aria-busy={pending !== null}>
+      <div class="log stack" role="log" aria-label="Messages" aria-busy={pending !== null}>
         {#key conversation.id}
           {#each exchanges as exchange, index (index)}
             {@const isVerifying = view.current.verifying.includes(exchange.reply.completion ?? '')}
@@ -152,7 +152,7 @@
           <p class="quiet">Your conversations are stored in this browser only.</p>
         </div>
       {/if}
-      <div class="composer">
+      <div class="composer stack">
         {#if view.current.problem}<Problem problem={view.current.problem} />{/if}
         {#if view.current.isUnsaved}
           <Notice tone="warn" role="status"><p>This conversation is too long to store, or the browser's storage is full. A reload loses its latest messages.</p></Notice>
@@ -190,7 +190,7 @@
   <Modal title="Request as code" wide dismissible onclose={() => (showsCode = false)}>
     {#snippet children(close)}
       <RequestCode request={shownRequestOf(conversation)} />
-      <p class="close"><Button onclick={close}>Close</Button></p>
+      <p class="dialog-end"><Button onclick={close}>Close</Button></p>
     {/snippet}
   </Modal>
 {/if}
@@ -210,10 +210,8 @@
     border-radius: var(--r-2);
   }
   .columns {
-    display: grid;
     grid-template: 'saved chat options' / minmax(200px, 1fr) minmax(0, 760px) minmax(0, 1fr);
     gap: var(--sp-6);
-    align-items: start;
   }
   .has-options {
     grid-template-columns: minmax(200px, 1fr) minmax(0, 760px) minmax(280px, 1fr);
@@ -244,8 +242,6 @@
     min-height: calc(100dvh - 126px);
   }
   .log {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
     gap: var(--sp-6);
   }
   i {
@@ -255,8 +251,6 @@
   .composer {
     position: sticky;
     bottom: 0;
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
     gap: var(--sp-2);
     margin-top: auto;
     padding: var(--sp-4) 0;
@@ -308,9 +302,6 @@
     flex: 1;
     padding-left: var(--sp-1);
     font-size: var(--fs-1);
-  }
-  .close {
-    text-align: right;
   }
   @media (max-width: 640px) {
     select {

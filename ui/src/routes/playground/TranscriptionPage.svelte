@@ -114,7 +114,7 @@
             </div>
           {/if}
           {#if segments.length > 0}
-            <ol aria-label="Transcript" aria-busy={action.busy}>
+            <ol class="stack" aria-label="Transcript" aria-busy={action.busy}>
               {#each segments as { id, start, text } (id)}<li><code class="quiet">{clockOf(start)}</code><span dir="auto" data-verbatim>{text}</span></li>{/each}
             </ol>
           {/if}
@@ -146,19 +146,9 @@
 
 <style>
   .columns {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr) 290px;
     gap: var(--sp-5);
-    align-items: start;
-  }
-  .stack,
-  ol {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    gap: var(--sp-3);
   }
   .row {
-    gap: var(--sp-2);
     align-items: center;
   }
   .row p {
@@ -166,8 +156,6 @@
   }
   ol {
     gap: var(--sp-2);
-    padding: 0;
-    margin: 0;
   }
   li {
     display: flex;
@@ -182,9 +170,9 @@
     padding: var(--sp-2) 0;
     color: var(--ink-2);
   }
-  @media (max-width: 760px) {
+  @media (width > 760px) {
     .columns {
-      grid-template-columns: minmax(0, 1fr);
+      grid-template-columns: minmax(0, 1fr) 290px;
     }
   }
 </style>

@@ -15,7 +15,7 @@
 <Notice tone="good" role="status"><p><b>Copy the {what} now.</b> It cannot be shown again.</p></Notice>
 <div bind:this={box} role="group" aria-label="The new {what}"><code>{secret}</code><CopyButton text={secret} what="the {what}" /></div>
 {@render children()}
-<p class="done"><Button onclick={ondone}>Done</Button></p>
+<p class="dialog-end"><Button onclick={ondone}>Done</Button></p>
 
 <style>
   div {
@@ -32,8 +32,5 @@
   }
   div > :global(button) {
     white-space: nowrap;
-  }
-  .done {
-    text-align: right;
   }
 </style>

@@ -27,7 +27,7 @@
 </script>
 
 <figure class="stack">
-  <figcaption class="flow">
+  <figcaption class="flow chart-head">
     <h2>{title}</h2>
     <span>{pointed === null ? 'highest: ' : ''}{periodText(shown.bar)}</span>
     <ul class="flow caption">
@@ -51,27 +51,16 @@
   figure {
     align-content: space-between;
   }
-  figcaption,
-  ul {
-    align-items: baseline;
-    gap: 2px var(--sp-3);
-  }
   span {
     color: var(--ink-3);
     font-size: var(--fs-1);
     white-space: nowrap;
-  }
-  ul {
-    width: 100%;
   }
   li i {
     display: inline-block;
     width: 8px;
     height: 8px;
     margin-right: 6px;
-  }
-  b {
-    color: var(--ink);
   }
   .plot {
     display: grid;

@@ -58,8 +58,6 @@
 
 <style>
   .charts {
-    display: grid;
-    grid-template-columns: repeat(auto-fit, minmax(min(300px, 100%), 1fr));
     gap: var(--sp-5) var(--sp-6);
   }
 </style>

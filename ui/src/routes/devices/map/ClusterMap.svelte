@@ -131,7 +131,7 @@
   </div>
   {#each layout.blocks as block (block.site)}
     <p class="site" style:left="{block.x}px" style:top="{block.y - LABEL_HEIGHT}px" style:max-width="{block.width}px" title={block.label}>
-      {#if block.site === null}<b>{block.label}</b>{:else}<a href={siteHref(block.site)}>{block.label}</a>{/if}<span>{count(block.members.length)}</span>
+      {#if block.site === null}<b>{block.label}</b>{:else}<a href={siteHref(block.site)}>{block.label}</a>{/if}<span class="quiet">{count(block.members.length)}</span>
     </p>
   {/each}
   {#if drag !== null && onselect !== null}
@@ -178,9 +178,6 @@
   }
   .site a:hover {
     text-decoration: underline;
-  }
-  .site span {
-    color: var(--ink-3);
   }
   i {
     position: absolute;

@@ -6,7 +6,7 @@
   const { metric, markHref, isMarkChosen }: { metric: Metric; markHref: string; isMarkChosen: boolean } = $props();
 </script>
 
-<ul class="flow caption" aria-label="Legend">
+<ul class="flow caption cell-legend" aria-label="Legend">
   <li>
     {metric.from}
     <span aria-hidden="true">{#each { length: RAMP_STEPS }, step}<i style:background={rampColour(step, 'var(--line)', `var(--${metric.colour})`)}></i>{/each}</span>
@@ -18,10 +18,6 @@
 </ul>
 
 <style>
-  ul {
-    gap: var(--sp-1) var(--sp-4);
-  }
-  li,
   a,
   span {
     display: flex;

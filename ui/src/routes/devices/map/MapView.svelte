@@ -94,7 +94,6 @@
 
 <style>
   .end {
-    align-items: center;
     max-width: 100%;
     column-gap: var(--sp-3);
   }

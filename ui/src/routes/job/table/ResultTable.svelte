@@ -154,7 +154,4 @@
   .bad {
     color: var(--signal);
   }
-  .end {
-    align-items: center;
-  }
 </style>

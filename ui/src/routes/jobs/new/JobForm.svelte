@@ -142,18 +142,15 @@
 
 <style>
   .columns {
-    display: grid;
-    grid-template-columns: minmax(0, 860px) minmax(320px, 1fr);
     gap: var(--sp-6);
-    align-items: start;
   }
   .how {
     margin-top: var(--sp-2);
     font-size: var(--fs-1);
   }
-  @media (max-width: 980px) {
+  @media (width > 980px) {
     .columns {
-      grid-template-columns: minmax(0, 1fr);
+      grid-template-columns: minmax(0, 860px) minmax(320px, 1fr);
     }
   }
 </style>
