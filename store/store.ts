@@ -34,7 +34,6 @@ import type {
   ActiveJob,
   ApiKeyRow,
   AttemptRow,
-  AuditRow,
   BatchResultRow,
   BatchRow,
   Decided,
@@ -221,8 +220,6 @@ export interface Store
   reputations(of: Readonly<{ app: string; withoutRetired?: true } | { device: string }>): Promise<readonly ReputationRow[]>;
   /** Ends a quarantine and resets the device's reputation for the program. Returns false if it was not quarantined. */
   pardon(device: string, app: string, at: number): Promise<boolean>;
-  /** Audits and disputes of a job, oldest first. */
-  auditsOf(job: string): Promise<readonly AuditRow[]>;
 
   /** `at` is stored only when a model is first recorded. */
   recordModels(models: readonly ModelRow[], at: number): Promise<void>;

@@ -1,4 +1,3 @@
-import type { ModelSizing } from '#actors/model-pool/model-need.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
@@ -20,21 +19,16 @@ import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 import type { Standing, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
+import type { ModelNeed } from '../model-pool/model-need.ts';
 import type { Grant } from './attempts/awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
 import type { Assignment } from './pool-watch.ts';
 import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './models/stage-claim.ts';
 
-export interface LoadOrder {
+export interface LoadOrder extends ModelNeed {
   readonly model: string;
   readonly sha256: string;
   readonly pool: ModelPoolRef;
-  /** The estimated memory that the model needs. */
-  readonly needsBytes: number;
-  /** The model's layer count, if known. It limits how the model can be split over GPUs. */
-  readonly layers?: number | undefined;
-  /** How `needsBytes` depends on the settings. Only for a stored model. */
-  readonly sizing?: ModelSizing | undefined;
   readonly file?: ModelDelivery;
   readonly urgency?: Urgency;
 }

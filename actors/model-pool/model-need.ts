@@ -23,6 +23,7 @@ export interface ModelNeed {
   readonly needsBytes: number;
   /** The number of layers, if known, which limits how finely the model can be split over GPUs. */
   readonly layers?: number | undefined;
+  /** How `needsBytes` depends on the settings. Only for a stored model. */
   readonly sizing?: ModelSizing | undefined;
 }
 

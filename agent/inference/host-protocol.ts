@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
+import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
 import { DraftCounts } from '#contract/inference/drafts.ts';
 import { GenerationEndingMessage, GenerationFailure } from '#contract/inference/generation-end.ts';
 import { type GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
@@ -16,14 +16,8 @@ import type { Offload } from './offload.ts';
  * have compromised the host.
  */
 
-export interface LoadOptions {
+export interface LoadOptions extends ModelUse {
   readonly modelPath: string;
-  /** The number of tokens that each sequence can hold. */
-  readonly contextSize: number;
-  /** The number of concurrent generations. */
-  readonly sequences: number;
-  /** Default: `f16`. */
-  readonly kvCache?: KvCacheType | undefined;
   /** Undefined: the whole model is on its GPUs, or in main memory. */
   readonly offload?: Offload | undefined;
   readonly threads: number;

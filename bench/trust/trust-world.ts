@@ -280,7 +280,7 @@ class World {
         if (job >= jobs / 2) lateWrong += bad;
       }
       if (job >= jobs / 2) late += this.#executions - before;
-      audits += (await this.#store.auditsOf(id)).length;
+      audits += (await this.#store.listShardAudits([id], Number.MAX_SAFE_INTEGER)).length;
     }
     return {
       shards: jobs * shards,

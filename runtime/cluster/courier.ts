@@ -2,6 +2,7 @@ import type { Admission } from '#runtime/actor/ref.ts';
 import { contextOf, currentContext, traceparentOf } from '#runtime/observe/trace-context.ts';
 
 import type { BodyCodec } from './body-codec.ts';
+import type { EntityKey } from './cluster-store.ts';
 import type { EntityHost } from './entity-host.ts';
 import type { EntityMessage, NodeMessage } from './node-message.ts';
 import type { Peers } from './peers.ts';
@@ -30,11 +31,8 @@ export interface CourierOptions {
 }
 
 /** A message in transit. Its body is encoded when it leaves this node, or was encoded by another. */
-export interface Envelope {
-  readonly kind: string;
-  readonly id: string;
+export interface Envelope extends EntityKey {
   readonly name: string;
-  readonly partition: number;
   readonly content: { readonly payload: unknown } | { readonly body: Uint8Array };
   readonly ask: { readonly question: number; readonly timeoutMs: number } | undefined;
   /** Who sent it: another node, or (undefined) this one. */

@@ -8,15 +8,11 @@ import { type EmbeddedServer, startEmbedded } from './embedded/embedded-server.t
 import { connectExternal, refuseReadOnly } from './external-database.ts';
 import type { SqlClient } from './sql-client.ts';
 
-/** A running PostgreSQL server. */
-export interface Database {
+/** A running PostgreSQL server. When it is lost, statements in progress fail (see `withDatabaseRetry`). */
+export interface Database extends Pick<ConnectionWatch, 'onLost' | 'onBack'> {
   /** The URL for `openOrm`. It contains the password, so never log it. It stays valid when the server restarts. */
   readonly url: string;
   readonly kind: 'embedded' | 'given';
-  /** Called when the server becomes unreachable; statements in progress fail (see `withDatabaseRetry`). Returns an unsubscribe function. */
-  onLost(callback: () => void): () => void;
-  /** Called when the server is reachable again. Returns an unsubscribe function. */
-  onBack(callback: () => void): () => void;
   /** Lets the process exit while the database is open. An embedded server exits with it. */
   unref(): void;
   /** Stops an embedded server, which closes its other connections. An external server keeps running. Safe to call twice. */

@@ -19,7 +19,7 @@ import {
 import { lostOwnership } from '../lost-ownership.ts';
 import { partitionOf } from '../rules/partition.ts';
 import { commitDeployment, holdsEpoch } from './commit-deployment.ts';
-import { holdEpochs } from './hold-epochs.ts';
+import { inEpoch } from './hold-epochs.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
 const PURGED_AT_ONCE = 10_000;
@@ -85,8 +85,7 @@ export function deploymentMethods(db: Database): DeploymentMethods {
 
   return {
     createDeployment: ({ id, tenant, name }, epoch) =>
-      inTransaction(db, async (tx) => {
-        await holdEpochs(tx, [[partitionOf(id), epoch]]);
+      inEpoch(db, id, epoch, async (tx) => {
         tx.send(sql`
           insert into deployments (id, partition, tenant, name, stamp, versions, last_number, turns, seconds, max_entities, max_bytes)
           values (${id}, ${partitionOf(id)}, ${tenant}, ${name}, '', '[]', 0, 0, 0, ${DEFAULT_LIMITS.entities}, ${DEFAULT_LIMITS.bytes})
@@ -94,8 +93,7 @@ export function deploymentMethods(db: Database): DeploymentMethods {
         `);
       }),
     claimDeployment: ({ id, epoch, stamp }) =>
-      inTransaction(db, async (tx) => {
-        await holdEpochs(tx, [[partitionOf(id), epoch]]);
+      inEpoch(db, id, epoch, async (tx) => {
         const { rows } = await sql<DeploymentRow>`update deployments set stamp = ${stamp} where id = ${id} returning ${DEPLOYMENT}`.execute(
           tx,
         );

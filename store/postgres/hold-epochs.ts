@@ -1,7 +1,8 @@
 import { sql } from 'kysely';
 
+import { partitionOf } from '../rules/partition.ts';
 import { StaleEpoch } from '../store.ts';
-import type { Queryable } from './transaction.ts';
+import { type Database, inTransaction, type Queryable, type Tx } from './transaction.ts';
 
 /**
  * Checks that these partitions still have these epochs, and locks them until the transaction ends. A takeover waits for the lock, and later
@@ -19,6 +20,14 @@ export async function holdEpochs(tx: Queryable, epochs: Iterable<readonly [parti
   for (const [partition, epoch] of expected) {
     if (held.get(partition) !== epoch) throw staleEpoch(partition, epoch, held.get(partition));
   }
+}
+
+/** Runs `work` in a transaction that first holds the epoch of the partition of a job or deployment. */
+export function inEpoch<T>(db: Database, id: string, epoch: number, work: (tx: Tx) => Promise<T>): Promise<T> {
+  return inTransaction(db, async (tx) => {
+    await holdEpochs(tx, [[partitionOf(id), epoch]]);
+    return work(tx);
+  });
 }
 
 /** The error names both epochs for the stale coordinator's log. */

@@ -46,7 +46,7 @@ import { storedModelMethods } from './stored-models.ts';
 import { servingMethods } from './serving.ts';
 import { answerMethods } from './answers.ts';
 import { attemptReportMethods } from './jobs/attempt-reports.ts';
-import { auditsOf, pardon, reputations } from './devices/reputations.ts';
+import { reputationMethods } from './devices/reputations.ts';
 import { tallyJobs } from './jobs/tally-jobs.ts';
 import type { Database } from './transaction.ts';
 import { trustQueries } from './devices/trust-queries.ts';
@@ -111,9 +111,7 @@ export function createPostgresStore(orm: MikroORM): Store {
     shardStates: (job) => shardStates(db, job),
 
     ...trustQueries(db),
-    reputations: (of) => reputations(db, of),
-    pardon: (device, app, at) => pardon(db, { device, app, at }),
-    auditsOf: (job) => auditsOf(db, job),
+    ...reputationMethods(db),
 
     ...objectMethods(db),
     ...chunkListMethods(db),

@@ -128,7 +128,7 @@ export class HistoryRunner {
         states: await store.shardStates(id),
         attempts: await store.attemptsOf(id, null),
         votes: await store.votesOf(id, null),
-        audits: await store.auditsOf(id),
+        audits: await store.listShardAudits([id], 1_000),
         manifest: await store.findManifest(id),
         logged: await store.logPosition(id),
         checkpoints: await store.checkpointsOf(id, 0),

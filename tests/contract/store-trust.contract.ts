@@ -84,11 +84,15 @@ export function storeTrustContract(open: OpenStore): void {
       expect(await scene.one(voteWithUpdates(scene, first, 'core', []))).toMatchObject({ shardState: 'voting' });
       expect(await scene.shard()).toMatchObject({ wanted: 1, coreOnly: true });
       expect(await scene.claim(['ann-2', 'ben', 'cid'])).toEqual([]);
-      expect(await scene.store.auditsOf(JOB)).toEqual([{ job: JOB, index: 0, reason: 'dispute', openedAt: 3_000, wrong: null }]);
+      expect(await scene.store.listShardAudits([JOB], 1_000)).toEqual([
+        { job: JOB, index: 0, reason: 'dispute', openedAt: 3_000, wrong: null },
+      ]);
       const core = await scene.lease('core');
       await scene.one(voteWithUpdates(scene, core, 'accept', [{ device: 'ann-1', kind: 'strike', why: 'wrong' }]));
       expect(await scene.shard()).toMatchObject({ state: 'provisional', coreOnly: false });
-      expect(await scene.store.auditsOf(JOB)).toEqual([{ job: JOB, index: 0, reason: 'dispute', openedAt: 3_000, wrong: ['ann-1'] }]);
+      expect(await scene.store.listShardAudits([JOB], 1_000)).toEqual([
+        { job: JOB, index: 0, reason: 'dispute', openedAt: 3_000, wrong: ['ann-1'] },
+      ]);
     });
 
     it("can be accepted with a different output than the last vote's", async () => {
@@ -151,7 +155,7 @@ export function storeTrustContract(open: OpenStore): void {
         expect(await scene.one(accept(1))).toMatchObject({ applied: true, shardState: 'provisional' });
       expect(await scene.shard()).toMatchObject({ state: 'provisional', wanted: 0, output, coreOnly: false });
       expect(await scene.claim(ALL)).toEqual([]);
-      expect(await scene.store.auditsOf(JOB)).toMatchObject([{ wrong: null }]);
+      expect(await scene.store.listShardAudits([JOB], 1_000)).toMatchObject([{ wrong: null }]);
     });
   });
 
@@ -162,11 +166,11 @@ export function storeTrustContract(open: OpenStore): void {
       await scene.one(scene.vote(first, 'accept'));
       expect(await scene.one(reopen(scene, first, null))).toEqual({ applied: true, shardState: 'voting', failures: 0 });
       expect(await scene.shard()).toMatchObject({ state: 'voting', wanted: 1, output: null, coreOnly: false });
-      expect(await scene.store.auditsOf(JOB)).toEqual([]);
+      expect(await scene.store.listShardAudits([JOB], 1_000)).toEqual([]);
       await scene.one(scene.vote(await scene.lease('ben'), 'accept'));
       await scene.one(reopen(scene, first, 'audit'));
       expect(await scene.shard()).toMatchObject({ state: 'voting', wanted: 1, coreOnly: true });
-      expect(await scene.store.auditsOf(JOB)).toMatchObject([{ reason: 'audit', wrong: null }]);
+      expect(await scene.store.listShardAudits([JOB], 1_000)).toMatchObject([{ reason: 'audit', wrong: null }]);
     });
 
     it('opens only one audit when it is repeated', async () => {
@@ -174,7 +178,7 @@ export function storeTrustContract(open: OpenStore): void {
       const first = await scene.lease('ann-1');
       await scene.one(scene.vote(first, 'accept'));
       for (let times = 0; times < 2; times++) expect(await scene.one(reopen(scene, first, 'audit'))).toMatchObject({ applied: true });
-      expect(await scene.store.auditsOf(JOB)).toMatchObject([{ reason: 'audit', wrong: null }]);
+      expect(await scene.store.listShardAudits([JOB], 1_000)).toMatchObject([{ reason: 'audit', wrong: null }]);
     });
 
     it('does not affect unaccepted shards or those of other partitions', async () => {

@@ -161,7 +161,7 @@ describe('a job that is accepted by belief', () => {
       await grid.submit(JOB, 150, 1, TRUST);
       expect(await runToEnd(stage, grid)).toBe('done');
       await expectRight(stage, grid);
-      expect(await grid.store.auditsOf(JOB)).toEqual([]);
+      expect(await grid.store.listShardAudits([JOB], 1_000)).toEqual([]);
     });
   });
 
@@ -172,13 +172,13 @@ describe('a job that is accepted by belief', () => {
       for (const name of OTHERS) await grid.addDevice(name, honest);
       await grid.submit(JOB, 150, 1, TRUST);
       await stage.host.advance(30_000);
-      const asked = await grid.store.auditsOf(JOB);
+      const asked = await grid.store.listShardAudits([JOB], 1_000);
       expect(asked.length).toBeGreaterThan(0);
       core.cut({ loseWork: true });
       expect(await runToEnd(stage, grid)).toBe('done');
       await expectRight(stage, grid);
       // No device has checked it.
-      expect((await grid.store.auditsOf(JOB)).map(({ wrong }) => wrong)).toEqual(asked.map(() => null));
+      expect((await grid.store.listShardAudits([JOB], 1_000)).map(({ wrong }) => wrong)).toEqual(asked.map(() => null));
     });
   });
 

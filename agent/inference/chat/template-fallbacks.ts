@@ -1,13 +1,13 @@
 import type { ChatMessage, ToolSpec } from '#contract/inference/generation.ts';
-import { isSchema } from '#contract/inference/grammar/combined-schema.ts';
+import { isRecord } from '#contract/json-value.ts';
 
 /** Simpler forms of valid tools and conversations, for a template that raises an error about the original. */
 
 /** Keeps one type per parameter, and moves the whole schema to the description. The grammar still follows the original. */
 export function withFlatSchema(tool: ToolSpec): ToolSpec {
   const schema: unknown = JSON.parse(tool.parameters);
-  const { properties, required } = isSchema(schema) ? schema : {};
-  const flat = Object.entries(isSchema(properties) ? properties : {}).map(([key, value]) => [
+  const { properties, required } = isRecord(schema) ? schema : {};
+  const flat = Object.entries(isRecord(properties) ? properties : {}).map(([key, value]) => [
     key,
     { type: mainType(value), description: '' },
   ]);
@@ -23,8 +23,8 @@ export function withFlatSchema(tool: ToolSpec): ToolSpec {
 }
 
 function mainType(schema: unknown): string {
-  if (!isSchema(schema)) return 'string';
-  const branches = [schema, schema['anyOf'], schema['oneOf']].flat().filter(isSchema);
+  if (!isRecord(schema)) return 'string';
+  const branches = [schema, schema['anyOf'], schema['oneOf']].flat().filter(isRecord);
   const type = branches.flatMap((branch) => branch['type']).find((each) => typeof each === 'string' && each !== 'null');
   return typeof type === 'string' ? type : '$ref' in schema ? 'object' : 'string';
 }

@@ -1,3 +1,4 @@
+import { isRecord } from '../../json-value.ts';
 import type { Effort } from './effort.ts';
 import { CHARACTERS_IN_STEP, NAMES_IN_STEP } from './gbnf.ts';
 
@@ -7,10 +8,6 @@ import { CHARACTERS_IN_STEP, NAMES_IN_STEP } from './gbnf.ts';
  */
 
 export type Schema = Readonly<Record<string, unknown>>;
-
-export function isSchema(value: unknown): value is Schema {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
 
 type Join = (a: unknown, b: unknown, effort: Effort) => unknown;
 
@@ -66,7 +63,7 @@ export function combined(a: unknown, b: unknown, effort: Effort): unknown {
   if (a === true || a === undefined) return b;
   if (b === true || b === undefined) return a;
   if (a === false || b === false) return false;
-  if (!isSchema(a) || !isSchema(b)) return null;
+  if (!isRecord(a) || !isRecord(b)) return null;
   // A tuple in one schema cannot be merged with item keywords in the other, because their positions depend on each other.
   const hasItems = [a, b].map((one) => ['items', 'prefixItems'].some((key) => Object.hasOwn(one, key)));
   if ([a, b].some((one) => Object.hasOwn(one, 'prefixItems') || Array.isArray(one['items'])) && !hasItems.includes(false)) return null;
@@ -88,7 +85,7 @@ export function combined(a: unknown, b: unknown, effort: Effort): unknown {
 
 /** A property that one schema does not name falls under that schema's `additionalProperties`. */
 function withMembers(made: Record<string, unknown>, [a, b]: readonly [Schema, Schema], effort: Effort): Schema | null {
-  const [mine, others] = [a, b].map(({ properties }) => (isSchema(properties) ? properties : {})) as [Schema, Schema];
+  const [mine, others] = [a, b].map(({ properties }) => (isRecord(properties) ? properties : {})) as [Schema, Schema];
   const names = new Set([...Object.keys(mine), ...Object.keys(others)]);
   const extra = combined(a['additionalProperties'], b['additionalProperties'], effort);
   effort.spend(names.size / NAMES_IN_STEP);

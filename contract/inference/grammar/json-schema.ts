@@ -1,4 +1,5 @@
-import { combined, isSchema, jsonOf, type Schema } from './combined-schema.ts';
+import { isRecord } from '../../json-value.ts';
+import { combined, jsonOf, type Schema } from './combined-schema.ts';
 import { TooComplex } from './effort.ts';
 import { CHARACTERS_IN_STEP, either, Gbnf, literal, NAMES_IN_STEP } from './gbnf.ts';
 import { literalTree } from './literal-tree.ts';
@@ -114,9 +115,9 @@ export class SchemaWriter {
   }
 
   #value(schema: unknown, place: Place): string {
-    this.#gbnf.effort.spend(isSchema(schema) ? Math.max(1, Object.keys(schema).length / NAMES_IN_STEP) : 1);
+    this.#gbnf.effort.spend(isRecord(schema) ? Math.max(1, Object.keys(schema).length / NAMES_IN_STEP) : 1);
     if (schema === true) return this.#anything();
-    if (!isSchema(schema)) throw new UnsupportedSchema(place.at, 'expected a schema');
+    if (!isRecord(schema)) throw new UnsupportedSchema(place.at, 'expected a schema');
     if (place.depth > MAX_SCHEMA_DEPTH) {
       this.#cannot(place, '', `more than ${MAX_SCHEMA_DEPTH} levels`);
       return this.#anything();
@@ -223,7 +224,7 @@ export class SchemaWriter {
 
   /** The rule of a merged schema, cached by its JSON: in a tree of merged branches the same schema recurs at every branch. */
   #whole(schema: unknown, place: Place): string {
-    if (!isSchema(schema)) return this.#value(schema, place);
+    if (!isRecord(schema)) return this.#value(schema, place);
     const effective = Object.fromEntries(Object.entries(schema).filter(([key]) => !WITHOUT_EFFECT.has(key)));
     return this.#once(jsonOf(effective, this.#gbnf.effort), effective, place);
   }
@@ -246,7 +247,7 @@ export class SchemaWriter {
   /** Resolves a schema that is only a reference. */
   #target(schema: unknown): unknown {
     let found = schema;
-    for (let steps = 0; isSchema(found) && typeof found['$ref'] === 'string' && steps < MAX_SCHEMA_DEPTH; steps++) {
+    for (let steps = 0; isRecord(found) && typeof found['$ref'] === 'string' && steps < MAX_SCHEMA_DEPTH; steps++) {
       const { $ref: pointer, ...more } = found;
       const target = this.#lookUp(pointer);
       if (target === undefined) return found;
@@ -263,7 +264,7 @@ export class SchemaWriter {
     return parts.reduce<unknown>((value, encoded) => {
       const part = decoded(encoded).replaceAll('~1', '/').replaceAll('~0', '~');
       if (Array.isArray(value)) return value[Number(part)] as unknown;
-      return isSchema(value) && Object.hasOwn(value, part) ? value[part] : undefined;
+      return isRecord(value) && Object.hasOwn(value, part) ? value[part] : undefined;
     }, this.#root);
   }
 
@@ -287,7 +288,7 @@ export class SchemaWriter {
 
   #object(schema: Schema, place: Place): string {
     const properties = schema['properties'] ?? {};
-    if (!isSchema(properties)) throw wrong(place, 'properties', 'expected an object');
+    if (!isRecord(properties)) throw wrong(place, 'properties', 'expected an object');
     const extra = schema['additionalProperties'];
     const named = Array.isArray(schema['required']) ? (schema['required'] as unknown[]) : [];
     this.#gbnf.effort.spend(named.length / NAMES_IN_STEP);
@@ -295,8 +296,8 @@ export class SchemaWriter {
     const members = new Map(Object.entries(properties));
     for (const name of required) {
       if (typeof name === 'string' && Object.hasOwn(properties, name)) continue;
-      if (!isSchema(extra)) this.#cannot(place, 'required', `'${String(name)}' is not among the properties`);
-      members.set(String(name), isSchema(extra) ? extra : true);
+      if (!isRecord(extra)) this.#cannot(place, 'required', `'${String(name)}' is not among the properties`);
+      members.set(String(name), isRecord(extra) ? extra : true);
     }
     const { minProperties: min = 0, maxProperties: max = Infinity } = schema;
     if (Number(min) > required.size) this.#cannot(place, 'minProperties');
@@ -329,7 +330,7 @@ export class SchemaWriter {
   }
 
   #otherName(names: unknown, taken: ReadonlySet<string>, place: Place): string | undefined {
-    if (isSchema(names) && Array.isArray(names['enum'])) {
+    if (isRecord(names) && Array.isArray(names['enum'])) {
       const free = (names['enum'] as unknown[]).filter((name) => typeof name === 'string' && !taken.has(name));
       return free.length === 0 ? undefined : this.#value({ ...names, enum: free }, place);
     }
@@ -413,7 +414,7 @@ export class SchemaWriter {
 
 /** A schema that keeps only the type of an object or array. */
 export function typeOnly(schema: unknown): Schema {
-  const type = isSchema(schema) ? schema['type'] : undefined;
+  const type = isRecord(schema) ? schema['type'] : undefined;
   return type === 'object' || type === 'array' ? { type } : {};
 }
 
@@ -437,7 +438,7 @@ function isOfType(value: unknown, type: unknown): boolean {
   if (type === 'integer') return Number.isInteger(value);
   if (type === 'array') return Array.isArray(value);
   if (type === 'null') return value === null;
-  return type === 'object' ? isSchema(value) : typeof value === type;
+  return type === 'object' ? isRecord(value) : typeof value === type;
 }
 
 function decoded(part: string): string {

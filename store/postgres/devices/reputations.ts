@@ -1,39 +1,33 @@
 import { sql } from 'kysely';
 
 import { newReputation, type ReputationUnderChange } from '../../rules/reputation-rules.ts';
-import type { AuditRow, ReputationRow } from '../../rows.ts';
+import type { AuditRow } from '../../rows.ts';
 import type { Change } from '../../changes.ts';
 import type { Store } from '../../store.ts';
-import { isJobId } from '../rows.ts';
 import type { Database, Tx } from '../transaction.ts';
 
 const COLUMNS = sql`r.app, r.device, r.a, r.b, r.results, r.strikes, r.quarantine, r.updated_at as "updatedAt"`;
 
-export async function reputations(db: Database, of: Parameters<Store['reputations']>[0]): Promise<readonly ReputationRow[]> {
-  const which = 'app' in of ? sql`r.app = ${of.app}` : sql`r.device = ${of.device}`;
-  const listed = 'withoutRetired' in of ? sql`r.device in (select id from devices where not retired)` : sql`true`;
-  const { rows } = await sql<ReputationUnderChange>`
-    select ${COLUMNS} from device_reputation r where ${which} and ${listed} order by r.app collate "C", r.device collate "C"
-  `.execute(db);
-  return rows;
-}
-
-export async function pardon(db: Database, { device, app, at }: { device: string; app: string; at: number }): Promise<boolean> {
-  const { a, b } = newReputation(device, app, at);
-  const { rows } = await sql`
-    update device_reputation set a = ${a}, b = ${b}, results = 0, strikes = 0, quarantine = null, updated_at = ${at}
-    where app = ${app} and device = ${device} and quarantine is not null
-    returning device
-  `.execute(db);
-  return rows.length > 0;
-}
-
-export async function auditsOf(db: Database, job: string): Promise<readonly AuditRow[]> {
-  if (!isJobId(job)) return [];
-  const { rows } = await sql<{ shard_index: number; reason: AuditRow['reason']; opened_at: number; wrong: readonly string[] | null }>`
-    select shard_index, reason, opened_at, wrong from audits where job_id = ${job} order by opened_at, shard_index
-  `.execute(db);
-  return rows.map(({ shard_index: index, reason, opened_at: openedAt, wrong }) => ({ job, index, reason, openedAt, wrong }));
+export function reputationMethods(db: Database): Pick<Store, 'reputations' | 'pardon'> {
+  return {
+    async reputations(of) {
+      const which = 'app' in of ? sql`r.app = ${of.app}` : sql`r.device = ${of.device}`;
+      const listed = 'withoutRetired' in of ? sql`r.device in (select id from devices where not retired)` : sql`true`;
+      const { rows } = await sql<ReputationUnderChange>`
+        select ${COLUMNS} from device_reputation r where ${which} and ${listed} order by r.app collate "C", r.device collate "C"
+      `.execute(db);
+      return rows;
+    },
+    async pardon(device, app, at) {
+      const { a, b } = newReputation(device, app, at);
+      const { rows } = await sql`
+        update device_reputation set a = ${a}, b = ${b}, results = 0, strikes = 0, quarantine = null, updated_at = ${at}
+        where app = ${app} and device = ${device} and quarantine is not null
+        returning device
+      `.execute(db);
+      return rows.length > 0;
+    },
+  };
 }
 
 /** The reputations of a batch of changes, by `app device`. */

@@ -1,10 +1,9 @@
 import { sql } from 'kysely';
 
 import type { CheckpointRow, ObjectMethods } from '../../objects.ts';
-import { partitionOf } from '../../rules/partition.ts';
-import { holdEpochs } from '../hold-epochs.ts';
+import { inEpoch } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
-import { type Database, inTransaction } from '../transaction.ts';
+import type { Database } from '../transaction.ts';
 
 export type Checkpoints = Pick<ObjectMethods, 'saveCheckpoint' | 'checkpointsOf' | 'dropCheckpoint'>;
 
@@ -14,8 +13,7 @@ type Row = Pick<CheckpointRow, 'device' | 'steps' | 'at'> & CheckpointRow['fence
 export function checkpointMethods(db: Database): Checkpoints {
   return {
     saveCheckpoint: ({ job, index, device, fence, object, steps, at }: CheckpointRow, epoch) =>
-      inTransaction(db, async (tx) => {
-        await holdEpochs(tx, [[partitionOf(job), epoch]]);
+      inEpoch(db, job, epoch, async (tx) => {
         const { rows } = await sql`
           insert into checkpoints (job_id, shard_index, device, epoch, seq, sha256, size, steps, at)
           values (${job}, ${index}, ${device}, ${fence.epoch}, ${fence.seq}, ${object.sha256}, ${object.size}, ${steps}, ${at})
@@ -38,8 +36,7 @@ export function checkpointMethods(db: Database): Checkpoints {
       });
     },
     dropCheckpoint: (job, epoch, index, sha256) =>
-      inTransaction(db, async (tx) => {
-        await holdEpochs(tx, [[partitionOf(job), epoch]]);
+      inEpoch(db, job, epoch, async (tx) => {
         await sql`delete from checkpoints where job_id = ${job} and shard_index = ${index} and sha256 = ${sha256}`.execute(tx);
       }),
   };

@@ -3,16 +3,15 @@ import { sql } from 'kysely';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 
-import { partitionOf } from '../../rules/partition.ts';
 import { STARTED_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../../rules/shard-rules.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { unfoldWhere } from '../shards/chunks.ts';
 import { countRunning, endSuspension } from '../shards/count-attempts.ts';
 import { eraseAfterJob } from '../devices/erasures.ts';
-import { holdEpochs } from '../hold-epochs.ts';
+import { inEpoch } from '../hold-epochs.ts';
 import { notifyOfJob } from '../notices.ts';
 import { failureJson, isJobId, stateList } from '../rows.ts';
-import { type Database, inTransaction, type Tx } from '../transaction.ts';
+import type { Database, Tx } from '../transaction.ts';
 
 export interface JobMove {
   readonly id: string;
@@ -25,10 +24,7 @@ export interface JobMove {
 }
 
 export async function setPriority(db: Database, id: string, epoch: number, priority: number): Promise<void> {
-  await inTransaction(db, async (tx) => {
-    await holdEpochs(tx, [[partitionOf(id), epoch]]);
-    await sql`update jobs set priority = ${priority} where id = ${id}`.execute(tx);
-  });
+  await inEpoch(db, id, epoch, (tx) => sql`update jobs set priority = ${priority} where id = ${id}`.execute(tx));
 }
 
 /**
@@ -40,8 +36,7 @@ export async function moveJob(db: Database, move: JobMove): Promise<boolean> {
   const stops = move.to === 'cancelled' || move.to === 'failed';
   const finishedAt = stops || move.to === 'done' ? move.at : null;
   const reason = move.reason === null ? null : storableText(move.reason);
-  return inTransaction(db, async (tx) => {
-    await holdEpochs(tx, [[partitionOf(move.id), move.epoch]]);
+  return inEpoch(db, move.id, move.epoch, async (tx) => {
     if (stops) await lockShards(tx, move.id);
     const { rows } = await sql<{ max_failures: number }>`
       update jobs set state = ${move.to}, reason = ${reason}, failure = ${failureJson(move.failure)}, finished_at = ${finishedAt}::bigint

@@ -4,19 +4,17 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import { keepingClosed } from '#contract/jobs/open-job.ts';
 
-import { partitionOf } from '../../rules/partition.ts';
 import { programOf } from '../../program.ts';
 import { commandHashOf } from '../../reused-shards.ts';
 import { insertShards } from './create-job.ts';
-import { holdEpochs } from '../hold-epochs.ts';
+import { inEpoch } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
-import { type Database, inTransaction } from '../transaction.ts';
+import type { Database } from '../transaction.ts';
 
 /** No other transaction locks the pending shards of a queued job, so the job's row may be locked before them. */
 export async function resolveSpec(db: Database, id: string, epoch: number, resolved: JobSpec): Promise<boolean> {
   if (!isJobId(id)) return false;
-  return inTransaction(db, async (tx) => {
-    await holdEpochs(tx, [[partitionOf(id), epoch]]);
+  return inEpoch(db, id, epoch, async (tx) => {
     const { rows } = await sql<{ has_each: boolean; count: number | null }>`
       select spec -> 'shards' -> 'each' is not null as has_each, (spec -> 'shards' ->> 'count')::int as count
       from jobs where id = ${id} and state = 'queued' for no key update

@@ -6,17 +6,16 @@ import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import { NOT_NEEDED } from '../../history.ts';
-import { partitionOf } from '../../rules/partition.ts';
 import type { ManifestRow } from '../../rows.ts';
 import { FINISHED_SHARD_STATES } from '../../rules/shard-rules.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { unfoldWhere } from '../shards/chunks.ts';
 import { countRunning, endSuspension } from '../shards/count-attempts.ts';
 import { eraseAfterJob } from '../devices/erasures.ts';
-import { holdEpochs } from '../hold-epochs.ts';
+import { inEpoch } from '../hold-epochs.ts';
 import { notifyOfJob } from '../notices.ts';
 import { failureJson, isJobId, stateList } from '../rows.ts';
-import { type Database, inTransaction, type Tx } from '../transaction.ts';
+import type { Database, Tx } from '../transaction.ts';
 
 /**
  * Seals a job by updating only its own row (see `sealedState`), however many shards it has. The shards are still locked, so that none is
@@ -27,8 +26,7 @@ import { type Database, inTransaction, type Tx } from '../transaction.ts';
 export async function seal(db: Database, manifest: ManifestRow, epoch: number, reason?: string, failure?: JobFailure): Promise<boolean> {
   const { job } = manifest;
   if (!isJobId(job)) return false;
-  return inTransaction(db, async (tx) => {
-    await holdEpochs(tx, [[partitionOf(job), epoch]]);
+  return inEpoch(db, job, epoch, async (tx) => {
     if (!(await lockAllFinished(tx, job, reason === undefined ? ['provisional'] : FINISHED_SHARD_STATES)))
       return sameManifest(tx, manifest);
     const { rows } = await sql`

@@ -9,10 +9,10 @@ import type { Lease } from '../../claims.ts';
 import { partitionOf } from '../../rules/partition.ts';
 import { numbers } from '../arrays.ts';
 import { HAS_QUOTA } from '../claims/hold-quotas.ts';
-import { holdEpochs, staleEpoch } from '../hold-epochs.ts';
+import { inEpoch, staleEpoch } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
 import { shardOutcomes } from './shard-outcomes.ts';
-import { type Database, inTransaction } from '../transaction.ts';
+import type { Database } from '../transaction.ts';
 
 /** The stored objects that the shards of existing open jobs name. */
 export const APPENDED_OBJECTS = sql`
@@ -133,8 +133,7 @@ async function appendLeased(db: Database, { job, epoch, shard }: SingleAppend, d
 
 /** Locks the shards before the job, like a claim. */
 function closeJob(db: Database, job: string, epoch: number, count: number): Promise<boolean> {
-  return inTransaction(db, async (tx) => {
-    await holdEpochs(tx, [[partitionOf(job), epoch]]);
+  return inEpoch(db, job, epoch, async (tx) => {
     const counted = await sql<{ total: number }>`select total from unbegun_shards where job_id = ${job} for no key update`.execute(tx);
     const { rows } = await sql<{ spec: string }>`select spec::text from jobs where id = ${job} and ${NOT_ENDED} for no key update`.execute(
       tx,

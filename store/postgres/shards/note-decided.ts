@@ -1,19 +1,17 @@
 import { sql } from 'kysely';
 
-import { partitionOf } from '../../rules/partition.ts';
 import type { Decided } from '../../rows.ts';
 import { numbers } from '../arrays.ts';
 import { unfoldWhere } from './chunks.ts';
-import { holdEpochs } from '../hold-epochs.ts';
+import { inEpoch } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
-import { type Database, inTransaction } from '../transaction.ts';
+import type { Database } from '../transaction.ts';
 
 /** Writes only provisional shards, because sealed ones are immutable. Locks them in id order, like every other transaction. */
 export async function noteDecided(db: Database, job: string, epoch: number, decided: ReadonlyMap<number, Decided | null>): Promise<void> {
   if (!isJobId(job)) return;
   const entries = [...decided];
-  await inTransaction(db, async (tx) => {
-    await holdEpochs(tx, [[partitionOf(job), epoch]]);
+  await inEpoch(db, job, epoch, async (tx) => {
     const indexes = numbers(entries.map(([index]) => index));
     await unfoldWhere(
       tx,

@@ -52,20 +52,7 @@ export async function readVotes(db: Queryable, { attempts, chunked }: VotedAttem
     if (signed === undefined) throw new Error(`The signature of vote ${r.epoch}.${r.seq} is missing.`);
     const { signature, leaves, path } = signed;
     const batch = leaves !== null && r.place !== null ? { leaves, index: r.place } : path;
-    return {
-      fence: { epoch: r.epoch, seq: r.seq },
-      job: r.job_id,
-      shardId: r.shard_id,
-      index: r.shard_index,
-      device: r.device,
-      output: { sha256: r.sha256, size: r.size },
-      bytes: r.bytes && new Uint8Array(r.bytes),
-      signature,
-      ...(batch === null ? {} : { batch }),
-      refusal: null,
-      at: r.at,
-      ...(r.machine_class === null ? {} : { machineClass: r.machine_class }),
-    };
+    return voteRow({ ...r, signature, batch, refusal: null });
   });
 }
 
@@ -85,29 +72,34 @@ async function readSignatures(db: Queryable, seqs: readonly number[]): Promise<R
   return new Map(rows.map((row) => [row.seq, { ...row, leaves: row.leaves && new Uint8Array(row.leaves) }]));
 }
 
-interface RefusedRecord extends Omit<VoteRecord, 'signature_seq' | 'place'> {
+interface SignedRecord extends Omit<VoteRecord, 'signature_seq' | 'place'> {
   signature: string;
-  batch: VoteBatch | null;
-  refusal: string;
+  batch: NonNullable<VoteRow['batch']> | null;
+  refusal: string | null;
+}
+
+function voteRow(r: SignedRecord): VoteRow {
+  return {
+    fence: { epoch: r.epoch, seq: r.seq },
+    job: r.job_id,
+    shardId: r.shard_id,
+    index: r.shard_index,
+    device: r.device,
+    output: { sha256: r.sha256, size: r.size },
+    bytes: r.bytes && new Uint8Array(r.bytes),
+    signature: r.signature,
+    ...(r.batch === null ? {} : { batch: r.batch }),
+    refusal: r.refusal,
+    at: r.at,
+    ...(r.machine_class === null ? {} : { machineClass: r.machine_class }),
+  };
 }
 
 async function readRefused(db: Queryable, job: string, range: ShardRange): Promise<readonly VoteRow[]> {
-  const { rows } = await sql<RefusedRecord>`
+  const { rows } = await sql<SignedRecord>`
     select epoch, seq, job_id, shard_id, shard_index, device, sha256, size, bytes, signature, batch, refusal, at, machine_class
     from refused_votes
     where job_id = ${job} ${inRange(sql.ref('shard_index'), range)} order by id
   `.execute(db);
-  return rows.map(
-    ({ epoch, seq, job_id, shard_id: shardId, shard_index: index, sha256, size, bytes, batch, machine_class: machineClass, ...row }) => ({
-      ...row,
-      fence: { epoch, seq },
-      job: job_id,
-      shardId,
-      index,
-      output: { sha256, size },
-      bytes: bytes && new Uint8Array(bytes),
-      ...(batch === null ? {} : { batch }),
-      ...(machineClass === null ? {} : { machineClass }),
-    }),
-  );
+  return rows.map(voteRow);
 }

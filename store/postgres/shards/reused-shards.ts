@@ -1,12 +1,11 @@
 import { sql } from 'kysely';
 
-import { partitionOf } from '../../rules/partition.ts';
 import { type ReusedShard, type ReusedVote, type ReuseMethods, storedOutputsOf } from '../../reused-shards.ts';
 import { acceptInherited } from '../jobs/create-job.ts';
-import { holdEpochs } from '../hold-epochs.ts';
+import { inEpoch } from '../hold-epochs.ts';
 import { inRange } from '../in-range.ts';
 import { isJobId } from '../rows.ts';
-import { type Database, inTransaction, type Tx } from '../transaction.ts';
+import type { Database, Tx } from '../transaction.ts';
 
 const SHARDS_PER_INSERT = 1_000;
 
@@ -27,8 +26,7 @@ export function reuseMethods(db: Database): ReuseMethods {
       return rows.map(({ id }) => id);
     },
     reuseShards: (id, epoch, spec, shards) =>
-      inTransaction(db, async (tx) => {
-        await holdEpochs(tx, [[partitionOf(id), epoch]]);
+      inEpoch(db, id, epoch, async (tx) => {
         // No other transaction locks the pending shards of a queued job, so the job's row may be locked before them.
         const { rows } = await sql`
           update jobs set spec = ${JSON.stringify(spec)}::json, outline = null

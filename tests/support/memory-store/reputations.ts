@@ -8,7 +8,7 @@ import type { Connection, Transaction } from './transaction.ts';
 
 const nameOf = (app: string, device: string): string => `${app} ${device}`;
 
-export function reputationMethods(connection: Connection, tables: Tables): Pick<Store, 'reputations' | 'pardon' | 'auditsOf'> {
+export function reputationMethods(connection: Connection, tables: Tables): Pick<Store, 'reputations' | 'pardon'> {
   return {
     reputations: (of) =>
       connection.read('reputations', () =>
@@ -27,13 +27,6 @@ export function reputationMethods(connection: Connection, tables: Tables): Pick<
         tx.set(reputation, newReputation(device, app, at));
         return true;
       }),
-    auditsOf: (id) =>
-      connection.read('auditsOf', () =>
-        (tables.jobs.get(id)?.shards ?? [])
-          .flatMap((shard) => tables.audits.get(shard.id) ?? [])
-          .map((audit) => ({ ...audit }))
-          .sort((a, b) => a.openedAt - b.openedAt || a.index - b.index),
-      ),
   };
 }
 
