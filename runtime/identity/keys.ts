@@ -184,7 +184,8 @@ function checkAccess(stats: Stats, path: string, mode: '600' | '700', uid: numbe
 /** Returns null if another process created the file first. */
 function create(file: string, key: KeyObject): KeyObject | null {
   const temporary = `${temporaryPrefix(file)}${randomBytes(8).toString('hex')}`;
-  writeFileSync(temporary, key.export({ format: 'pem', type: 'pkcs8' }), { flag: 'wx', mode: 0o600, flush: true });
+  // Node ignores `flush` for a string.
+  writeFileSync(temporary, Buffer.from(key.export({ format: 'pem', type: 'pkcs8' })), { flag: 'wx', mode: 0o600, flush: true });
   try {
     linkSync(temporary, file);
   } catch (error) {
