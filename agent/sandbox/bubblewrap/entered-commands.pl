@@ -31,8 +31,10 @@ sub enter {
         or die "pipe: $!\n";
     }
     fcntl $_, $F_SETFL, $O_NONBLOCK for $command->{input}, values %{ $command->{outputs} };
-    start(\@argv, $rows ? with_variable($environment, 'TERM', 'xterm-256color') : $environment, $folder, $file_limit, undef, @streams);
+    start(\@argv, [@$environment, $rows ? (TERM => 'xterm-256color') : ()], $folder, $file_limit, undef, @streams);
   };
+  # The child must not go on as a second supervisor.
+  $$ == 1 or exit 126;
   if ($command->{pid}) { $entered{$id} = $command; $entered_sessions{ $command->{pid} } = 1; return }
   report('E', "$command->{id}corpgrid: $@");
   report('X', "$command->{id}126");

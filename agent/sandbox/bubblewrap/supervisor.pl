@@ -2,12 +2,12 @@
 # command, relays its output, and kills what the command leaves behind. Users can enter further commands beside it.
 # entered-commands.pl serves those. supervisor-link.ts is the other end of the protocol.
 #
-# It is written in Perl because it needs raw system calls and a cheap start of processes, and Linux distributions ship Perl but no compiler. It loads no
+# It is written in Perl because it needs raw system calls and a cheap fork, and Linux distributions ship Perl but no compiler. It loads no
 # module, so a minimal Perl is enough. It must stay so: inside an image, a module would come from the image (host-perl.ts).
 #
 # The command runs as the same user but cannot interfere: process 1 receives no signals from its own namespace, its /proc entries are closed
 # by PR_SET_DUMPABLE, and the seccomp filter refuses to change its resource limits. A change of its scheduling ends the sandbox.
-use v5.16;
+use v5.14;
 
 # kill(-1) and the cleanup of /tmp would be destructive anywhere else.
 $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
@@ -15,11 +15,11 @@ $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
 my %SYSCALLS = (
   x64 => { close => 3, sigprocmask => 14, sendmsg => 46, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
     clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
-    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112, clone => 56, execve => 59, exit_group => 231,
+    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112,
     seccomp => 317, rename => 82, renameat2 => 316, link => 86, linkat => 265 },
   arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
     clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
-    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157, clone => 220, execve => 221, exit_group => 94,
+    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157,
     seccomp => 277, rename => -1, renameat2 => 276, link => -1, linkat => 37 },
 );
 my $NUMBER = $SYSCALLS{ $ARGV[0] };
@@ -35,7 +35,6 @@ my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ, $TIOCGPTN, $TIOCSPTLCK, $IUTF8) =
 my ($SET_MODE_FILTER, $NEW_LISTENER, $WAIT_KILLABLE, $NOTIF_RECV, $NOTIF_SEND, $NOTIF_CONTINUE) = (1, 8, 32, 0xc0502100, 0xc0182101, 1);
 my ($O_PATH, $STATX_BASIC, $RENAME_EXCHANGE, $FICLONE, $EIO, $EACCES, $EXDEV, $ENOTEMPTY) = (0x200000, 0x7ff, 2, 0x40049409, 5, 13, 18, 39);
 my ($NOTIF_SET_FLAGS, $SYNC_WAKE_UP, $OWN_CALL, $STALE_FOLDER) = (0x40082104, 1, 0x63677264, 200);
-my ($SIGCHLD, $CLONE_VM_VFORK, $ENOEXEC, $ENODEV, $ENOTDIR, $ETIMEDOUT, $ESTALE) = (17, 0x4100, 8, 19, 20, 110, 116);
 my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
 my $GRACE_SECONDS = 1;
 my $TICK_SECONDS = 0.1;
@@ -205,6 +204,26 @@ my @worker_pipes;
 
 sub other_processes { grep { /^\d+$/ && $_ != 1 } names('/proc') }
 
+sub start {
+  my ($argv, $environment, $folder, $file_limit, $errors, @streams) = @_;
+  my $pid = fork // die "cannot start a process: $!\n";
+  return $pid if $pid;
+  # A group of its own: the supervisor's group includes processes outside the sandbox.
+  # An entered command, which has no $errors, gets a session, and with it the terminal that it may have been given.
+  if ($errors) { setpgrp 0, 0 } else { call('setsid'); ioctl $streams[0], $TIOCSCTTY, 0 }
+  call('dup3', fileno $streams[$_], 0 + $_, 0) for 0 .. $#streams;
+  call('sigprocmask', $SIG_UNBLOCK, $ONLY_SIGCHLD, 0, 8);
+  set_limit('fsize', $file_limit);
+  call('prctl', $PR_SET_SECCOMP, $SECCOMP_MODE_FILTER, pack('S x6 P', length($main_filter) / 8, $main_filter), 0, 0) if $errors && $main_filter;
+  %ENV = @$environment;
+  $ENV{PWD} = $folder if $folder ne '' && chdir $folder;
+  sleep until @$argv; # Without a command it only keeps the sandbox open.
+  exec { $argv->[0] } @$argv;
+  my $errno = 0 + $!;
+  syswrite $errors // \*STDERR, $errors ? $errno : "corpgrid: cannot run $argv->[0]: $!\n";
+  exit($errors || $errno == $ENOENT ? 127 : 126);
+}
+
 # Entered commands by id: pid, input (a handle), unwritten (bytes), ends_input, outputs (handles by letter), may_report, terminal (its master) and status.
 my %entered;
 my %entered_sessions; # Of all entered commands so far.
@@ -307,7 +326,6 @@ sub run {
   unless ($is_empty) { kill 'KILL', -1; $reap->(0) }
   my @last_output;
   while (my @sources = readable(0, values %pipes)) { push @last_output, $read_output->($_) for @sources }
-  defined $status or die "the command has ended without a status\n";
   sysread $start_errors, my $errno, 16;
   # A command must not be able to kill the supervisor with a folder that cannot be removed.
   my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable($scheduling) } // 0;
@@ -356,7 +374,6 @@ sub set_up {
   call('prctl', $PR_SET_PDEATHSIG, $SIGKILL, 0, 0, 0);
   set_limit($_, $limits{$_}) for keys %limits;
   umask 022;
-  $SIG{FPE} = 'DEFAULT'; # Perl ignores this signal, and commands would inherit that.
   watch_calls($overlay_filter) if $overlay_filter;
   call('sigprocmask', $SIG_BLOCK, $ONLY_SIGCHLD, 0, 8);
   open $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC) or die "signalfd: $!\n";

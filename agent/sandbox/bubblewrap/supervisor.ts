@@ -91,8 +91,7 @@ export class Supervisor {
       this.#started.port?.serve(command.proxy?.accept);
       const settings = [files.stdin, files.stdout, command.maxFileBytes, command.cwd ?? ''];
       const own = entryFields(command.entries, (file) => files.sourceOf(file));
-      const variables = Object.entries(command.env).map(([name, value]) => `${name}=${value}`);
-      this.send(['run', ...settings, ...listOf(command.argv), ...listOf(variables), ...own]);
+      this.send(['run', ...settings, ...listOf(command.argv), ...listOf(Object.entries(command.env).flat()), ...own]);
     });
   }
 

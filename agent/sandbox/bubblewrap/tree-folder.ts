@@ -33,7 +33,7 @@ import { writeMachineView } from './machine-view.ts';
  */
 
 /** Read once, so that a running agent keeps the version whose protocol it speaks when its files are updated. */
-const SUPERVISOR = ['supervisor.pl', 'supervisor-base.pl', 'start-command.pl', 'entered-commands.pl', 'overlay-calls.pl']
+const SUPERVISOR = ['supervisor.pl', 'supervisor-base.pl', 'entered-commands.pl', 'overlay-calls.pl']
   .map((name) => readFileSync(new URL(name, import.meta.url), 'utf8'))
   .join('');
 export const SUPERVISOR_PATH = '/corpgrid/in/supervisor.pl';

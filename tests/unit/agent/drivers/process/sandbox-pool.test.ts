@@ -17,18 +17,10 @@ describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
     expect(outputs.join('')).toBe('cold\ncold\nwarm\ncold\ncold\n');
   });
 
-  it.runIf(process.platform === 'linux')('starts one process for each shard, and on x64 copies no memory for it', async () => {
-    async function counts() {
-      // The process id, and the page faults of the supervisor. A fork causes about 100 of them.
-      const text = await outputOf({ job: 'counted', run: ['cut', '-d', ' ', '-f', '1,10', '/proc/self/stat', '/proc/1/stat'] });
-      const [pid = NaN, , , faults = NaN] = text.split(/\s/).map(Number);
-      return { pid, faults };
-    }
-    const first = await counts();
-    let last = first;
-    for (let shard = 0; shard < 20; shard++) last = await counts();
-    expect([first.pid, last.pid]).toEqual([2, 22]);
-    if (process.arch === 'x64') expect((last.faults - first.faults) / 20).toBeLessThan(10);
+  it.runIf(process.platform === 'linux')('starts one process for each shard', async () => {
+    const ids = [];
+    for (let shard = 0; shard < 5; shard++) ids.push(Number(await outputOf({ job: 'counted', run: ['readlink', '/proc/self'] })));
+    expect(ids).toEqual([2, 3, 4, 5, 6]);
   });
 
   it.runIf(process.platform === 'linux')('finds programs as execvp does, and stays warm after a failed start', async () => {
