@@ -18,7 +18,7 @@ try {
   writeFileSync(temporary, '\n');
   const [began] = stampOf(temporary);
   const { text, inputs } = await (await import('./package/bundle-cli.ts')).bundleCli('clone');
-  writeFileSync(temporary, text, { flush: true });
+  writeFileSync(temporary, Buffer.from(text), { flush: true });
   const [ended] = stampOf(temporary);
   // A second change within one tick of the file system's clock would leave such a file's stamp as it is.
   const [recent] = [...inputs].find(([, [changed]]) => changed >= began && changed <= ended) ?? [];

@@ -85,11 +85,11 @@ export async function runBundle({ mayBuild }) {
   if (bundle === undefined || (!mayBuild && !bundle.matchesLockfile)) return false;
   const loaded = new Map();
   const chunks = compile(bundle, command, loaded).runInThisContext();
-  function require(name) {
-    if (!loaded.has(name) && name in chunks) chunks[name](loaded.set(name, {}).get(name), require, new URL('../..', import.meta.url));
+  function load(name) {
+    if (!loaded.has(name) && name in chunks) chunks[name](loaded.set(name, {}).get(name), load, new URL('../..', import.meta.url));
     return loaded.get(name) ?? getBuiltinModule(name) ?? getBuiltinModule('node:module').createRequire(BUNDLE_FILE)(name);
   }
-  const { needsNewerNode, runProgram } = require('./main.js');
+  const { needsNewerNode, runProgram } = load('./main.js');
   if (!mayBuild && needsNewerNode(args)) return false;
   await runProgram();
   return true;

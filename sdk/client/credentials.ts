@@ -85,7 +85,7 @@ export function writeCredentials(file: string, grids: readonly StoredGrid[]): vo
   mkdirSync(path.dirname(file), { recursive: true, mode: 0o700 });
   const temporary = `${file}.${crypto.randomUUID()}`;
   try {
-    writeFileSync(temporary, `${JSON.stringify({ grids }, null, 2)}\n`, { mode: 0o600, flag: 'wx', flush: true });
+    writeFileSync(temporary, Buffer.from(`${JSON.stringify({ grids }, null, 2)}\n`), { mode: 0o600, flag: 'wx', flush: true });
     renameSync(temporary, file);
   } finally {
     rmSync(temporary, { force: true });

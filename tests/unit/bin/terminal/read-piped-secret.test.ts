@@ -13,6 +13,6 @@ it.each([
 
 it('refuses binary data and a value past the limit', async () => {
   await expect(readPipedSecret([Buffer.of(0x41, 0xc3, 0x28, 0x41)])).rejects.toThrow('not UTF-8');
-  await expect(readPipedSecret([Buffer.alloc(MAX_SECRET_BYTES + 1, 'a')])).rejects.toThrow('at most');
+  await expect(readPipedSecret([Buffer.alloc(MAX_SECRET_BYTES + 1, 'a')])).rejects.toThrow(`exceeds ${MAX_SECRET_BYTES} bytes`);
   expect(await readPipedSecret([Buffer.alloc(MAX_SECRET_BYTES, 'a'), Buffer.from('\r\n')])).toHaveLength(MAX_SECRET_BYTES);
 });

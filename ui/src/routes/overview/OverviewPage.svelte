@@ -35,7 +35,6 @@
   const deployments = usePolled(session.http.deployments, () => [], 3 * REFRESH_MS);
   let missing = $state.raw<GridState['missing']>([]);
   const readiness = poll(session.timing, {
-    what: 'The coordinator reported its readiness',
     // Its status is 503 when a dependency is missing, which `session.http` would turn into an error.
     request: async () => ((await (await fetch('/readyz')).json()) as Partial<GridState>).missing ?? [],
     everyMs: REFRESH_MS,
