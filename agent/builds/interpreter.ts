@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { link } from 'node:fs/promises';
 
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import type { LockedCondaPackage } from '#contract/environments/environment-lock.ts';
@@ -33,8 +34,10 @@ export async function installInterpreter(workspace: BuildWorkspace, packages: re
   const { cache, hasMounts } = workspace;
   if (!cache || !hasMounts || !existsSync('/bin/tar') || packages.some(({ sha256 }) => !sha256)) return installConda(workspace, packages);
   const [key, step] = [JSON.stringify(packages), { tool: 'micromamba', goal: 'copy the interpreter', isQuery: true } as const];
-  const inputPath = await cache.find(key);
-  if (inputPath === undefined) {
+  const [kept, inputPath] = [await cache.find(key), `${workspace.tree}.tar`];
+  // Another build may evict the file at any time.
+  if (kept !== undefined) await link(kept, inputPath).catch(() => undefined);
+  if (!existsSync(inputPath)) {
     await installConda(workspace, packages);
     await workspace.run({ ...step, argv: ['/bin/sh', '-c', `${COMPILE}; exec /bin/tar -cf - .`], keepAs: key });
   } else {

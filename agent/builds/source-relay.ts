@@ -1,5 +1,4 @@
-import { createReadStream } from 'node:fs';
-import { stat } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import { createSecureContext } from 'node:tls';
@@ -82,9 +81,10 @@ export function createRelay(options: RelayOptions): Handler {
     try {
       const isWhole = request.method === 'GET' && request.headers.range === undefined && PACKAGE_FILE.test(pathname);
       const sha256 = isWhole ? downloads?.hashes.get(decodedPath(alias + pathname)) : undefined;
-      const kept = sha256 && (await downloads?.cache.find(sha256));
-      if (kept) response.writeHead(200, { ...FRESH, 'content-length': (await stat(kept)).size });
-      if (kept) return await pipeline(createReadStream(kept, { highWaterMark: MIB }), response);
+      const found = sha256 && (await downloads?.cache.find(sha256));
+      await using kept = found ? await open(found).catch(() => null) : null;
+      if (kept) response.writeHead(200, { ...FRESH, 'content-length': (await kept.stat()).size });
+      if (kept) return await pipeline(kept.createReadStream({ highWaterMark: MIB }), response);
       const url = new URL(base.origin + path.slice(0, tokenAt) + token + path.slice(tokenAt));
       const reply = await fetchSource(url, request, options, { signal: left.signal, dispatchers });
       if (isOptional && !reply.ok && reply.status !== 404) return redirect();

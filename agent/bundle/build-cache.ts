@@ -37,20 +37,21 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
     await link(file, path.join(cache.folder, name)).catch(() => undefined);
   }
 
-  /** Passes a download on, and keeps it under `sha256` if that is its hash. */
+  /** Passes a download on, and keeps it under `sha256` if that is its hash and the disk has room. */
   async function* keeping(sha256: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const [partial, hash] = [path.join(cache.folder, `${entryOf(sha256)}.${process.hrtime.bigint()}`), createHash('sha256')];
     hold(entryOf(sha256));
     // The last chunk waits until the file is kept, because its reader leaves at once.
     let last: Uint8Array = new Uint8Array();
     try {
-      await using file = await open(partial, 'wx', 0o600);
+      await using file = await open(partial, 'wx', 0o600).catch(() => null);
+      let isWhole = file !== null;
       for await (const chunk of bytes) {
         yield last;
         hash.update((last = chunk));
-        await file.writeFile(chunk);
+        if (isWhole) await file?.writeFile(chunk).catch(() => (isWhole = false));
       }
-      if (hash.digest('hex') === sha256) await keep(sha256, partial, sha256);
+      if (isWhole && hash.digest('hex') === sha256) await keep(sha256, partial, sha256);
     } finally {
       await rm(partial, { force: true });
     }

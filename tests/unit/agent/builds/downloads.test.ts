@@ -1,4 +1,4 @@
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
@@ -44,6 +44,12 @@ it('a build downloads each page and package once, and the next one only the new 
   const { downloads, stderr } = await build('second');
   expect(downloads).toBe('base repodata.json repodata.json second second.whl');
   expect(stderr).toContain('copying the interpreter of an earlier build');
+});
+
+it('a download that cannot be kept still arrives', async () => {
+  const [cache, bytes] = [cacheIn('gone'), Buffer.from('ab')];
+  rmSync(path.join(folder, 'gone'), { recursive: true });
+  expect(await text(cache.keeping(sha256Hex(bytes), Readable.from([bytes])))).toBe('ab');
 });
 
 it('a download is kept only if it has its hash, and is used only by its tenant and while it is intact', async () => {
