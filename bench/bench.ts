@@ -36,6 +36,7 @@ import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';
 import { prefix } from './prefix.ts';
 import { soak } from './soak.ts';
+import { soakWeek } from './soak/week.ts';
 import { split } from './split.ts';
 import { start } from './start.ts';
 import { transcription } from './transcription.ts';
@@ -82,6 +83,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   pipeline,
   prefix,
   soak,
+  'soak-week': soakWeek,
   split,
   start,
   trust,

@@ -1,3 +1,4 @@
+import { globSync } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -10,7 +11,6 @@ import { type AgentProcess, type Grid, type GridProcess, startGrid } from '#test
 import { startRedis } from '#tests/support/redis-server.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 import { simulatedDesk } from '#tests/support/laptop.ts';
-import { childrenOf } from '#tests/support/process-list.ts';
 
 import { untilLoaded } from '../failover-stream/failover-stream-fleet.ts';
 import { withRetries } from './with-retries.ts';
@@ -37,13 +37,17 @@ export interface SoakCluster {
 }
 
 /** @param stack receives everything that has to be stopped */
-export async function startSoakCluster(stack: AsyncDisposableStack): Promise<SoakCluster> {
+export async function startServers(stack: AsyncDisposableStack) {
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-soak-'));
   stack.defer(() => rm(folder, { recursive: true, force: true }));
   // The embedded server restarts by itself when it is killed.
   const database = stack.adopt(await openDatabase({ dataFolder: folder, log: SILENT }), (opened) => opened.close());
   const redis = stack.adopt(await startRedis(), (started) => started.end());
-  const environment = { DATABASE_URL: database.url, REDIS_URL: redis.url };
+  return { folder, database, redis, environment: { DATABASE_URL: database.url, REDIS_URL: redis.url } };
+}
+
+export async function startSoakCluster(stack: AsyncDisposableStack): Promise<SoakCluster> {
+  const { folder, database, redis, environment } = await startServers(stack);
   const grid = stack.adopt(await startGrid({ environment }), (started) => started.end());
   let second = await grid.joinCoordinator();
   const urls = [grid.url, second.url] as const;
@@ -130,15 +134,7 @@ export async function startSoakCluster(stack: AsyncDisposableStack): Promise<Soa
           .then(() => sleep(ms))
           .then(() => desk.user('away')),
     },
-    {
-      name: 'machine c asleep',
-      async run(ms) {
-        const pids = runningTree(killable.c.pid);
-        signalAll(pids, 'SIGSTOP');
-        await sleep(ms);
-        signalAll(pids, 'SIGCONT');
-      },
-    },
+    { name: 'machine c asleep', run: (ms) => stopMachine(killable.c, ms) },
     freezing('Redis', () => redis),
     killing(
       'Redis',
@@ -155,9 +151,18 @@ export async function startSoakCluster(stack: AsyncDisposableStack): Promise<Soa
   return { grid, urls, survivors: { coordinator: grid.coordinator, agent: a }, faults, coordinatorKills, query };
 }
 
+/** Stops an agent and its work for a while. */
+export async function stopMachine(agent: GridProcess, ms: number): Promise<void> {
+  const pids = runningTree(agent.pid);
+  signalAll(pids, 'SIGSTOP');
+  await sleep(ms);
+  signalAll(pids, 'SIGCONT');
+}
+
 /** A process and its descendants, without those that are suspended. */
 function runningTree(pid: number): number[] {
-  return [...(readKernelFile(`/proc/${pid}/stat`).includes(') T ') ? [] : [pid]), ...childrenOf(pid).flatMap(runningTree)];
+  const children = globSync(`/proc/${pid}/task/*/children`).flatMap((file) => readKernelFile(file).match(/\d+/g) ?? []);
+  return [...(readKernelFile(`/proc/${pid}/stat`).includes(') T ') ? [] : [pid]), ...children.map(Number).flatMap(runningTree)];
 }
 
 function signalAll(pids: readonly number[], signal: NodeJS.Signals): void {
