@@ -57,7 +57,7 @@ const SYSTEM: readonly Tool[] = [
     check: 'curl --version',
     files: [
       'integration/{security/tls,python/install}.slow',
-      'integration/machines/{join,installed,update,powershell,login-line}.slow',
+      'integration/machines/{join,installed,update*,powershell,login-line}.slow',
       MANUAL,
       BUILDS,
     ],

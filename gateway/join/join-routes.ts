@@ -20,7 +20,7 @@ import { authenticate, bearerOf } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 import { checkDownloadToken, isDownloadToken, makeDownloadToken } from './download-token.ts';
 import { describeJoinFiles } from './join-files.ts';
-import { packPythonWheel } from './python-wheel.ts';
+import { EARLIER_VERSIONS, packPythonWheel } from './python-wheel.ts';
 import { isTokenValid, tokenRefusal } from './token-refusal.ts';
 
 /** How long a request for an engine waits for its download; shorter than the timeouts of common proxies. */
@@ -64,7 +64,7 @@ export function joinRoutes(
   const files = lazy(describeJoinFiles);
   const agentPackage = lazy(() => packAgent({ key, version, createdAt: 0, warn: (message) => log.warn({}, message) }));
   const engines = lazy(enginePackages);
-  const wheel = lazy(async () => packPythonWheel());
+  const wheels = lazy(async () => [packPythonWheel(), ...EARLIER_VERSIONS.map(packPythonWheel)] as const);
   const cache = new PackageCache(packagesFolder);
   app.addHook('preClose', () => cache.close());
 
@@ -147,9 +147,10 @@ export function joinRoutes(
 
   /** Takes no key, because pip would store it with the URL. The wheel holds nothing of this grid. */
   serve('GET /python/:name', async ({ params, reply }) => {
-    const { name, bytes } = await wheel();
-    if (params.name === name) return sendBytes(reply, bytes);
-    throw new GridError('NOT_FOUND', 'this coordinator does not have that file', { fix: `its Python client is /python/${name}` });
+    const all = await wheels();
+    const wheel = all.find(({ name }) => name === params.name);
+    if (wheel !== undefined) return sendBytes(reply, wheel.bytes);
+    throw new GridError('NOT_FOUND', 'this coordinator does not have that file', { fix: `its Python client is /python/${all[0].name}` });
   });
 
   /** These are public packages, and only cached ones are served. */

@@ -6,14 +6,13 @@ import { crc32 } from 'node:zlib';
 import { parse } from 'smol-toml';
 import { z } from 'zod';
 
-import { ROOT } from '#runtime/programs/locations.js';
+import { ROOT, version as currentVersion } from '#runtime/programs/locations.js';
 
 /** Packs the Python client as a wheel. The client is pure Python, so the coordinator needs no Python for that. */
 
 const Manifest = z.object({
   project: z.object({
     name: z.string(),
-    version: z.string(),
     description: z.string(),
     'requires-python': z.string(),
     dependencies: z.array(z.string()),
@@ -23,6 +22,9 @@ const Manifest = z.object({
 
 const TAG = 'py3-none-any';
 
+/** Users' requirements name the wheels of these versions. Each gets today's client, with the version that pip expects from its name. */
+export const EARLIER_VERSIONS = ['0.1.0'];
+
 export interface Wheel {
   /** pip takes the package's name and version from the name of the file. */
   readonly name: string;
@@ -30,18 +32,18 @@ export interface Wheel {
 }
 
 /** Equal sources give equal bytes. */
-export function packPythonWheel(): Wheel {
+export function packPythonWheel(version = currentVersion()): Wheel {
   const folder = path.join(ROOT, 'sdk', 'python');
   const { project } = Manifest.parse(parse(readFileSync(path.join(folder, 'pyproject.toml'), 'utf8')));
   const source = path.join(folder, 'src');
   const names = globSync(['**/*.py', '**/py.typed'], { cwd: source }).map((name) => name.replaceAll(path.sep, '/'));
   const files = new Map(names.sort().map((name): [string, Buffer] => [name, readFileSync(path.join(source, name))]));
-  const stem = `${project.name}-${project.version}`;
+  const stem = `${project.name}-${version}`;
   const addInfo = (name: string, lines: readonly string[]) => files.set(`${stem}.dist-info/${name}`, Buffer.from(`${lines.join('\n')}\n`));
   addInfo('METADATA', [
     'Metadata-Version: 2.1',
     `Name: ${project.name}`,
-    `Version: ${project.version}`,
+    `Version: ${version}`,
     `Summary: ${project.description}`,
     `Requires-Python: ${project['requires-python']}`,
     ...project.classifiers.map((each) => `Classifier: ${each}`),

@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
+import { version } from '#runtime/programs/locations.js';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { createVenv, type Venv } from '#tests/support/python-venv.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -12,7 +13,7 @@ import { PYTHON_CLIENT } from '../../../scripts/python.ts';
 
 /** The ways of docs/programs/python.md to install the Python client into a clean virtual environment. They need PyPI. */
 
-const WHEEL = 'corpgrid-0.1.0-py3-none-any.whl';
+const WHEEL = `corpgrid-${version()}-py3-none-any.whl`;
 const PROGRAM = `
 import importlib.metadata, json, sys
 from corpgrid._connection import Connection
@@ -51,6 +52,12 @@ describe('the Python client installs', () => {
     execFileSync('sh', ['-c', commit], { cwd: path.join(folder, 'clone') });
     const venv = await createVenv(folder);
     await venv.install(`git+file://${folder}/clone#subdirectory=sdk/python`);
+    await expectToWork(venv);
+  });
+
+  it('from the address of an earlier release', async () => {
+    const venv = await createVenv(await temporaryFolder('python'));
+    await venv.install(`${grid.url}/python/corpgrid-0.1.0-py3-none-any.whl`);
     await expectToWork(venv);
   });
 

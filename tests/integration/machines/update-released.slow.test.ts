@@ -1,0 +1,31 @@
+import path from 'node:path';
+
+import { expect, it, onTestFinished } from 'vitest';
+
+import { version } from '#runtime/programs/locations.js';
+import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
+import { installRelease } from '#tests/support/release.ts';
+import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
+
+// The first release has no join line.
+it.each(['a82aa617', '889ad600', 'ea80240e'])('a machine that joined the release %s updates to this version', async (commit) => {
+  const grid = await startTestGrid({ environment: { CORPGRID_TLS: 'auto' }, program: installRelease(commit) });
+  const [keyFolder, file] = [path.join(grid.folder, 'release-key'), path.join(grid.folder, 'agent.release')];
+  const publicKey = (await grid.corpgrid('release', 'key', '--key-dir', keyFolder)).stdout.trim();
+  const { join: line } = await createToken(grid, '--updates', publicKey);
+  const machine = createMachine();
+  onTestFinished(() => machine.end());
+  const { id, agentVersion } = await untilJoined(grid, 'desk', machine.start(`${line} --no-service --name desk --while-in-use --slots 1`));
+  expect(agentVersion).toBe('0.1.0');
+  // The old agent makes the new one install each engine that the machine has.
+  expect(await machine.run('.local/bin/corpgrid engines install cpu')).toMatchObject({ code: 0 });
+
+  await grid.coordinator.stop();
+  await grid.restartCoordinator();
+  await untilPresent(grid, [id]);
+  expect(await grid.corpgrid('release', 'create', file, '--key-dir', keyFolder)).toMatchObject({ code: 0 });
+  expect(await grid.corpgrid('update', file)).toMatchObject({ code: 0, stdout: expect.stringContaining('1 updated') });
+  expect(await grid.client.device(id)).toMatchObject({ agentVersion: version() });
+  expect(await machine.run('.local/bin/corpgrid --version')).toEqual({ code: 0, output: `${version()}\n` });
+  expect(await grid.corpgrid('run', '--no-workdir', '--', 'echo', 'updated')).toMatchObject({ code: 0, stdout: 'updated\n' });
+});
