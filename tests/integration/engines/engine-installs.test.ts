@@ -20,7 +20,8 @@ import { serveFile } from '#tests/support/file-server.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const places = vi.hoisted(() => ({ ROOT: '', CACHE_FOLDER: '' }));
-vi.mock('#runtime/programs/locations.js', async (original) => Object.assign(places, await original<object>()));
+// A clone would find the engines that are installed beside its source.
+vi.mock('#runtime/programs/locations.js', async (original) => Object.assign(places, await original<object>(), { IS_CLONE: false }));
 vi.stubEnv('CORPGRID_ENGINE_MIRROR', '');
 
 const LIBRARY = randomBytes(100_000);
