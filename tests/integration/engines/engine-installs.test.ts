@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { copyFile, mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { create } from 'tar';
@@ -9,7 +9,7 @@ import { BulkWork } from '#agent/bulk/bulk-work.ts';
 import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import { Caches } from '#agent/bundle/caches.ts';
 import { EngineInstalls } from '#agent/engines/engine-installs.ts';
-import { engineFiles, engineFolder, pinsOf } from '#agent/engines/engines.ts';
+import { engineFiles, engineFolder, ENGINES, pinsOf } from '#agent/engines/engines.ts';
 import { installEngine } from '#agent/engines/install-engine.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -37,7 +37,7 @@ async function scene() {
   const archive = await create({ cwd, gzip: true }, ['build']).concat();
   const server = await serveFile(archive);
   const archives = [{ url: `${server.url}/a.tar.gz`, sha256: sha256Hex(archive), size: archive.length, files: '*' }];
-  await mkdir(path.dirname(pinsOf('cuda-13')), { recursive: true });
+  for (const engine of ENGINES) await cp(pinsOf(engine, path.resolve(import.meta.dirname, '../../..')), pinsOf(engine));
   await writeFile(pinsOf('cuda-13'), JSON.stringify([{ platform: `${process.platform}-${process.arch}`, archives }]));
   const bulk = new BulkWork(realHost(), true);
   const caches = new Caches({ readDisk: () => Promise.reject(new Error('unknown')), now: () => 0, isBusy: () => false });
@@ -76,9 +76,6 @@ it('an archive that differs from its pinned hash is not installed', async () => 
 it('npm does not install an engine on a machine with a limit on its bandwidth', async () => {
   const { bulk } = await scene();
   bulk.update({ ...UNKNOWN_VITALS, limits: [{ bandwidthMbit: 4 }] });
-  const release = path.resolve(import.meta.dirname, '../../..');
-  await mkdir(path.dirname(pinsOf('webgpu')));
-  await copyFile(pinsOf('webgpu', release), pinsOf('webgpu'));
   const paced = { pace: bulk.pace('an engine', FULL_SPEED), signal: new AbortController().signal };
   await expect(installEngine('webgpu', paced)).rejects.toThrow('cannot keep to this machine’s --bandwidth');
 });
