@@ -25,7 +25,10 @@ await runCli(async () => {
   const options = program.parse().opts<{ out: string; arch: DebOptions['architecture']; packageVersion: string; maintainer: string }>();
   const { out, arch, packageVersion, maintainer } = options;
   if (!/^\d[\dA-Za-z.+~-]*$/.test(packageVersion)) {
-    throw new GridError('BAD_CONFIGURATION', 'this is not a Debian version', { path: '--package-version', fix: 'write it like 0.1.0+2' });
+    throw new GridError('BAD_CONFIGURATION', 'this is not a Debian version', {
+      path: '--package-version',
+      fix: `write it like ${version()}+2`,
+    });
   }
   if (!/^[^\p{Cc}<>]+ <[^\s<>]+@[^\s<>]+>$/u.test(maintainer)) {
     throw new GridError('BAD_CONFIGURATION', 'this is not a contact', { path: '--maintainer', fix: "write it like 'IT <it@example.com>'" });
