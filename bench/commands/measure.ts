@@ -2,9 +2,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 
-import { nodeFlags } from '#bin/launcher/node-flags.js';
 import type { Grid } from '#tests/support/grid.ts';
-import { CORPGRID } from '#tests/support/run-corpgrid.ts';
+import { LAUNCHER } from '#tests/support/run-corpgrid.ts';
 
 export interface Measured {
   readonly seconds: number;
@@ -59,8 +58,11 @@ export async function measure(program: string, args: readonly string[], { cwd, e
   return { seconds: (performance.now() - startedAt) / 1_000, cpuMs: machineCpuMs() - cpuBefore, peakMiB: peak, stdout };
 }
 
-/** The CLI, from the start of its process to its end. */
-export function measureCorpgrid(grid: Grid, args: readonly string[], options: Options): Promise<Measured> {
-  const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
-  return measure(process.execPath, [...nodeFlags(args), CORPGRID, ...args], { ...options, env });
+let bundled: Promise<unknown> | undefined;
+
+/** The CLI as a shell starts it, from the start of its process to its end. Under npm, or without its bundle, it would take a second process. */
+export async function measureCorpgrid(grid: Grid, args: readonly string[], options: Options): Promise<Measured> {
+  const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, npm_lifecycle_script: '' };
+  await (bundled ??= measure(process.execPath, [LAUNCHER, '--version'], { cwd: options.cwd, env }));
+  return measure(process.execPath, [LAUNCHER, ...args], { ...options, env });
 }
