@@ -40,6 +40,9 @@ chmod -R a+rX .`;
 
 /** Adds builds to the process driver, which runs their commands. A build's output is the archive of its environment. */
 export function withBuilds(driver: Required<Driver>, context: DriverContext, machine: () => Machine = builderMachine): Required<Driver> {
+  /** No vote waits for these. What they fail to delete is deleted when the agent starts. */
+  let removals: Promise<unknown> = Promise.resolve();
+
   async function build(request: PreparedAttempt, { request: wanted, platform }: BuildOrder): Promise<Outcome> {
     const folder = await realpath(await mkdtemp(path.join(context.trialFolder, 'build-')));
     let standIn: StandIn | undefined;
@@ -79,12 +82,14 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
       if (error instanceof Error && 'syscall' in error) throw error;
       return { ok: false, reason: oneLine(`a package manager printed what this agent cannot read: ${String(error)}`) };
     } finally {
-      await Promise.all([removeLargeTree(folder), standIn?.remove(), request.buildCache?.trim()]);
+      removals = removals.then(() => removeLargeTree(folder)).catch(() => undefined);
+      await Promise.all([standIn?.remove(), request.buildCache?.trim()]);
     }
   }
 
   return {
     ...driver,
+    close: () => driver.close().finally(() => removals),
     async fingerprint() {
       const found = await driver.fingerprint();
       // A Mac builds only for itself: its file system ignores letter case.

@@ -1,6 +1,7 @@
 import { open, rm } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { zstdCompress } from 'node:zlib';
+import { Readable } from 'node:stream';
 
 import type { FileEntry } from '../files/file-set.ts';
 import { sha256Hex } from '../identity/digest.ts';
@@ -51,14 +52,9 @@ async function* packsOf(contents: readonly FileEntry[], read: ReadContents): Asy
   if (filled > 0) yield pack.subarray(0, filled);
 }
 
-async function* compressed(packs: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  let batch: Promise<Buffer>[] = [];
-  for await (const pack of packs) {
-    if (batch.push(compress(pack)) < PARALLEL_PACKS) continue;
-    yield* await Promise.all(batch);
-    batch = [];
-  }
-  yield* await Promise.all(batch);
+/** Later packs are read and compressed while the earlier ones are written. */
+function compressed(packs: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
+  return Readable.from(packs, { highWaterMark: 1 }).map(compress, { concurrency: PARALLEL_PACKS });
 }
 
 /**

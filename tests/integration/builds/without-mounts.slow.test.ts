@@ -32,6 +32,7 @@ async function build(sandbox: Sandbox, order: BuildOrder) {
   const [driver, outputPath] = [withBuilds(createProcessDriver(context), context), path.join(folder, 'archive')];
   const limits = { memoryMiB: 4096, timeoutSeconds: 500, outputMiB: 2048 };
   const { result, stderr } = await runCommand(driver, folder, { outputPath, limits, process: { build: order } });
+  await driver.close();
   expect(result, stderr).toMatchObject({ ok: true });
   const archive = archiveOf(readFileSync(outputPath), '');
   const id = sha256Hex(zstdDecompressSync((await readHead(archive)).compressedManifest));

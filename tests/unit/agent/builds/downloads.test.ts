@@ -44,6 +44,8 @@ it('a build downloads each page and package once, and the next one only the new 
   const { downloads, stderr } = await build('second');
   expect(downloads).toBe('base repodata.json repodata.json second second.whl');
   expect(stderr).toContain('copying the interpreter of an earlier build');
+  await driver.close();
+  expect(readdirSync(folder).filter((name) => name.startsWith('build-'))).toEqual([]);
 });
 
 it('a download that cannot be kept still arrives', async () => {
