@@ -89,7 +89,10 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
 
   return {
     ...driver,
-    close: () => driver.close().finally(() => removals),
+    async close() {
+      await driver.close();
+      await removals;
+    },
     async fingerprint() {
       const found = await driver.fingerprint();
       // A Mac builds only for itself: its file system ignores letter case.

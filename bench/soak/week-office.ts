@@ -8,6 +8,7 @@ import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { type AgentProcess, type AgentStart, type Grid, type GridProcess, startGrid } from '#tests/support/grid.ts';
 import { simulatedDesk } from '#tests/support/laptop.ts';
 import { installRelease } from '#tests/support/release.ts';
+import { connectSql } from '#runtime/database/sql-client.ts';
 
 import { startServers, stopMachine } from './cluster.ts';
 
@@ -22,11 +23,11 @@ const SLOW_MS = { stopped: 400, running: 200 };
 export interface Office {
   readonly grid: Grid;
   readonly urls: readonly string[];
-  readonly databaseUrl: string;
   readonly bucket: GarageServer['settings'];
   readonly programs: Readonly<Record<'old' | 'new', string>>;
   readonly desks: readonly { user(is: 'present' | 'away'): Promise<void> }[];
   readonly agents: ReadonlyMap<string, AgentProcess>;
+  query<Row extends object>(statement: string): Promise<readonly Row[]>;
   coordinators(): GridProcess[];
   /** The steps of docs/operate/upgrades.md. */
   upgradeCoordinators(): Promise<void>;
@@ -86,12 +87,19 @@ export async function openOffice(stack: AsyncDisposableStack): Promise<Office> {
   return {
     grid,
     urls,
-    databaseUrl: database.url,
     bucket,
     programs,
     desks,
     agents,
     coordinators: () => [grid.coordinator, second],
+    async query<Row extends object>(statement: string) {
+      const sql = await connectSql(database.url, 10_000);
+      try {
+        return await sql.query<Row>(statement);
+      } finally {
+        await sql.close();
+      }
+    },
     async upgradeCoordinators() {
       await admin(programs.old, 'mkdir -m 700 backup; corpgrid db export backup/grid.export --data data; cp -Rp data/keys backup/keys');
       await Promise.all([grid.coordinator.stop(), second.stop()]);

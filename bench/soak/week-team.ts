@@ -4,7 +4,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 
-import { connectSql } from '#runtime/database/sql-client.ts';
 import { sh } from '#tests/integration/deploy/steps.ts';
 import { createVenv } from '#tests/support/python-venv.ts';
 
@@ -160,11 +159,9 @@ export class Team {
 
   /** Moves the schedule's next time to now, and returns that. */
   async #makeDue(): Promise<number> {
-    const [sql, now] = [await connectSql(this.#office.databaseUrl, 10_000), Math.floor(Date.now() / 1_000) * 1_000];
+    const now = Math.floor(Date.now() / 1_000) * 1_000;
     const body = `(body::jsonb || jsonb_build_object('nextAt', ${now}, 'revision', revision + 1))::json`;
-    await sql
-      .query(`update schedules set body = ${body}, revision = revision + 1 where tenant = '${this.#tenant}'`)
-      .finally(() => sql.close());
+    await this.#office.query(`update schedules set body = ${body}, revision = revision + 1 where tenant = '${this.#tenant}'`);
     return now;
   }
 

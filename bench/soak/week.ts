@@ -2,7 +2,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect, isDeepStrictEqual } from 'node:util';
 
 import { MIB } from '#contract/primitives.ts';
-import { connectSql } from '#runtime/database/sql-client.ts';
 import { ownBytes } from '#runtime/os/process-memory.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { sh } from '#tests/integration/deploy/steps.ts';
@@ -48,7 +47,7 @@ export const soakWeek: Benchmark = {
         compare(`the sum of ${name} by ${by}`, sum(rows.map((row) => row[name])), total[name]);
     }
     // The processes of the new version have then run for more than a day.
-    const [early = {}, late = {}] = [sizes[upgradeDay + 1], sizes.at(-1)];
+    const [early = {}, late = {}] = [sizes.at(upgradeDay + 1), sizes.at(-1)];
     const growth = Object.entries(early).map(([name, mib]) => [`${name} late/early`, rounded((late[name] ?? NaN) / mib)] as const);
     const targets = { resultsWrong: { atMost: 0 }, ...Object.fromEntries(growth.map(([name]) => [name, { atMost: 1.1 }])) };
     return { figures, ratios: Object.fromEntries(growth), targets, absent: {} };
@@ -90,8 +89,7 @@ async function measureMiB(office: Office): Promise<Record<string, number>> {
   // Files may disappear while they are counted.
   const onDisk = async (...folders: string[]): Promise<number> =>
     Number.parseInt(await sh(`du -scB1 ${folders.join(' ')} | tail -1`, office.grid.folder), 10);
-  const sql = await connectSql(office.databaseUrl, 10_000);
-  const rows = await sql.query<{ size: number }>('select pg_database_size(current_database())::float8 as size').finally(() => sql.close());
+  const rows = await office.query<{ size: number }>('select pg_database_size(current_database())::float8 as size');
   const bytes = {
     'coordinators’ memory': sum(office.coordinators().map(({ pid }) => ownBytes(pid))),
     'agents’ memory': sum(Array.from(office.agents.values(), ({ pid }) => ownBytes(pid))),
