@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { copyFile, mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { copyFile, glob, mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
@@ -34,6 +34,8 @@ const TRIAL_MS = 120_000;
 const STALE_MS = 24 * 3_600_000;
 const MAX_PARALLEL_DOWNLOADS = 4;
 const DRAFT = '.installing-';
+/** Never loaded: source maps, and node-llama-cpp's ARM binaries, whose packages also declare x64. */
+const UNUSED = ['**/*.{js,ts}.map', ...(process.arch === 'x64' ? ['@node-llama-cpp/{linux,win}-arm64/bins'] : [])];
 const RECURSIVELY = { recursive: true, force: true, maxRetries: 5 };
 
 /**
@@ -70,6 +72,7 @@ async function installBuild(engine: EngineName, build: PinnedBuild | undefined, 
   try {
     if (build === undefined && options.stateFolder === undefined) await runNpm(path.dirname(pins), draft, options);
     else await fetchPackages(packages, files, options);
+    for (const name of await Array.fromAsync(glob(UNUSED, { cwd: files }))) await rm(path.join(files, name), RECURSIVELY);
     for (const [name, to] of Object.entries(build?.links ?? {})) await symlink(to, path.join(files, name));
     // A build may need a newer system than this one.
     if (engine.startsWith('llama-server'))
