@@ -72,7 +72,7 @@ async function installBuild(engine: EngineName, build: PinnedBuild | undefined, 
   try {
     if (build === undefined && options.stateFolder === undefined) await runNpm(path.dirname(pins), draft, options);
     else await fetchPackages(packages, files, options);
-    for (const name of await Array.fromAsync(glob(UNUSED, { cwd: files }))) await rm(path.join(files, name), RECURSIVELY);
+    for (const pattern of UNUSED) for await (const name of glob(pattern, { cwd: files })) await rm(path.join(files, name), RECURSIVELY);
     for (const [name, to] of Object.entries(build?.links ?? {})) await symlink(to, path.join(files, name));
     // A build may need a newer system than this one.
     if (engine.startsWith('llama-server'))

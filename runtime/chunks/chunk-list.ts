@@ -54,7 +54,9 @@ export function partitionPoint(length: number, isBefore: (index: number) => bool
 /** The entries stay encoded, because 1 TiB has a million of them. */
 export class ChunkList implements Chunks {
   /** The encoded list. */
-  readonly bytes: Buffer;
+  readonly bytes: Uint8Array;
+  /** The same. It is private, because the SDK’s declarations must compile without Node’s types. */
+  readonly #buffer: Buffer;
   /** The size of the object. */
   readonly size: number;
   readonly length: number;
@@ -65,16 +67,16 @@ export class ChunkList implements Chunks {
 
   /** @throws ChunkError unless `bytes` are the list of an object of `size` bytes */
   constructor(bytes: Uint8Array, size: number) {
-    this.bytes = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+    this.bytes = this.#buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
     this.size = size;
     this.length = (bytes.length - MAGIC.length) / ENTRY_BYTES;
-    if (this.bytes.toString('latin1', 0, MAGIC.length) !== MAGIC || !Number.isInteger(this.length)) {
+    if (this.#buffer.toString('latin1', 0, MAGIC.length) !== MAGIC || !Number.isInteger(this.length)) {
       throw new ChunkError('the data is not a chunk list');
     }
     this.#offsets = new Float64Array(this.length + 1);
     let end = 0;
     for (let index = 0; index < this.length; index++) {
-      const own = this.bytes.readUInt32LE(MAGIC.length + index * ENTRY_BYTES);
+      const own = this.#buffer.readUInt32LE(MAGIC.length + index * ENTRY_BYTES);
       if (own === 0 || own > MAX_CHUNK_BYTES) throw new ChunkError(`chunk ${index} has ${own} bytes; expected 1 to ${MAX_CHUNK_BYTES}`);
       this.#offsets[index + 1] = end += own;
     }
@@ -85,7 +87,7 @@ export class ChunkList implements Chunks {
     const [offset, end] = [this.#offsets[index], this.#offsets[index + 1]];
     if (offset === undefined || end === undefined) return undefined;
     const hashAt = MAGIC.length + index * ENTRY_BYTES + SIZE_BYTES;
-    return { offset, size: end - offset, sha256: this.bytes.toString('hex', hashAt, hashAt + HASH_BYTES) };
+    return { offset, size: end - offset, sha256: this.#buffer.toString('hex', hashAt, hashAt + HASH_BYTES) };
   }
 
   /** The chunks that hold the bytes from `start` up to, but not including, `end`. */
@@ -116,7 +118,7 @@ export class ChunkList implements Chunks {
   }
 
   #prefixOf(index: number): number {
-    return this.bytes.readUIntBE(MAGIC.length + index * ENTRY_BYTES + SIZE_BYTES, PREFIX_BYTES);
+    return this.#buffer.readUIntBE(MAGIC.length + index * ENTRY_BYTES + SIZE_BYTES, PREFIX_BYTES);
   }
 
   #sorted(): Uint32Array {
@@ -151,11 +153,11 @@ export class ChunkListWriter {
  *
  * @throws ChunkError if the number of hashes does not fit the size
  */
-export function listOfFixedChunks(hashes: Buffer, size: number, chunkBytes: number): ChunkList {
+export function listOfFixedChunks(hashes: Uint8Array, size: number, chunkBytes: number): ChunkList {
   if (hashes.length !== Math.ceil(size / chunkBytes) * HASH_BYTES) throw new ChunkError('the list of chunk hashes does not match the file');
   const writer = new ChunkListWriter();
   for (let [offset, at] = [0, 0]; offset < size; offset += chunkBytes, at += HASH_BYTES) {
-    writer.add(Math.min(chunkBytes, size - offset), hashes.toString('hex', at, at + HASH_BYTES));
+    writer.add(Math.min(chunkBytes, size - offset), Buffer.from(hashes.subarray(at, at + HASH_BYTES)).toString('hex'));
   }
   return writer.finish();
 }
