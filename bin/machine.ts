@@ -10,9 +10,10 @@ import { nodeFlags } from './launcher/node-flags.js';
  * (docs/operate/machines.md).
  */
 
-// The service's definition outlives releases and versions of Node, so it contains no flags of V8.
-const flags = nodeFlags(process.argv.slice(2)).filter((flag) => !process.execArgv.includes(flag));
-if (flags.length > 0 && process.platform !== 'win32') {
+// The service's definition outlives releases and versions of Node, so it contains no flags of V8. An older release that checks this
+// one for an update passes only some of them.
+const flags = nodeFlags(process.argv.slice(2));
+if (flags.some((flag) => !process.execArgv.includes(flag)) && process.platform !== 'win32') {
   process.execve?.(process.execPath, [process.execPath, ...flags, ...process.argv.slice(1)]);
 }
 if (INSTALL_FOLDER !== null || (IS_SYSTEM_PACKAGE && ownsSystemFolder())) enableCompileCache(path.join(CACHE_FOLDER, 'compile'));

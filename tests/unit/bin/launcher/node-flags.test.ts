@@ -41,3 +41,9 @@ it.each(['up', 'agent'])('`corpgrid %s` frees the buffers of a transfer without 
   expect(new Set(types)).toEqual(new Set(['Scavenge']));
   expect(types.length).toBeGreaterThan(16);
 });
+
+it('an agent package starts with only some of its flags, as an older release passes them', () => {
+  const args = [...nodeFlags(['agent']).slice(0, -1), `${import.meta.dirname}/../../../../bin/machine.ts`, 'agent', '--help'];
+  const ended = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 50_000 });
+  expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining('--check') });
+});
