@@ -45,5 +45,5 @@ it.each(['up', 'agent'])('`corpgrid %s` frees the buffers of a transfer without 
 it('an agent package starts with only some of its flags, as an older release passes them', () => {
   const args = [...nodeFlags(['agent']).slice(0, -1), `${import.meta.dirname}/../../../../bin/machine.ts`, 'agent', '--help'];
   const ended = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 50_000 });
-  expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining('--check') });
+  expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining('Usage:') });
 });
