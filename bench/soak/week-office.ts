@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -52,7 +53,12 @@ export async function openOffice(stack: AsyncDisposableStack): Promise<Office> {
   const { settings: bucket } = stack.adopt(await startGarage(), (garage) => garage.end());
   const bucketHost = new URL(bucket.endpoint).host;
   const cache = { CORPGRID_CACHE_DIR: path.join(folder, 'cache') };
-  const environment = { ...servers.environment, ...cache, CORPGRID_BUCKET_HOSTS: bucketHost };
+  const environment = {
+    ...servers.environment,
+    ...cache,
+    CORPGRID_BUCKET_HOSTS: bucketHost,
+    CORPGRID_SECRETS_KEY: randomBytes(32).toString('base64'),
+  };
   const grid = stack.adopt(await startGrid({ environment, program: programs.old }), (started) => started.end());
   let second = await grid.joinCoordinator({ program: programs.old });
   const urls = [grid.url, second.url];
