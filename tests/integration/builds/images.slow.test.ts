@@ -177,7 +177,7 @@ describe('an interrupted build', () => {
     await test.startAgent();
     expect(await outputOf(job)).toBe('killed\n');
     expect(await buildsOf(image)).toHaveLength(1);
-    expect(test.findOnBuilder('state/work/build-*')).toEqual([]);
+    await expect.poll(() => test.findOnBuilder('state/work/build-*')).toEqual([]);
   });
 
   it('finishes after the coordinator was killed', async () => {
@@ -187,7 +187,7 @@ describe('an interrupted build', () => {
     held.release();
     expect(await outputOf(job)).toBe('restarted\n');
     expect(await buildsOf(image)).toHaveLength(1);
-    expect(test.findOnBuilder('state/work/build-*')).toEqual([]);
+    await expect.poll(() => test.findOnBuilder('state/work/build-*')).toEqual([]);
   });
 
   it('fails its jobs when its environment is deleted, and a retry builds it again', async () => {

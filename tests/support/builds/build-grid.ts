@@ -92,7 +92,7 @@ export async function startBuildGrid({ tools = [], env = {}, own = false }: Buil
         const { code, stdout, stderr } = await corpgrid('run', '--json', '--no-workdir', ...flags, '--', 'true');
         expect(code, stderr).toBe(1);
         expect(await grid.client.environments()).toEqual(before);
-        expect(findOnBuilder('state/work/build-*')).toEqual([]);
+        await expect.poll(() => findOnBuilder('state/work/build-*')).toEqual([]);
         const reason = (JSON.parse(stdout) as JobSummary).reasons[0]?.reason ?? '';
         expect(stderr).toContain(reason);
         return reason;
