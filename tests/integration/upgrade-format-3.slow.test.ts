@@ -98,6 +98,8 @@ beforeAll(async () => {
     await cli(released, args);
   expect(await add(released, 5)).toBe(5);
   againstRelease = await callsOf(CORPGRID);
+  // The released client also builds the packages that the program does not import, so it has its own environment.
+  expect(await callsOf(released)).toEqual(CALLS);
   failed = JSON.parse(await cli(released, FAILING.toSpliced(1, 0, '--json'), 1)) as JobSummary;
   const erased = JSON.parse(await cli(released, ['run', '--json', '--no-workdir', '--', 'true'])) as JobSummary;
   await cli(released, ['erase', erased.id, '--wait']);
@@ -119,7 +121,7 @@ it('has the pools, prices, usage, secrets, environments, erasures, entities and 
     pools: [{ name: 'finance' }],
     'usage/totals': { total: { shards: expect.toSatisfy((shards: number) => shards > 0) as number } },
     secrets: [{ name: 'WORD' }],
-    environments: [{ state: 'ready' }],
+    environments: [{ state: 'ready' }, { state: 'ready' }],
     erasures: expect.objectContaining({ length: 1 }) as unknown,
     [`jobs/${failed.id}/shards`]: [{ failedOutput: expect.anything() as unknown }],
   });
@@ -166,5 +168,5 @@ it('serves the released function clients on the released agent and on a current 
   expect(await oldAgent.stop()).toBe(0);
   await untilPresent(grid, [(await grid.startAgent('new', { slots: 3 })).device]);
   expect(await callsOf(released)).toEqual(CALLS);
-  expect(await grid.client.get('/api/environments')).toHaveLength(1);
+  expect(await grid.client.get('/api/environments')).toHaveLength(2);
 });
