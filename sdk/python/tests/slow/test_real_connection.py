@@ -45,8 +45,8 @@ def test_an_object_goes_through_a_job_and_back(grid: Connection) -> None:
     assert grid.download(str(reference["sha256"]), f"/api/jobs/{job}/shards/0/output") == data
     received = BytesIO()
     received.write(bytes(1000))
-    headers = {"authorization": f"Bearer {grid._credentials.key}"}
-    assert grid._send("GET", f"/api/jobs/{job}/shards/0/output", headers, None, 60, received) == bytes(1000) + data[1000:]
+    grid.download_into(received, f"/api/jobs/{job}/shards/0/output")
+    assert received.getvalue() == bytes(1000) + data[1000:]
 
 
 def watch_parts(grid: Connection, monkeypatch: pytest.MonkeyPatch, lost: int = -1) -> list[int]:
