@@ -139,7 +139,8 @@ function startSystem({ log, shutdown, onFailed }: Startup, slices: SlicedHost) {
       crashes.add(crash);
     },
     onGaveUp: onFailed,
-    onSlow: (report) => log.warn({ ...report }, 'an actor blocked the event loop'),
+    // Shorter delays are normal while other programs use the machine.
+    onSlow: (report) => log[report.ms < 1_000 ? 'info' : 'warn']({ ...report }, 'an actor blocked the event loop'),
     onDeadLetter: (letter) => log.debug({ ...letter }, 'dead letter'),
   });
   shutdown.add('actors', () => system.shutdown());
