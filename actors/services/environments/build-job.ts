@@ -40,6 +40,13 @@ export function delays(build: JobSpec, job: JobSpec, devices: readonly DeviceRow
   return build.priority < job.priority || isStricter('power') || isStricter('owner');
 }
 
+/** Whether the build was planned for other builders than the grid has now, so that none of these may ever take it. */
+export function isOutdated(spec: JobSpec, devices: readonly DeviceRow[]): boolean {
+  if (spec.build === undefined || buildersOf(devices).every(({ capabilities }) => capabilities === null)) return false;
+  const { constraints, limits } = buildSpec(spec.build, [spec], devices);
+  return constraints?.arch?.[0] !== spec.constraints?.arch?.[0] || limits.memoryMiB < spec.limits.memoryMiB;
+}
+
 const demandsSandbox = (spec: JobSpec | undefined): boolean => (spec?.resources?.sandbox ?? 'weak') !== 'weak';
 const buildersOf = (devices: readonly DeviceRow[]): DeviceRow[] =>
   devices.filter(({ builder, state }) => builder === true && state !== 'revoked');

@@ -12,7 +12,7 @@ import type { EnvironmentRow } from '#store/environments.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { DeviceRow, JobRow } from '#store/rows.ts';
 
-import { buildJobId, buildSpec, delays, environmentId, platformsOf } from './build-job.ts';
+import { buildJobId, buildSpec, delays, environmentId, isOutdated, platformsOf } from './build-job.ts';
 import { type BuildServices, isRevoked, settleBuild } from './build-result.ts';
 import { storedLock } from './check-environment.ts';
 
@@ -25,7 +25,8 @@ import { storedLock } from './check-environment.ts';
  * The row of the environment names the one build job, so coordinators need no lock. A coordinator that finds that job missing
  * creates it, which is idempotent. A waiting job records its build in its spec, so that it fails with that build while a later job starts
  * a new one. A job does not wait behind the stricter constraints or the lower priority of the job that asked first: if that build is not
- * running, it starts another one. The earlier build remains for the jobs that wait for it, and they take the first result.
+ * running, it starts another one. The earlier build remains for the jobs that wait for it, and they take the first result. A build
+ * that was planned for other builders is replaced in the same way.
  *
  * A job for several platforms takes these steps for each, and starts when all builds have ended.
  */
@@ -142,11 +143,9 @@ async function resolveForm(
   const cached = await services.store.findEnvironment(awaited.environment);
   const found = cached && (await reuse(resolver, cached));
   if (cached !== null && found !== null) return ready(resolver, spec, { environment: cached.id, job: cached.build }, found);
-  const isDelayed =
-    build.state === 'running' &&
-    (await services.store.shardsOf(build.id, 0))[0]?.state === 'pending' &&
-    delays(build.spec, spec, await devicesOf(resolver, job));
-  if (!isDelayed) return waiting(spec, build.id);
+  if (build.state !== 'running' || (await services.store.shardsOf(build.id, 0))[0]?.state !== 'pending') return waiting(spec, build.id);
+  const devices = await devicesOf(resolver, job);
+  if (!delays(build.spec, spec, devices) && !isOutdated(build.spec, devices)) return waiting(spec, build.id);
   await services.store.deleteEnvironment(awaited.environment, build.id);
   return claimAfter(build.spec);
 }

@@ -8,6 +8,7 @@ import type { Environment } from '#agent/drivers/driver.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import type { ProvidedEnvironment } from '#contract/api/environments.ts';
 import { followJob } from '#sdk/client/follow-job.ts';
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
 import { installedTool } from '#tests/support/builds/build-grid.ts';
 import { archiveOf } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
@@ -21,7 +22,9 @@ let grid: Grid;
 beforeAll(async () => {
   for (const tool of ['micromamba', 'uv'] as const) installedTool(tool);
   grid = await startGrid();
-  await grid.client.put(`/api/builders/${(await grid.startAgent('builder')).device}`, {});
+  const { device } = await grid.startAgent('builder');
+  await untilPresent(grid, [device]);
+  await grid.client.put(`/api/builders/${device}`, {});
 }, LONG);
 afterAll(() => grid.end());
 

@@ -56,6 +56,45 @@ it('a job does not keep waiting for its own build when another one has delivered
   }));
 
 it.each([
+  ['an x64 builder is added', { arch: ['arm64'] }, [], ['linux-x64'], { arch: undefined, memoryMiB: 4_096 }],
+  ['the ARM builder is removed', { arch: ['arm64'] }, ['linux-arm64', 'linux-x64'], ['linux-x64'], { arch: undefined, memoryMiB: 4_096 }],
+  ['a Mac becomes the only builder', { os: 'macos', arch: ['arm64'] }, [], ['darwin-arm64'], { arch: ['arm64'], memoryMiB: 4_096 }],
+  ['a smaller builder replaces a large one', {}, ['linux-x64'], ['linux-x64-3900'], { arch: ['x64'], memoryMiB: 2_876 }],
+])('a job does not wait forever for a build that no builder can take after %s', (_, constraints, before, after, expected) =>
+  withSystem(async (stage) => {
+    const grid = await simulatedGrid(stage);
+    const id = '6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e10';
+    /** They run no commands, so every build stays pending. */
+    async function setBuilders(names: string[]) {
+      const earlier = await grid.store.listDevices();
+      const added = [];
+      for (const name of names) {
+        const [os, arch, mib = 64_000] = name.split('-') as ['linux', 'x64', string?];
+        const machine = { os, arch, memoryBytes: Number(mib) * MIB, features: ['cross-builds'] };
+        added.push(await grid.addDevice(`${name}-${earlier.length}`, () => 'fails', machine));
+      }
+      await stage.host.advance(15_000);
+      for (const device of earlier) await grid.store.setBuilder(device.id, false);
+      for (const device of added) await grid.store.setBuilder(device.id, true);
+    }
+    async function awaitedBuild() {
+      await stage.host.advance(30_000);
+      return (await grid.store.findJob((await grid.store.findJob(id))?.spec.environmentBuild?.job ?? '')) ?? expect.unreachable();
+    }
+    await setBuilders(before);
+    const spec = specOf({ constraints, limits: { memoryMiB: 8_192 } });
+    await grid.jobService.submit({ id, spec }, { tenant: 'default', name: 'test', role: 'submitter' });
+    const first = await awaitedBuild();
+    await setBuilders(after);
+    const second = await awaitedBuild();
+    expect(second.id).not.toBe(first.id);
+    expect({ arch: second.spec.constraints?.arch, memoryMiB: second.spec.limits.memoryMiB }).toEqual(expected);
+    expect((await awaitedBuild()).id).toBe(second.id);
+    await grid.close();
+  }),
+);
+
+it.each([
   [3_900, 2_876],
   [2_500, 2_048],
   [64_000, 4_096],
