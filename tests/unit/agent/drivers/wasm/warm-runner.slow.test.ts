@@ -47,7 +47,7 @@ interface Scene {
   /** The ids of the runner processes, in the order of their start. */
   readonly pids: readonly number[];
   start(more?: Partial<PreparedAttempt>, input?: string): Attempt;
-  /** Fires the pending timers of this duration. The driver's timers never fire by themselves. */
+  /** Advances the clock, and fires the pending timers of this duration. The driver's timers never fire by themselves. */
   expire(ms: number): void;
   close(): Promise<void>;
 }
@@ -68,7 +68,8 @@ async function scene(module: Uint8Array, sandbox: Sandbox = best): Promise<Scene
     pids.push(pidOf(child));
     return child;
   };
-  const host = { clock: realHost().clock, scheduler: { ...realHost().scheduler, after } };
+  let now = 0;
+  const host = { clock: { ...realHost().clock, now: () => now }, scheduler: { ...realHost().scheduler, after } };
   const driver = createWasmDriver({ host, sandbox: { ...sandbox, spawn } });
   onTestFinished(() => driver.close());
   let count = 0;
@@ -84,7 +85,8 @@ async function scene(module: Uint8Array, sandbox: Sandbox = best): Promise<Scene
       return { result, logs, output: () => readFileSync(outputPath) };
     },
     expire(ms) {
-      for (const timer of timers) if (timer.ms === ms && timers.delete(timer)) timer.run();
+      now += ms;
+      for (const timer of [...timers].filter((each) => each.ms === ms)) if (timers.delete(timer)) timer.run();
     },
     close: () => driver.close(),
   };
@@ -176,7 +178,7 @@ describe('a warm runner', () => {
     await grid.start().result;
     const spinning = grid.start({ args: SPIN });
     await waitUntil('the module runs', () => spinning.logs.stderr !== '');
-    grid.expire(60_000);
+    for (let slice = 0; slice < 6; slice++) grid.expire(10_000);
     const reason = expect.stringMatching(/60 s.*limits\.timeoutSeconds/) as string;
     expect(await spinning.result).toEqual({ ok: false, reason, seconds: expect.any(Number) as number });
     expect(grid.pids.map(isAlive)).toEqual([false]);
