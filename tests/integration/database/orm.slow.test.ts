@@ -133,6 +133,8 @@ it('a start on a slow server does not say that another process migrates', async 
 it('a long migration logs its progress, and that it is safe to stop', async () => {
   const { url } = await database();
   const list = [...migrations, { name: 'endless', class: Endless }];
+  // A new database gets no warning.
+  await migrate(await orm(url, migrations.slice(0, 1)));
   const [first, second] = [await orm(url, list), await orm(url, list)];
   const watcher = await connectSql(url, 30_000);
   const [host, log] = [virtualHost(1), logRecord()];
@@ -141,7 +143,7 @@ it('a long migration logs its progress, and that it is safe to stop', async () =
   expect(log.lines).toEqual([]);
   await host.advance(3_000);
   await host.advance(15_000);
-  const line = expect.stringMatching(/^warn .*step 3 of 3 is running.*It is safe to stop.*endless/);
+  const line = expect.stringMatching(/^warn .*step 2 of 2 is running.*It is safe to stop.*endless/);
   expect(log.lines).toEqual([line, line]);
 
   const [otherHost, otherLog] = [virtualHost(2), logRecord()];
