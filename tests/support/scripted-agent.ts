@@ -120,8 +120,10 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
     onOpen: () => opened.resolve(),
     onRefused: (reason) => opened.reject(new Error(`the grid refuses the agent: ${reason}`)),
     onMessage(message) {
-      const isLoaded = message.type === 'loadModel' ? loads() : undefined;
-      if (isLoaded !== undefined) tellState(isLoaded ? 'ready' : 'failed');
+      if (message.type === 'loadModel') {
+        const isLoaded = loads();
+        tellState(isLoaded === undefined ? 'loading' : isLoaded ? 'ready' : 'failed');
+      }
       if (message.type === 'cancelGeneration') cancel(message.generation);
       if (message.type === 'generate' || message.type === 'compute') begin(message);
     },
@@ -139,7 +141,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
     nextBeat = host.scheduler.after(HEARTBEAT_MS, beat);
   }
 
-  function tellState(state: 'ready' | 'failed'): void {
+  function tellState(state: 'loading' | 'ready' | 'failed'): void {
     link.send({ type: 'modelState', model, state, memoryBytes: state === 'ready' ? 1 : 0 });
   }
 
