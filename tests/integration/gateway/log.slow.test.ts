@@ -14,7 +14,7 @@ it('an emptied log is reported as truncated, not as bad input', async () => {
   const grid = await startGrid();
   onTestFinished(() => endWithoutLeak(grid));
   const [kept, keys] = [path.join(grid.folder, 'head.json'), path.join(grid.folder, 'keys.json')];
-  expect(await grid.corpgrid('log')).toMatchObject({ code: 2, stderr: expect.stringContaining('the log is empty') as string });
+  expect(await grid.corpgrid('log')).toMatchObject({ code: 2, stderr: expect.stringContaining('the transparency log is empty') as string });
 
   const head = JSON.stringify(signHead({ size: 2, root: sha256(Buffer.from('two jobs')) }, { key: generateKeyPair(), at: 1 }));
   await writeFile(kept, head);
