@@ -12,6 +12,7 @@ import { MIB } from '#contract/primitives.ts';
 import { proxyFor, type ProxySettings } from '#runtime/net/proxy.ts';
 
 import { pageLinks } from './page-links.ts';
+import { sharedLookup } from './shared-lookup.ts';
 import { hasCredentials, type Source } from './sources/source.ts';
 
 /**
@@ -126,7 +127,7 @@ async function fetchSource(
     const proxy = settings && proxyFor(url, settings);
     let dispatcher = dispatchers.get(proxy);
     if (dispatcher === undefined) {
-      const tls = { secureContext: createSecureContext({ ca: [...authorities] }) };
+      const tls = { secureContext: createSecureContext({ ca: [...authorities] }), lookup: sharedLookup() };
       dispatcher = proxy === undefined ? new Agent({ connect: tls }) : new ProxyAgent({ uri: proxy, requestTls: tls, proxyTls: tls });
       dispatchers.set(proxy, dispatcher);
     }

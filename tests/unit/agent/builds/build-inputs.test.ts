@@ -1,8 +1,9 @@
+import dns from 'node:dns';
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { npmLockOf } from '#agent/builds/npm.ts';
 import { compiledRequirements, plannedRequirements } from '#agent/builds/pip.ts';
@@ -58,6 +59,17 @@ async function serve(listener: RequestListener): Promise<string> {
 }
 
 const UNPACED = { signal: new AbortController().signal };
+
+test('a relay resolves its source once for all connections, and again after a failure', async () => {
+  using lookup = vi.spyOn(dns.promises, 'lookup').mockRejectedValueOnce(new Error('no reply'));
+  const origin = await serve((_request, response) => response.writeHead(200, { connection: 'close' }).end());
+  const source = { url: new URL(origin.replace('127.0.0.1', 'localhost')) };
+  const handler = createRelay({ source, alias: 'http://source-1.invalid', hasLinks: false, proxy: undefined, authorities: [] });
+  const relay = await serve((request, response) => void handler(request, response, { path: request.url ?? '', note() {}, paced: UNPACED }));
+  const status = async () => (await fetch(`${relay}/a.whl`)).status;
+  expect([await status(), ...(await Promise.all([status(), status()])), await status()]).toEqual([502, 200, 200, 200]);
+  expect(lookup).toHaveBeenCalledTimes(2);
+});
 
 test('a request for a range of a page does not reveal the credentials in its links', async () => {
   const origin = await serve(({ headers }, response) => {
