@@ -44,7 +44,10 @@ it('saves a checkpoint at the end of its lifetime, from which an agent continues
   await idle.retired();
   expect(idle.output()).toContain('the agent ends, because it has had no work for 5 s');
   expect(await untilOver(grid.client, job)).toMatchObject({ state: 'done' });
-  expect(await corpgrid('logs', job)).toMatch(/short +released: .* it left a checkpoint\n.*idle +running\n.*idle +done/);
+  // The shard counts as suspended while its checkpoint is stored, which may take a second.
+  expect(await corpgrid('logs', job)).toMatch(
+    /short +released( \(suspended .*\))?: .* it left a checkpoint\n.*idle +running\n.*idle +done/,
+  );
   expect(await corpgrid('usage', '--by', 'device')).toContain('idle');
 });
 
