@@ -34,8 +34,9 @@ it('usage equals the sum over attempts when an agent, the coordinator and Postgr
   const { client } = grid;
   let [victim] = await startAgents(grid, ['a', 'b']);
   const device = victim?.device ?? '';
-  // Longer than the shards that are queued on devices, so that each interrupted attempt counts.
-  const job = await submit(grid, 'sleep 2.5', SHARDS);
+  // Longer than the shards that are queued on devices, so that each interrupted attempt counts. The agent measures from the
+  // sandbox's notice of the start, which may arrive late, so the command runs a little longer than the 2.5 s that must be counted.
+  const job = await submit(grid, 'sleep 2.75', SHARDS);
   const accepted = async (): Promise<number> => {
     const counts = (await client.job(job).catch(() => null))?.counts;
     return counts === undefined ? 0 : counts.provisional + counts.sealed;
