@@ -40,11 +40,19 @@ export function delays(build: JobSpec, job: JobSpec, devices: readonly DeviceRow
   return build.priority < job.priority || isStricter('power') || isStricter('owner');
 }
 
-/** Whether the build was planned for other builders than the grid has now, so that none of these may ever take it. */
+/** Whether the build was planned for other builders: none of the current ones suits it, but one would suit a new build. */
 export function isOutdated(spec: JobSpec, devices: readonly DeviceRow[]): boolean {
-  if (spec.build === undefined || buildersOf(devices).every(({ capabilities }) => capabilities === null)) return false;
-  const { constraints, limits } = buildSpec(spec.build, [spec], devices);
-  return constraints?.arch?.[0] !== spec.constraints?.arch?.[0] || limits.memoryMiB < spec.limits.memoryMiB;
+  const { build } = spec;
+  if (build === undefined) return false;
+  const hasBuilder = ({ constraints, limits }: JobSpec): boolean =>
+    buildersFor(build, constraints?.arch !== undefined, devices).some((device) => memoryMiBOf(device) >= limits.memoryMiB);
+  return !hasBuilder(spec) && hasBuilder(buildSpec(build, [spec], devices));
+}
+
+function buildersFor({ request, platform }: BuildOrder, isNative: boolean, devices: readonly DeviceRow[]): DeviceRow[] {
+  return buildersOf(devices).filter(
+    isNative ? (device) => isOf(device, platform) : imageOf(request) === undefined ? buildsAcross : isLinux,
+  );
 }
 
 const demandsSandbox = (spec: JobSpec | undefined): boolean => (spec?.resources?.sandbox ?? 'weak') !== 'weak';
@@ -53,6 +61,7 @@ const buildersOf = (devices: readonly DeviceRow[]): DeviceRow[] =>
 const isOf = ({ capabilities }: DeviceRow, platform: string): boolean => capabilities !== null && platformOf(capabilities) === platform;
 const buildsAcross = ({ capabilities }: DeviceRow): boolean => capabilities?.features?.includes(CROSS_BUILDS) === true;
 
+const memoryMiBOf = ({ capabilities }: DeviceRow): number => Math.floor((capabilities?.memoryBytes ?? 0) / MIB);
 const isLinux = ({ capabilities }: DeviceRow): boolean => capabilities?.os === 'linux';
 
 /** On Linux a builder of the platform is preferred, because it can compile packages. A Mac builds only in a grid without a Linux builder. */
@@ -64,8 +73,8 @@ function needsCrossBuild(platform: EnvironmentPlatform, devices: readonly Device
 }
 
 /** More than the default if a job has more, but never so much that it fits no builder. */
-function buildMemoryMiB(jobs: readonly JobSpec[], devices: readonly DeviceRow[]): number {
-  const largest = Math.floor(Math.max(0, ...buildersOf(devices).map(({ capabilities }) => capabilities?.memoryBytes ?? 0)) / MIB);
+function buildMemoryMiB(jobs: readonly JobSpec[], builders: readonly DeviceRow[]): number {
+  const largest = Math.max(0, ...builders.map(memoryMiBOf));
   const wanted = Math.max(...jobs.map(({ limits }) => limits.memoryMiB));
   return Math.max(BUILD_LIMITS.memoryMiB, Math.min(wanted, 2 * BUILD_LIMITS.memoryMiB, largest - BUILDER_RESERVE_MIB));
 }
@@ -81,7 +90,7 @@ export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: 
     name: `build ${environmentName(build.request)}`,
     run: ['corpgrid-build'],
     shards: { count: 1 },
-    limits: { ...BUILD_LIMITS, memoryMiB: buildMemoryMiB(jobs, devices) },
+    limits: { ...BUILD_LIMITS, memoryMiB: buildMemoryMiB(jobs, buildersFor(build, isNative, devices)) },
     // The install scripts of such a job must not run in the grade `own` either.
     ...(demandsSandbox(jobs[0]) && { resources: { sandbox: 'limited' } }),
     priority: Math.max(...jobs.map(({ priority }) => priority)),

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { buildSpec } from '#actors/services/environments/build-job.ts';
+import { buildSpec, isOutdated } from '#actors/services/environments/build-job.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { DeviceRow } from '#store/rows.ts';
@@ -70,7 +70,7 @@ it.each([
       const added = [];
       for (const name of names) {
         const [os, arch, mib = 64_000] = name.split('-') as ['linux', 'x64', string?];
-        const machine = { os, arch, memoryBytes: Number(mib) * MIB, features: ['cross-builds'] };
+        const machine = { os, arch, memoryBytes: Number(mib) * MIB, features: os === 'linux' ? ['cross-builds'] : [] };
         added.push(await grid.addDevice(`${name}-${earlier.length}`, () => 'fails', machine));
       }
       await stage.host.advance(15_000);
@@ -100,8 +100,18 @@ it.each([
   [64_000, 4_096],
 ])('the build for a large job fits a builder with %i MiB', (totalMiB, memoryMiB) => {
   const deviceOf = (builder: boolean, mib: number) =>
-    ({ builder, state: 'present', capabilities: { memoryBytes: mib * MIB } }) as DeviceRow;
+    ({ builder, state: 'present', capabilities: { os: 'linux', arch: 'x64', memoryBytes: mib * MIB } }) as DeviceRow;
   const devices = [deviceOf(true, totalMiB), deviceOf(false, 128_000)];
   const build = buildSpec({ request: environment, platform: 'linux-x64' }, [specOf({ limits: { memoryMiB: 100_000 } })], devices);
   expect(build.limits.memoryMiB).toBe(memoryMiB);
+});
+
+it('a small ARM builder gets builds of its own size, and does not replace one that an x64 builder can take', () => {
+  const builderOf = (arch: string, mib: number) =>
+    ({ builder: true, capabilities: { os: 'linux', arch, memoryBytes: mib * MIB, features: ['cross-builds'] } }) as DeviceRow;
+  const builders = [builderOf('x64', 64_000), builderOf('arm64', 3_900)];
+  const plan = (devices: DeviceRow[]) =>
+    buildSpec({ request: environment, platform: 'linux-arm64' }, [specOf({ limits: { memoryMiB: 8_192 } })], devices);
+  expect(plan(builders).limits.memoryMiB).toBe(2_876);
+  expect(isOutdated(plan(builders.slice(0, 1)), builders)).toBe(false);
 });
