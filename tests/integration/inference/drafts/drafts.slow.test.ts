@@ -74,7 +74,8 @@ it('a sliding window takes rejected tokens back without reading anything again',
   const prompt = Array.from({ length: 72 }, () => PROMPT).flat();
   const asked = request({ maxTokens: 120 }, { prompt });
   const drafted = await complete(asked, true);
-  const piecesOfPrompt = 3;
+  // Three batches up to the prompt cache's checkpoint, and one after it.
+  const piecesOfPrompt = 4;
   expect(seen.batches).toBe(piecesOfPrompt - 1 + 120 - countsOf(drafted).accepted);
   expect(countsOf(drafted).accepted).toBeGreaterThan(0);
   expectSame(drafted, await complete(asked, false));
