@@ -29,13 +29,14 @@ function meterOf({ store }: StorageServices): Meter {
 
 /** A measurement that starts after this call. Callers share it, so that a tenant's refused requests occupy one database connection. */
 export function measureStorage(services: StorageServices, tenant: string, at: number): Promise<TenantStorage> {
-  const { tenants } = meterOf(services);
+  const meter = meterOf(services);
+  const { tenants } = meter;
   const queue = tenants.get(tenant) ?? { ended: Promise.resolve() };
   tenants.set(tenant, queue);
   if (queue.next === undefined) {
     queue.next = queue.ended.then(() => {
       queue.next = undefined;
-      return services.store.measureStorage(tenant, at);
+      return services.store.measureStorage(tenant, at).finally(() => delete meter.levels);
     });
     queue.ended = queue.next.catch(() => undefined);
   }
@@ -50,7 +51,7 @@ export async function currentLevels(services: StorageServices, at: number, isWan
   return due.length === 0 ? levels : services.store.storageLevels();
 }
 
-/** For frequent requests, which ask the store at most once a second. Confirm the answer with `admitBytes`. */
+/** For frequent requests, which ask the store once a second and after a measurement. Confirm the answer with `admitBytes`. */
 export async function fullTenants(services: StorageServices, at: number): Promise<string[]> {
   const meter = meterOf(services);
   if (meter.levels === undefined || Math.abs(at - meter.levels.at) >= MEASURED_MS)
