@@ -153,9 +153,9 @@ describeRealGridUi('the shell and the administration pages', (ui) => {
   });
 
   it.each([
-    ['admin', true, ['API keys', 'Enrolment tokens', 'Tenants', 'Storage', 'Pools', 'Pool limits', 'Secrets', 'Account']],
-    ['submitter', false, ['Storage', 'Secrets', 'Account']],
-    ['viewer', false, ['Storage', 'Account']],
+    ['admin', true, ['API keys', 'Enrolment tokens', 'Tenants', 'Storage', 'Pools', 'Pool limits', 'Secrets', 'Notices', 'Account']],
+    ['submitter', false, ['Storage', 'Secrets', 'Notices', 'Account']],
+    ['viewer', false, ['Storage', 'Notices', 'Account']],
   ])('shows the role %s only what it may use', async (role, isAdmin, tabs) => {
     const page = await ui.open('/settings?tab=keys&create', { key: (await ui.createKey({ name: role, role, tenant: role })).key });
     await pageLoaded(page);

@@ -23,6 +23,7 @@ const PURPOSES: Readonly<Record<string, string>> = {
   shard: 'tracks the attempts of one job',
   tenant: 'API keys and enrolment tokens',
   usage: 'records token usage',
+  waker: 'wakes sleeping machines for waiting work',
 };
 
 /** The API and the metrics keep these protocols' released names. */
