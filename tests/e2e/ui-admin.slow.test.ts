@@ -164,6 +164,7 @@ describeRealGridUi('the shell and the administration pages', (ui) => {
     expect(await page.getByRole('tablist', { name: 'Settings' }).getByRole('tab').allInnerTexts()).toEqual(tabs);
     await click(page, `Signed in as ${role}`);
     expect(await page.getByRole('region', { name: 'Diagnostics' }).getByRole('link').allInnerTexts()).toEqual([
+      'Environments',
       'Erasures',
       'Trust',
       ...(isAdmin ? ['Actors'] : []),
