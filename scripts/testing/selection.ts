@@ -25,6 +25,9 @@ export function testFiles(): string[] {
 /** Divides files into parts of similar length. Neighbouring files stay together where they can, because they need the same tools. */
 export function divide(files: readonly string[], count: number, seconds = secondsOf): string[][] {
   const share = files.reduce((sum, file) => sum + seconds(file), 0) / count;
+  // A file that exceeds a part's length gets a part of its own, which leaves less for the others.
+  const alone = files.find((file) => seconds(file) > share);
+  if (alone !== undefined) return [[alone], ...divide(files.toSpliced(files.indexOf(alone), 1), count - 1, seconds)];
   const parts = Array.from({ length: count }, () => ({ files: [] as string[], length: 0 }));
   const isLong = (file: string): boolean => seconds(file) > share / 8;
   const longFirst = [...files.filter(isLong).sort((a, b) => seconds(b) - seconds(a)), ...files.filter((file) => !isLong(file))];
