@@ -28,7 +28,7 @@ export interface OrmOptions {
    * quarter of an hour after the server disappeared. Default: 30 s for connecting, and none for statements.
    */
   readonly timeoutMs?: number;
-  /** `Database.onLost`. All connections are then closed, so that waiting statements fail instead of hanging. */
+  /** `Database.onLost`. All connections are then closed, so that waiting statements fail. A read-only server counts as lost. */
   readonly onLost?: Database['onLost'];
 }
 
@@ -124,6 +124,12 @@ function preparePool(pool: PgPool, { url, log, timeoutMs = 0, onLost }: OrmOptio
       if (code === READ_ONLY) connection.stream.destroy();
     }),
   );
+  // A connection that only reads would otherwise stay with the former primary, and return its outdated rows.
+  pool.on('connect', (client) => {
+    if (onLost === undefined) return;
+    const readOnly = client.query("select where current_setting('transaction_read_only') = 'on'");
+    readOnly.then(({ rows }) => (rows.length > 0 ? client.connection.stream.destroy() : undefined)).catch(() => {});
+  });
   const open = new Set<PgClient>();
   pool.on('connect', (client) => void open.add(client));
   pool.on('remove', (client) => void open.delete(client));

@@ -240,6 +240,19 @@ it('statements fail as soon as their server is known to be lost', async () => {
   expect(await connection.execute('select 3 as three')).toEqual([{ three: 3 }]);
 });
 
+it('keeps no connection to a read-only server, even one that only reads', async () => {
+  const { url } = await database();
+  const admin = await connectSql(url, 30_000);
+  onTestFinished(() => admin.close());
+  const opened = await openOrm({ url, entities: [], migrations: [], log: logRecord(), onLost: () => () => undefined });
+  onTestFinished(() => opened.close(true));
+  const read = () => opened.em.fork().getConnection().execute('show transaction_read_only');
+  await admin.query('alter role current_user set default_transaction_read_only = on');
+  await Promise.allSettled([read(), read(), read()]);
+  await admin.query('alter role current_user reset default_transaction_read_only');
+  expect(await read()).toEqual([{ transaction_read_only: 'off' }]);
+});
+
 it('the MikroORM command line starts the embedded database for as long as a command takes', async () => {
   const folder = await temporaryFolder('cli');
   const root = fileURLToPath(new URL('../../../', import.meta.url));
