@@ -54,7 +54,7 @@ export interface AppendMethods {
   /**
    * Appends the shard and leases it to the device, in one commit. It does not check `maxParallel`, so all earlier shards must have finished.
    * Null if it has written nothing: at another epoch, if `appendShards` would not add the shard, if the job does not run, has shards that
-   * were never leased, or needs more than one vote of any machine, and if its tenant has a quota.
+   * were never leased, or needs more than one vote of any machine, if its tenant has a quota, and between a failover and the next claim.
    */
   appendLeased(append: SingleAppend, device: string, at: number): Promise<Lease | null>;
   /** Writes the number of its shards into the job's spec. Returns false if it has another number or has ended. Idempotent. */

@@ -9,6 +9,7 @@ import { activateJob } from './jobs/activate-job.ts';
 import { apiKeyMethods } from './api-keys.ts';
 import { checkpointMethods } from './jobs/checkpoints.ts';
 import { claim } from './claims/claim.ts';
+import { FenceNumbers } from './claims/fence-numbers.ts';
 import { clusterSecret } from './cluster-secret.ts';
 import { countInterruptions } from './jobs/interruptions.ts';
 import { jobRowMethods } from './jobs/job-rows.ts';
@@ -65,6 +66,7 @@ import { usageMethods } from './usage.ts';
  */
 export function createPostgresStore(orm: MikroORM): Store {
   const db: Database = orm.em.fork().getKysely<unknown>();
+  const fenceNumbers = new FenceNumbers();
   return {
     clusterSecret: () => clusterSecret(db, 'object-urls', () => randomBytes(32)),
     gridKeySeed: (offered) => clusterSecret(db, 'grid-key', () => offered),
@@ -100,7 +102,7 @@ export function createPostgresStore(orm: MikroORM): Store {
     noteDecided: (job, epoch, decided) => noteDecided(db, job, epoch, decided),
     ...manifestMethods(db),
 
-    claim: (request) => claim(db, request),
+    claim: (request) => claim(db, fenceNumbers, request),
     commit: (changes) => commit(db, changes),
 
     votesOf: (job, range) => votesOf(db, job, range),
@@ -122,7 +124,7 @@ export function createPostgresStore(orm: MikroORM): Store {
     ...retentionMethods(db),
     ...erasureMethods(db),
     ...reuseMethods(db),
-    ...appendMethods(db),
+    ...appendMethods(db, fenceNumbers),
 
     ...modelRecordMethods(db),
     ...answerMethods(db),

@@ -12,7 +12,8 @@ import { lockClaimable, type RunningJob, type ClaimableShard } from './lock-clai
 import { holdParallelCapacity } from './parallel-capacity.ts';
 import { isJobId } from '../rows.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
-import { nextFences, writeLeases } from './write-leases.ts';
+import type { FenceNumbers } from './fence-numbers.ts';
+import { writeLeases } from './write-leases.ts';
 import { lockCopied } from './lock-copied.ts';
 
 /**
@@ -31,7 +32,7 @@ import { lockCopied } from './lock-copied.ts';
  *
  * @throws StaleEpoch if another coordinator took a partition with running jobs
  */
-export async function claim(db: Database, asked: ClaimRequest): Promise<readonly Lease[]> {
+export async function claim(db: Database, fenceNumbers: FenceNumbers, asked: ClaimRequest): Promise<readonly Lease[]> {
   // The claim uses the epochs as they are now, even if the caller's map changes while it waits.
   const request = { ...asked, epochs: new Map(asked.epochs) };
   const devices = [...new Set(request.devices)];
@@ -49,7 +50,7 @@ export async function claim(db: Database, asked: ClaimRequest): Promise<readonly
     const claimable = await (copies ? lockCopied(tx, copies) : lockClaimable(tx, request, { running, capacities, devices, asking, at }));
     if (claimable.length === 0) return [];
     // Request the most fences that could be needed now, to save a round trip later. Unused ones cost nothing.
-    const fences = nextFences(
+    const fences = fenceNumbers.next(
       tx,
       claimable.reduce((sum, { wanted }) => sum + wanted, 0),
     );
@@ -60,8 +61,9 @@ export async function claim(db: Database, asked: ClaimRequest): Promise<readonly
     const takeAny = new Set([...jobs.values()].filter(takesAny).map(({ id }) => id));
     const limited = [...jobs.values()].flatMap(({ tenant, has_quota: hasQuota }) => (hasQuota ? tenant : []));
     const quotas = await holdQuotas(tx, [...new Set(limited)]);
+    const claiming = { ...request, fences: await fences };
     const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.remaining));
-    return leases.length === 0 ? [] : writeLeases(tx, claimable, leases, { ...request, fences: await fences });
+    return leases.length === 0 ? [] : writeLeases(tx, claimable, leases, claiming);
   });
 }
 

@@ -47,14 +47,6 @@ export function writeLeases(
   return written;
 }
 
-/** Allocates unused fence numbers, in ascending order. */
-export async function nextFences(tx: Tx, count: number): Promise<readonly number[]> {
-  const { rows } = await sql<{ seqs: string }>`
-    select string_agg(nextval('attempt_fence')::text, ',') as seqs from generate_series(1, ${count}::int)
-  `.execute(tx);
-  return rows[0]?.seqs.split(',').map(Number) ?? [];
-}
-
 /** `queued` is the array of the jobs whose leases are queued. */
 function newAttempts(leases: readonly Lease[], at: number, queued: string): RawBuilder<unknown>[] {
   if (leases.length === 0) return [];

@@ -8,6 +8,7 @@ import type { AppendedShard, AppendMethods, SingleAppend } from '../../appended-
 import type { Lease } from '../../claims.ts';
 import { partitionOf } from '../../rules/partition.ts';
 import { numbers } from '../arrays.ts';
+import type { FenceNumbers } from '../claims/fence-numbers.ts';
 import { HAS_QUOTA } from '../claims/hold-quotas.ts';
 import { inEpoch, staleEpoch } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
@@ -33,12 +34,12 @@ interface InputRecord {
   digest: string;
 }
 
-export function appendMethods(db: Database): AppendMethods {
+export function appendMethods(db: Database, fences: FenceNumbers): AppendMethods {
   const among = (job: string, indexes: readonly number[]) =>
     sql`appended_shards where job_id = ${job} and shard_index = any(${numbers(indexes)}::bigint[]) order by shard_index`;
   return {
     appendShards: async (job, epoch, shards) => (isJobId(job) ? appendShards(db, job, epoch, shards) : null),
-    appendLeased: async (append, device, at) => (isJobId(append.job) ? appendLeased(db, append, device, at) : null),
+    appendLeased: async (append, device, at) => (isJobId(append.job) ? appendLeased(db, fences, append, device, at) : null),
     closeJob: async (job, epoch, shards) => isJobId(job) && closeJob(db, job, epoch, shards),
     async appendedShards(job, indexes) {
       if (!isJobId(job)) return [];
@@ -95,7 +96,8 @@ async function appendShards(db: Database, job: string, epoch: number, shards: re
 }
 
 /** What `appendShards` and a claim would write, with the locks of both: the partition, the shards, and then the job. */
-async function appendLeased(db: Database, { job, epoch, shard }: SingleAppend, device: string, at: number): Promise<Lease | null> {
+async function appendLeased(db: Database, fences: FenceNumbers, append: SingleAppend, device: string, at: number): Promise<Lease | null> {
+  const { job, epoch, shard } = append;
   const { index, input, bytes, bundles, digest } = shard;
   const partition = partitionOf(job);
   const { rows } = await sql<{ id: number; seq: number }>`
@@ -111,7 +113,7 @@ async function appendLeased(db: Database, { job, epoch, shard }: SingleAppend, d
         and spec -> 'shards' -> 'appended' is not null and not ${HAS_QUOTA}
       for share
     ), lease as materialized (
-      select id, nextval('attempt_fence') as seq from held, running
+      select * from (select id, nextval('attempt_fence') as seq from held, running) drawn where seq > ${fences.highest}::bigint
     ), grown as (
       update unbegun_shards set total = total + 1, begun = begun + 1 from lease where job_id = ${job}::uuid
     ), inputs as (
@@ -128,7 +130,9 @@ async function appendLeased(db: Database, { job, epoch, shard }: SingleAppend, d
     select id, seq from lease
   `.execute(db);
   const [lease] = rows;
-  return lease === undefined ? null : { fence: { epoch, seq: lease.seq }, job, partition, shardId: lease.id, index, device };
+  if (lease === undefined) return null;
+  fences.issued(lease.seq);
+  return { fence: { epoch, seq: lease.seq }, job, partition, shardId: lease.id, index, device };
 }
 
 /** Locks the shards before the job, like a claim. */

@@ -34,6 +34,10 @@ it('a job ends on the promoted standby although the former primary keeps its con
   const grid = await startTestGrid({ environment: { DATABASE_URL: url.href } });
   await startAgents(grid, ['a', 'b']);
   const job = await submitPicture(grid.client, PICTURE);
+  // The standby gets the job, but misses most of its leases and votes.
+  await waitUntil('the standby has the job', async () => (await standby.admin.query(`select from jobs where id = '${job}'`)).length > 0);
+  await standby.admin.query("alter system set primary_conninfo = ''");
+  await standby.admin.query('select pg_reload_conf()');
   await untilMidJob(grid.client, job);
 
   await primary.admin.query('alter system set default_transaction_read_only = on');

@@ -107,7 +107,7 @@ export interface Tables {
   readonly owners: Map<number, NodeIncarnation>;
   /** Coordinators, by their ids. */
   readonly nodes: Map<string, MemoryNode>;
-  /** The last fence issued. Like a database sequence, it is not rolled back. */
+  /** The last fence issued. It is not rolled back, because the PostgreSQL store skips the numbers that it has issued. */
   fences: number;
   /** The last shard id issued. */
   shardIds: number;
