@@ -162,7 +162,9 @@ describe('the Debian package', () => {
     expect(await frozenJobs()).toBe('0');
 
     await guest.must('systemctl stop getty@tty1; systemd-run --unit desk -p TTYPath=/dev/tty1 /sbin/agetty --autologin ann tty1 linux');
-    await expect.poll(frozenJobs, SLOWLY).toBe('1');
+    // A terminal is in use only while someone types. The request is TIOCSTI, which fails while the login hangs up the terminal.
+    const pressKey = () => guest.run(`perl -e 'ioctl STDIN, 0x5412, my $key = " "' </dev/tty1`);
+    await expect.poll(() => pressKey().then(frozenJobs), SLOWLY).toBe('1');
     await expect.poll(inhibitors, SLOWLY).toBe('');
     expect(await findDevice('desk 1')).toMatchObject({ inUse: true });
 
