@@ -1,4 +1,4 @@
-import { parseArgs } from 'node:util';
+import { inspect, parseArgs } from 'node:util';
 
 import { actors } from './actors.ts';
 import { agents } from './agents.ts';
@@ -154,12 +154,15 @@ async function main(): Promise<number> {
   return missed.length === 0 ? 0 : 1;
 }
 
+/** A failed clean-up must not hide the error that came before it. */
+function describe(error: unknown): string {
+  return error instanceof SuppressedError ? `${describe(error.suppressed)}\n${describe(error.error)}` : inspect(error);
+}
+
 try {
   process.exitCode = await main();
 } catch (error) {
   const wrongUsage = error instanceof Error && 'code' in error && String(error.code).startsWith('ERR_PARSE_ARGS');
-  process.stderr.write(
-    `${error instanceof Error ? (wrongUsage ? `${error.message}\n${USAGE}` : (error.stack ?? error.message)) : String(error)}\n`,
-  );
+  process.stderr.write(`${wrongUsage ? `${error.message}\n${USAGE}` : describe(error)}\n`);
   process.exitCode = wrongUsage ? 2 : 1;
 }
