@@ -10,10 +10,12 @@ const builder = new TreeBuilder();
 const operations = {
   plan: builder.plan.bind(builder),
   linkStored: builder.linkStored.bind(builder),
+  resume: builder.resume.bind(builder),
   verifySome: builder.verifySome.bind(builder),
   neededPacks: builder.neededPacks.bind(builder),
   unpack: builder.unpack.bind(builder),
   finish: builder.finish.bind(builder),
+  progress: builder.progress.bind(builder),
   sweepStore,
   relocate,
   remove: (folder: string): void => rmSync(folder, { recursive: true, force: true }),

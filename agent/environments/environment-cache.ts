@@ -19,7 +19,7 @@ import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { DiskThread } from './disk-thread.ts';
 import { fetchPacks } from './fetch-packs.ts';
 import { createStandIn, type StandIn } from './stand-in.ts';
-import type { Touched } from './tree-builder.ts';
+import type { Progress, Touched } from './tree-builder.ts';
 
 /**
  * The environments on one machine:
@@ -29,7 +29,7 @@ import type { Touched } from './tree-builder.ts';
  *
  * Each tenant has a store of its own, so that naming a hash never yields another tenant's file.
  *
- * Only a tree that this process has built is mounted. Any other one, from an earlier run or an interrupted download, just keeps its files in
+ * Only a tree that this process has built is mounted. Any other one, from an earlier run or a failed download, just keeps its files in
  * the store until a new tree has linked and verified them. So nothing needs fsync, a crash leaves nothing to repair, and downloads resume.
  */
 
@@ -92,6 +92,8 @@ interface Tree {
   /** The disk space that it takes besides its files. */
   ownBytes: number;
   standIn?: StandIn;
+  /** Set if its attempt was stopped. Copies may overtake each attempt of a slow machine in less time than it takes to link a new tree. */
+  progress?: Progress | null;
   usedAt: number;
   /** Null unless it may be mounted. */
   environment: Environment | null;
@@ -257,19 +259,19 @@ export class EnvironmentCache implements SharedCache {
     try {
       const head = await readHead(archive);
       const { description, ownBytes, fileBytes, streamBytes } = await thread.call('plan', head, id);
-      const { maxBytes, now } = this.#options;
+      const { maxBytes } = this.#options;
       if (ownBytes + fileBytes > maxBytes) {
         throw new NoRoomError(`the environment needs ${mib(ownBytes + fileBytes)}, and this machine's cache has ${mib(maxBytes)}: ${FIX}`);
       }
-      for (const folder of [filesOf(store), treesOf(store)]) await mkdir(folder, { recursive: true, mode: 0o700 });
-      // A new name each time, because an idle sandbox may still have an evicted tree mounted.
-      const folder = await mkdtemp(path.join(treesOf(store), `${key}-${ownBytes}-`));
-      const created: Tree = { key, store, folder, ownBytes, usedAt: now(), environment: null };
+      const created = (await this.#stopped(key)) ?? (await this.#newTree(key, store, ownBytes));
+      const { folder, progress } = created;
+      created.progress = null;
       const place = { store: filesOf(store), root: path.join(folder, 'root'), partial: partialOf(created) };
-      this.#trees.add((tree = created));
+      tree = created;
+      await rm(place.partial, { recursive: true, force: true });
       await mkdir(place.partial);
       const missingBytes = await this.#space.run(async () => {
-        const missing = await thread.call('linkStored', place);
+        const missing = await (progress ? thread.call('resume', place, progress) : thread.call('linkStored', place));
         for (const earlier of this.#trees) if (earlier.key === key && earlier !== created) await this.#evict(earlier, thread);
         await this.#measure(thread);
         return missing;
@@ -281,13 +283,19 @@ export class EnvironmentCache implements SharedCache {
       });
       for (let step; (step = await thread.call('verifySome')); await passed(step)) await pace?.bulk.untilAllowed(pace, signal);
       const packs = await thread.call('neededPacks');
-      await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes).then(passed));
+      try {
+        await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes).then(passed));
+      } catch (error) {
+        if (signal?.aborted === true) tree.progress = await thread.call('progress');
+        throw error;
+      }
       await thread.call('finish');
       const root = this.#options.relocates === true ? await this.#relocate(tree, place.root, thread) : place.root;
       await this.#touch(tree);
       return (tree.environment = { ...description, folder: root, store: store.folder });
     } catch (error) {
-      store.isExact = false;
+      if (tree?.progress) store.reservedBytes -= tree.progress.missingBytes;
+      else if (tree !== undefined) store.isExact = false;
       if (tree !== undefined) await this.#abandon(tree, error, thread).catch(() => undefined);
       if (!(error instanceof EnvironmentError)) throw error;
       const fix = 'delete it with `corpgrid environments delete ID`, so that the next job builds it again';
@@ -297,6 +305,30 @@ export class EnvironmentCache implements SharedCache {
       store.reservedBytes = 0;
       await thread.close();
     }
+  }
+
+  /** The tree that a stopped attempt has left, unless the machine's owner has deleted it. */
+  #stopped(key: string): Promise<Tree | undefined> {
+    // An eviction may have begun before the environment had a user again.
+    return this.#space.run(async () => {
+      const tree = [...this.#trees].find((each) => each.key === key && each.progress);
+      return (
+        tree &&
+        this.#touch(tree).then(
+          () => tree,
+          () => undefined,
+        )
+      );
+    });
+  }
+
+  async #newTree(key: string, store: Store, ownBytes: number): Promise<Tree> {
+    for (const folder of [filesOf(store), treesOf(store)]) await mkdir(folder, { recursive: true, mode: 0o700 });
+    // A new name each time, because an idle sandbox may still have an evicted tree mounted.
+    const folder = await mkdtemp(path.join(treesOf(store), `${key}-${ownBytes}-`));
+    const tree = { key, store, folder, ownBytes, usedAt: this.#options.now(), environment: null };
+    this.#trees.add(tree);
+    return tree;
   }
 
   /** The verified files of an interrupted download stay for the next attempt. */
@@ -332,7 +364,7 @@ export class EnvironmentCache implements SharedCache {
   }
 
   async #evict(tree: Tree, thread: DiskThread): Promise<void> {
-    tree.environment = null;
+    tree.environment = tree.progress = null;
     await tree.standIn?.remove().catch(() => undefined);
     await thread.call('remove', tree.folder);
     this.#trees.delete(tree);

@@ -45,6 +45,13 @@ export interface TreePlace {
   readonly partial: string;
 }
 
+/** How far a download has come. The tree's other files are verified. */
+export interface Progress {
+  /** The stored names of the files that the tree lacks, and their disk space. */
+  readonly missing: ReadonlySet<string>;
+  readonly missingBytes: number;
+}
+
 interface StoredFile {
   readonly name: string;
   readonly executable: boolean;
@@ -152,6 +159,13 @@ export class TreeBuilder {
     return missingBytes;
   }
 
+  /** In place of `linkStored`, for a tree that another builder has left at this progress. */
+  resume(place: TreePlace, { missing, missingBytes }: Progress): number {
+    [this.#place, this.#verified] = [place, this.#contents.length];
+    for (const { files } of this.#contents) for (const file of files) file.isMissing = missing.has(file.name);
+    return missingBytes;
+  }
+
   /** Hashes the linked files, because the store is written without fsync. Each call does a short part, and the last returns null. */
   verifySome(): Touched | null {
     const touched: Touched = { bytes: 0, files: [] };
@@ -208,6 +222,15 @@ export class TreeBuilder {
     for (const folder of this.#folders()) fs.utimesSync(folder, FILE_TIME, FILE_TIME);
   }
 
+  /** In place of `finish`. Null if a pack was written only in part. */
+  progress(): Progress | null {
+    if (this.#hasFailed) return null;
+    const missing = this.#contents.flatMap(({ size, files }) =>
+      files.flatMap(({ name, isMissing }) => (isMissing ? { name, size: onDisk(size) } : [])),
+    );
+    return { missing: new Set(missing.map(({ name }) => name)), missingBytes: totalSize(missing) };
+  }
+
   /** Returns the files that it has written to. */
   #writeFrom(from: number, bytes: Uint8Array): string[] {
     const written: string[] = [];
@@ -219,6 +242,7 @@ export class TreeBuilder {
       else this.#writePart(content, part, isComplete);
       for (const file of content.files) written.push(isComplete ? `${this.#place.store}/${file.name}` : this.#partialOf(file));
       if (!isComplete) break;
+      for (const file of content.files) file.isMissing = false;
       this.#wanted.pop();
     }
     return written;

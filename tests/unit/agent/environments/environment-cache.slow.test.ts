@@ -34,18 +34,20 @@ async function sceneOf(maxBytes = 100 * MIB) {
     pack: (files: TreeFiles) => packFiles(parent, files),
     treeOf: (archive: Archive, tenant?: string) => use(archive, (root) => describeTree(root), tenant),
     restart: async () => void (cache = await open()),
+    bytes: () => cache.bytes(),
     cached: () => cache.vitals().environments ?? [],
     stored: () => globSync('*/files/*', { cwd: folder }).map((name) => path.join(folder, name)),
   };
 }
 
 /** Fails once `bytes` of the archive have been read. */
-function breaking(archive: Archive, bytes: number): Archive {
+function breaking(archive: Archive, bytes: number, attempt?: AbortController): Archive {
   let left = bytes;
   const read: Archive['read'] = (start, end, take) =>
     archive.read(start, end, (chunk) => {
-      if ((left -= chunk.length) < 0) throw new Error('stopped');
-      return take(chunk);
+      if ((left -= chunk.length) >= 0) return take(chunk);
+      attempt?.abort();
+      throw new Error('stopped');
     });
   return { ...archive, read };
 }
@@ -188,6 +190,22 @@ describe('the cache of environments', { timeout: 60_000 }, () => {
     expect([stopped.status, waiting]).toEqual(['rejected', { status: 'fulfilled', value: describeTree(archive.folder) }]);
     expect(archive.sent).toBeLessThan(archive.size + 2 * PACK_BYTES);
     expect(globSync('*/trees/*', { cwd: scene.folder })).toHaveLength(1);
+  });
+
+  it.each(['kept', 'deleted'])('continues the tree of stopped attempts instead of linking a new one (%s)', async (cache) => {
+    const scene = await sceneOf();
+    const archive = await scene.pack({ a: 'shifts the files across packs', ...packages(20) });
+    const trees = new Set<string>();
+    for (const attempt of [new AbortController(), new AbortController()]) {
+      await expect(scene.use(breaking(archive, 9 * MIB, attempt), String, 'a', attempt.signal)).rejects.toThrow('stopped');
+      for (const tree of globSync(`${scene.folder}/*/trees/*/root`)) trees.add(tree);
+    }
+    if (cache === 'deleted') rmSync(scene.folder, { recursive: true });
+    expect(await scene.treeOf(archive)).toEqual(describeTree(archive.folder));
+    expect(trees.add(await scene.use(archive, String)).size).toBe(cache === 'kept' ? 1 : 2);
+    const counted = await scene.bytes();
+    await scene.restart();
+    expect(await scene.bytes()).toBe(counted);
   });
 
   it('verifies its files after a restart, and downloads only the damaged ones', async () => {
