@@ -36,7 +36,7 @@ const FILES = {
 };
 
 const CLIENT = `import sys, numpy, corpgrid
-with corpgrid.Executor(os="any", pip=["numpy", "pandas"]) as grid:
+with corpgrid.Executor(os="any", pip=["numpy", "pandas"], copies=False) as grid:
     sums = {}
     while len(sums) < 2:
         sums.update(grid.map(lambda values: (sys.platform, int(values.sum())), [numpy.arange(10)] * 40))
@@ -142,7 +142,7 @@ it('one Python map with NumPy and pandas runs on Linux and on Windows', { timeou
 
 it('the Python client on Windows gets the results of Linux and of Windows', { timeout: LONG }, async () => {
   // Its Python is a copy of the environment of the previous test, with the client installed.
-  const [numpy = ''] = globSync(`${wine.pathOf(state())}/environments/*/trees/*/root/Lib/site-packages/numpy`);
+  const [numpy = expect.unreachable()] = globSync(`${wine.pathOf(state())}/environments/*/trees/*/root/Lib/site-packages/numpy`);
   const python = `${wine.home}\\python`;
   cpSync(path.join(numpy, '../../..'), wine.pathOf(python), { recursive: true });
   const needed = globSync(`${path.join(pythonWith('dev'), '../../lib')}/python*/site-packages/{cloudpickle,packaging}{,-*}`);

@@ -30,7 +30,8 @@ def summarize(seed: int) -> tuple[str, Any]:
 
 def test_one_map_runs_on_both_systems() -> None:
     seen: set[str] = set()
-    with Executor(os="any", pip=PACKAGES) as grid:
+    # Copies on Linux would overtake the calls under Wine.
+    with Executor(os="any", pip=PACKAGES, copies=False) as grid:
         for seeds in itertools.takewhile(lambda _: len(seen) < 2, (range(n, n + 40) for n in range(0, 4000, 40))):
             for seed, (system, frame) in zip(seeds, grid.map(summarize, seeds), strict=True):
                 pd.testing.assert_frame_equal(frame, summarize(seed)[1])
