@@ -27,7 +27,7 @@ export class FenceNumbers {
       select string_agg(nextval('attempt_fence')::text, ',') as seqs from generate_series(1, ${count}::int)
     `.execute(tx);
     const seqs = rows[0]?.seqs.split(',').map(Number) ?? [];
-    const [first = Infinity, last = 0] = [seqs[0], seqs.at(-1)];
+    const [first, last] = [seqs[0] ?? Infinity, seqs.at(-1) ?? 0];
     this.issued(last);
     if (first > highest) return seqs;
     // `setval` could lower the sequence again after another coordinator has raised it further.
