@@ -37,8 +37,8 @@ async function scene() {
   const archive = await create({ cwd, gzip: true }, ['build']).concat();
   const server = await serveFile(archive);
   const archives = [{ url: `${server.url}/a.tar.gz`, sha256: sha256Hex(archive), size: archive.length, files: '*' }];
-  for (const engine of ENGINES) await cp(pinsOf(engine, path.resolve(import.meta.dirname, '../../..')), pinsOf(engine));
-  await writeFile(pinsOf('cuda-13'), JSON.stringify([{ platform: `${process.platform}-${process.arch}`, archives }]));
+  for (const engine of ENGINES) await cp(pinsOf(engine, path.resolve(import.meta.dirname, '../../..')), pinsOf(engine, cwd));
+  await writeFile(pinsOf('cuda-13', cwd), JSON.stringify([{ platform: `${process.platform}-${process.arch}`, archives }]));
   const bulk = new BulkWork(realHost(), true);
   const caches = new Caches({ readDisk: () => Promise.reject(new Error('unknown')), now: () => 0, isBusy: () => false });
   const installs = new EngineInstalls({ bulk, caches, stateFolder: undefined, log });

@@ -4,6 +4,8 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
+import { ENGINES, pinsOf } from '#agent/engines/engines.ts';
+import { pinnedBuilds } from '#runtime/release/pinned-archives.ts';
 import { newInstallation } from '#tests/support/new-installation.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -25,6 +27,13 @@ async function install(npm: string) {
   const { stdout } = spawnSync(process.execPath, ['--input-type=module', '--eval', program], { cwd: root, env, encoding: 'utf8' });
   return { file, ...(JSON.parse(stdout) as { errors: unknown[]; installed: boolean; folder: string }) };
 }
+
+it('every archive of an engine is pinned at its publisher', () => {
+  const builds = ENGINES.map((engine) => pinsOf(engine)).flatMap((file) => (file.endsWith('archives.json') ? pinnedBuilds(file) : []));
+  const urls = builds.flatMap(({ archives }) => archives.map(({ url }) => url));
+  expect(urls.filter((url) => !/^https:\/\/[a-z.]+\.(org|com)\//.test(url))).toEqual([]);
+  expect(urls.filter((url) => url.includes('/nvidia_cublas-13.'))).toHaveLength(2);
+});
 
 describe.runIf(process.platform !== 'win32')('an engine of the installed package', () => {
   it('is installed into the cache without install scripts, also by two callers at once', async () => {
