@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, globSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, globSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { hostname } from 'node:os';
 import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -12,9 +13,10 @@ import { ROOT, version } from '#runtime/programs/locations.js';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { ordinaryUser, type OrdinaryUser } from '#tests/support/ordinary-user.ts';
 import { createMachine } from '#tests/support/test-machine.ts';
+import { missingLines, stepsOf } from '#tests/support/transcript.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-/** Installs the package as a new user would, outside the checkout and with the system's Node. It needs the npm registry. */
+/** Installs the package as a new user would, outside the checkout and with the system's Node. It needs the package sources and the model hub. */
 
 const MAX_INSTALLED_BYTES = 250e6;
 
@@ -167,6 +169,33 @@ async function joinMachine(corpgrid: string, env: Record<string, string>): Promi
   expect(await Promise.race([user.run([corpgrid, 'run', '--no-workdir', '--', 'echo', 'hello'], { env }), failed])).toBe('hello\n');
 }
 
+/** Types the README on a new grid, with the two changes that the installation page names. Returns the commands that it has typed. */
+async function typeReadme(prefix: string): Promise<string> {
+  const folder = `${prefix}-readme`;
+  const [server, terminal] = [user.login(), user.login()];
+  onTestFinished(async () => void (await Promise.all([terminal.end(), server.end()])));
+  for (const shell of [server, terminal]) await shell.run(`mkdir -p ${folder} && cd ${folder} && PATH=${prefix}/bin:$PATH`);
+  const started = await server.serve(`corpgrid up --with-agent --port 0 --data ${prefix}-data`, 'Ctrl-C stops it.');
+  const url = /runs at (\S+)/.exec(started)?.[1] ?? '';
+  const readme = readFileSync(path.join(ROOT, 'README.md'), 'utf8')
+    .replaceAll('./sdk/python', `${url}/python/${packPythonWheel().name}`)
+    .replaceAll('http://127.0.0.1:7070', url)
+    .replaceAll('desk-1', hostname());
+  const typed: string[] = [];
+  for (const step of stepsOf(readme)) {
+    if ('file' in step) {
+      writeFileSync(path.join(folder, step.file), step.text);
+      continue;
+    }
+    const { code, output } = step.command === 'npm start' ? { code: 0, output: started } : await terminal.run(step.command);
+    expect({ code, missing: missingLines(step.shown, output) }, `$ ${step.command}\n${output}`).toEqual({ code: 0, missing: [] });
+    typed.push(step.command);
+  }
+  return typed.join('\n');
+}
+
+const THREE_EXAMPLES = /^corpgrid run [^]*^python [^]*^corpgrid chat /m;
+
 describe('the tarball', () => {
   const tarball = (): string => at(`corpgrid-${version()}.tgz`);
   let files: string[];
@@ -195,6 +224,10 @@ describe('the tarball', () => {
     await user.run(['npm', 'install', '--global', '--prefix', at('global'), tarball()]);
     await joinMachine(at('global/bin/corpgrid'), await useGrid(at('global'), at('global/bin/corpgrid')));
   });
+
+  it("runs the README's examples from the global installation", async () => {
+    expect(await typeReadme(at('global'))).toMatch(THREE_EXAMPLES);
+  });
 });
 
 describe('the git URL', () => {
@@ -208,5 +241,9 @@ describe('the git URL', () => {
   it('works globally', async () => {
     await user.run(['npm', 'install', '--global', '--prefix', at('global-git'), url()]);
     await useGrid(at('global-git'), at('global-git/bin/corpgrid'));
+  });
+
+  it("runs the README's examples from the global installation", async () => {
+    expect(await typeReadme(at('global-git'))).toMatch(THREE_EXAMPLES);
   });
 });

@@ -7,6 +7,8 @@ import { text } from 'node:stream/consumers';
 
 import { ROOT } from '#runtime/programs/locations.js';
 
+import { openShell, type Shell } from './shell.ts';
+
 const NOBODY = 65_534;
 /** Variables that lead to the folders of the real user, or to this checkout. */
 const PERSONAL = /^(npm_|XDG_|MAMBA_ROOT|CONDA_(?!EXE)|CORPGRID_|VITEST|NODE_(ENV|OPTIONS|COMPILE_CACHE|PATH)$|INIT_CWD$)/;
@@ -21,6 +23,7 @@ export interface OrdinaryUser {
   start(command: readonly string[], call?: Call): ChildProcess;
   /** Returns the standard output. @throws with all output unless the exit code is 0 */
   run(command: readonly string[], call?: Call): Promise<string>;
+  login(): Shell;
   /** Makes the user the owner of what the test has written to the home folder. */
   adoptFiles(): void;
   remove(): void;
@@ -58,6 +61,7 @@ export function ordinaryUser(): OrdinaryUser {
       if (code !== 0) throw new Error(`${command.join(' ')} exited with ${code}:\n${stdout}\n${stderr}`);
       return stdout ?? '';
     },
+    login: () => openShell(home, environment, ids && ['setpriv', `--reuid=${NOBODY}`, `--regid=${NOBODY}`, '--clear-groups', 'bash']),
     adoptFiles,
     remove() {
       execFileSync('chmod', ['-R', 'u+w', home]);
