@@ -1,6 +1,6 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, globSync, linkSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { copyFileSync, existsSync, globSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import path from 'node:path';
@@ -226,7 +226,8 @@ it('suspends all processes of a job while a user is present, or their session do
   }
   await runs();
 
-  linkSync(wine.pathOf(wine.node), wine.pathOf('C:\\sihost.exe'));
+  // Not a hard link: Wine names a process after the link through which its file is already mapped.
+  copyFileSync(wine.pathOf(wine.node), wine.pathOf('C:\\sihost.exe'));
   const logon = wine.start(['C:\\sihost.exe', '-e', 'setInterval(() => {}, 1000)']);
   await isSuspended();
 
