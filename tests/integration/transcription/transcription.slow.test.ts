@@ -82,7 +82,8 @@ describe('OpenAI’s client', () => {
     expect((await transcribe(short.file, {}, local)).text).toBe(short.text);
     const events = await Array.fromAsync(await local.audio.transcriptions.create({ ...upload(short.file), stream: true }));
     expect(events.at(-1)).toMatchObject({ type: 'transcript.text.done', text: short.text });
-    expect((await local.audio.translations.create(upload(short.file))).text).toContain('captain');
+    // A translation has the same words, but the model may capitalize them differently.
+    expect(wordErrorRate(short.text, (await local.audio.translations.create(upload(short.file))).text)).toBe(0);
     expect(await (await fetch(`${proxy.url}/api/tags`)).json()).toEqual({ models: [] });
   });
 
