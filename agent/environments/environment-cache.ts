@@ -265,7 +265,8 @@ export class EnvironmentCache implements SharedCache {
       }
       const created = (await this.#stopped(key)) ?? (await this.#newTree(key, store, ownBytes));
       const { folder, progress } = created;
-      created.progress = null;
+      // This installation may store files that other stopped trees count as missing.
+      for (const each of this.#trees) if (each.store === store) each.progress = null;
       const place = { store: filesOf(store), root: path.join(folder, 'root'), partial: partialOf(created) };
       tree = created;
       await rm(place.partial, { recursive: true, force: true });

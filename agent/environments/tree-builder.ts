@@ -112,6 +112,8 @@ export class TreeBuilder {
   #hasFailed = false;
   /** The number of contents that `verifySome` has handled. */
   #verified = 0;
+  /** The files that earlier builders have put into the tree. */
+  #earlier: readonly string[] = [];
 
   /** Writes nothing. @throws EnvironmentError */
   plan(head: ArchiveHead, id: string): Plan {
@@ -163,6 +165,7 @@ export class TreeBuilder {
   resume(place: TreePlace, { missing, missingBytes }: Progress): number {
     [this.#place, this.#verified] = [place, this.#contents.length];
     for (const { files } of this.#contents) for (const file of files) file.isMissing = missing.has(file.name);
+    this.#earlier = this.#contents.flatMap(({ files }) => files.flatMap(({ isMissing, paths }) => (isMissing ? [] : paths)));
     return missingBytes;
   }
 
@@ -215,6 +218,8 @@ export class TreeBuilder {
   finish(): void {
     if (this.#wanted.length > 0) throw new Error('a pack of the environment was left out');
     const { root } = this.#place;
+    const lost = this.#earlier.find((path) => !fs.existsSync(`${root}/${path}`));
+    if (lost !== undefined) throw new Error(`${root}/${lost} was deleted during the installation; the next attempt installs it again`);
     for (const entry of this.#entries) {
       if (entry.type === 'file' && entry.size === 0) finishFile(fs.openSync(`${root}/${entry.path}`, 'wx', 0o600), entry.executable);
     }

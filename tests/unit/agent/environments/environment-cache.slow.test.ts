@@ -208,6 +208,24 @@ describe('the cache of environments', { timeout: 60_000 }, () => {
     expect(await scene.bytes()).toBe(counted);
   });
 
+  it('shares the files that another environment has stored since an attempt was stopped', async () => {
+    const [scene, files, attempt] = [await sceneOf(), packages(20), new AbortController()];
+    const [stopped, other] = [await scene.pack(files), await scene.pack({ ...files, z: 'other' })];
+    await expect(scene.use(breaking(stopped, 9 * MIB, attempt), String, 'a', attempt.signal)).rejects.toThrow('stopped');
+    const inodes = (root: string) => Object.keys(files).map((name) => statSync(path.join(root, name)).ino);
+    const stored = await scene.use(other, inodes);
+    expect(await scene.use(stopped, inodes)).toEqual(stored);
+  });
+
+  it('never uses a continued tree that has lost a file', async () => {
+    const [scene, attempt] = [await sceneOf(), new AbortController()];
+    const archive = await scene.pack({ a: 'is deleted', ...packages(20) });
+    await expect(scene.use(breaking(archive, 9 * MIB, attempt), String, 'a', attempt.signal)).rejects.toThrow('stopped');
+    rmSync(globSync(`${scene.folder}/*/trees/*/root/a`).join());
+    await expect(scene.treeOf(archive)).rejects.toThrow('/root/a was deleted');
+    expect(await scene.treeOf(archive)).toEqual(describeTree(archive.folder));
+  });
+
   it('verifies its files after a restart, and downloads only the damaged ones', async () => {
     const scene = await sceneOf();
     const archive = await scene.pack(packages(8));
