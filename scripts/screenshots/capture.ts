@@ -1,7 +1,10 @@
 import path from 'node:path';
 
+import type { Page } from 'playwright-core';
+
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { sidewaysOverflow, startBrowser, visit } from '#tests/support/browser.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { PAGES } from '../../ui/src/app/pages.ts';
 
@@ -21,6 +24,7 @@ export interface CaptureOptions {
 }
 
 const PHONE_WIDTH = 640;
+const QUIET_MS = 500;
 /** What a page of the route table shows only with parameters, or for another kind of job. */
 const VIEWS = [
   ...['failed', 'running', 'open'].map((kind) => `/jobs/:${kind}`),
@@ -55,6 +59,21 @@ async function parametersOf(access: GridAccess): Promise<Readonly<Record<string,
 /** `/jobs/:job` becomes `jobs-job`. */
 const nameOf = (pattern: string): string => pattern.replaceAll(/\W+/g, '-').replaceAll(/^-|-$/g, '') || 'start';
 
+/** Playwright's `networkidle` is not enough: on a slow machine it comes before the live feed, whose data starts further requests. */
+async function load(page: Page, url: string): Promise<void> {
+  const open = new Set<object>();
+  let activeAt = 0;
+  const begin = (request: object): void => void open.add(request);
+  const end = (request: object): void => void (open.delete(request), (activeAt = performance.now()));
+  await page.goto(url, { waitUntil: 'commit' });
+  page.on('request', begin).on('requestfinished', end).on('requestfailed', end);
+  await page.locator('main:has(h1):not(:has(.skeleton:visible))').waitFor();
+  await page.evaluate('document.fonts.ready');
+  activeAt = performance.now();
+  await waitUntil(`${url} has loaded`, () => open.size === 0 && performance.now() - activeAt > QUIET_MS);
+  page.off('request', begin).off('requestfinished', end).off('requestfailed', end);
+}
+
 /** Saves the pictures. Resolves to false if a page was skipped, logged an error or is wider than its window. */
 export async function capture(access: GridAccess, { out, paths, themes, widths, fullPage, report }: CaptureOptions): Promise<boolean> {
   const parameters = await parametersOf(access);
@@ -79,9 +98,7 @@ export async function capture(access: GridAccess, { out, paths, themes, widths, 
         ...appearance,
       });
       for (const { name, address } of pages) {
-        await page.goto(new URL(address, access.url).href, { waitUntil: 'networkidle' });
-        await page.locator('main:has(h1):not(:has(.skeleton:visible))').waitFor();
-        await page.evaluate('document.fonts.ready');
+        await load(page, new URL(address, access.url).href);
         const file = path.join(out, `${name}-${theme}-${width}.png`);
         await page.screenshot({ path: file, fullPage });
         report(file);
