@@ -42,7 +42,9 @@ async function parametersOf(access: GridAccess): Promise<Readonly<Record<string,
   const [deployment] = await client.deployments();
   const [entity] = deployment === undefined ? [] : await client.entities(deployment, { limit: 1 });
   const [erasure] = await client.erasures();
+  const [schedule] = await client.schedules();
   return {
+    schedule: schedule?.name,
     erasure: erasure?.id,
     deployment: deployment?.name,
     kind: entity?.kind,
