@@ -71,6 +71,18 @@ describeRealGridUi('every entry of the route table', (ui) => {
     }
   });
 
+  it('takes a shortcut in the frame in which a dialog closes, and gives each shortcut its own keys', async () => {
+    const page = await ui.open('/nowhere');
+    await pageLoaded(page);
+    await page.keyboard.press('Control+k');
+    await page.getByRole('dialog').waitFor();
+    await page.evaluate(`document.querySelector('dialog[open]').close();
+      document.activeElement.dispatchEvent(new KeyboardEvent('keydown', { key: '?', bubbles: true }))`);
+    const keys = await page.getByRole('dialog', { name: 'Keyboard' }).locator('dd').allTextContents();
+    expect(keys).toContain('gj');
+    expect(keys).toEqual([...new Set(keys)]);
+  });
+
   it.each(['viewer', 'submitter', 'inference', 'auditor'])(
     'sends no request that the role %s may not send, and offers it no forbidden button',
     async (role) => {

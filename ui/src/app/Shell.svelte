@@ -51,7 +51,7 @@
 
   const shortcuts: readonly Shortcut[] = $derived([
     ...pages.flatMap(({ nav, path }) => (nav ? [{ keys: ['g', nav.key], label: `Go to ${nav.label}`, run: () => navigate(path) }] : [])),
-    ...(may('GET /api/devices') ? [{ keys: ['g', 'c'], label: 'Go to the map of devices', run: () => navigate('/devices?view=map') }] : []),
+    ...(may('GET /api/devices') ? [{ keys: ['g', 'v'], label: 'Go to the map of devices', run: () => navigate('/devices?view=map') }] : []),
     { keys: ['/'], label: 'Filter the list', run: focusFilter },
     { keys: ['j'], label: 'Next row', run: () => focusRow(main, 1) },
     { keys: ['k'], label: 'Previous row', run: () => focusRow(main, -1) },
@@ -122,7 +122,9 @@
       return;
     }
     if (event.defaultPrevented || (isInDialog && !(event.key === '?' && help.isOpen()))) return;
-    const typing = event.target instanceof Element && event.target.closest('input:not([type="checkbox"]), textarea, select, [contenteditable]') !== null;
+    const field = event.target instanceof Element ? event.target.closest('input:not([type="checkbox"]), textarea, select, [contenteditable]') : null;
+    // The field of a closed dialog keeps the focus until the next frame.
+    const typing = field !== null && field.closest('dialog:not([open])') === null;
     const shortcut = matchShortcut({ key: event.key, modified: event.ctrlKey || event.metaKey || event.altKey, typing });
     if (shortcut === null) return;
     event.preventDefault();
