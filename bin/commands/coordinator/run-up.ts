@@ -1,3 +1,4 @@
+import { flushCompileCache } from 'node:module';
 import path from 'node:path';
 
 import { modelConverter } from '#bin/conversion/converter.ts';
@@ -69,6 +70,8 @@ export async function runUp(options: UpOptions): Promise<void> {
   // The identity provider, the model hub behind an inspecting proxy, S3 and PostgreSQL may have certificates of a company's own authority.
   trustSystemAuthorities();
   limitHeapGrowth();
+  // Node would write the cache only at the exit, too late for the local agent and for a restart after a crash.
+  flushCompileCache();
   const stopping = untilStopped();
   const folder = await beginIn(dataFolder).catch(async (error: unknown) => {
     throw await startFailure(error, dataFolder);
