@@ -5,6 +5,7 @@ import path from 'node:path';
 import { defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
+import { simulationFlags } from './bin/launcher/node-flags.js';
 import { secondsOf } from './scripts/testing/durations.ts';
 
 // docs/internals/testing.md describes the suites; scripts/test.ts selects the tier. Timeouts only tell a hang from work, also on a much
@@ -28,7 +29,7 @@ const common = {
 const shared = { ...common, isolate: false };
 // Tests of servers and grids often wait, so one more worker keeps the cores busy.
 const waiting = { ...shared, maxWorkers: availableParallelism() + 1, sequence: { groupOrder: 1 } };
-const computing = { ...shared, maxWorkers: availableParallelism(), sequence: { groupOrder: 2 } };
+const computing = { ...shared, maxWorkers: availableParallelism(), execArgv: simulationFlags(), sequence: { groupOrder: 2 } };
 const setUp = { setupFiles: ['tests/support/property-seed.ts', 'tests/support/signal-guard.ts'] };
 const withGrids = { ...setUp, testTimeout: 600_000, hookTimeout: 600_000 };
 const GRID_SUITES = 'tests/{integration,conformance,faults,e2e,architecture}';

@@ -11,6 +11,9 @@ const BIN = path.join(ROOT, 'node_modules', '.bin');
 /** TypeScript 7 checks several times as fast. Other tools still need the API of TypeScript 6. */
 const TSC = path.join(ROOT, 'node_modules', 'typescript-native', 'bin', 'tsc');
 const MODULES = 'runtime contract store actors gateway coordinator agent sdk bin ui/src scripts tests bench';
+/** Each thread of the Go type checkers resolves the shared types again, while the other checks need the cores too. */
+const CHECKERS = String(Math.min(Math.ceil(availableParallelism() / 2), 4));
+const ENVIRONMENT = { GOMAXPROCS: CHECKERS, GOGC: '200', ...process.env };
 
 interface Check {
   readonly name: string;
@@ -21,7 +24,7 @@ interface Check {
 /** @param proof what the output must contain: some tools exit with 0 when they have found no files */
 function execute(program: string, args: readonly string[], proof?: RegExp, cwd = ROOT): Promise<string | null> {
   return new Promise((resolve) => {
-    execFile(program, args, { cwd, maxBuffer: 64 * 1024 * 1024 }, (error, stdout, stderr) => {
+    execFile(program, args, { cwd, env: ENVIRONMENT, maxBuffer: 64 * 1024 * 1024 }, (error, stdout, stderr) => {
       const output = stdout + stderr;
       if (error !== null) resolve(output || error.message);
       else resolve(proof?.test(output) === false ? `${path.basename(program)} did not report any checked files:\n${output}` : null);
@@ -50,8 +53,8 @@ const PYTHON_FOLDERS = '--config pyproject.toml . ../../bench/functions ../../ex
 const CHECKS: readonly Check[] = [
   { name: 'format', run: () => tool('oxfmt', ['--check', '.']) },
   { name: 'lint', run: () => tool('oxlint', ['--type-aware', '--quiet'], /on [1-9]\d* files/) },
-  { name: 'types', run: () => execute(TSC, ['--noEmit', '-p', 'tsconfig.json']) },
-  { name: 'SDK under Node 20', run: () => execute(TSC, ['-p', 'scripts/package/tsconfig.sdk.json']) },
+  { name: 'types', run: () => execute(TSC, ['--noEmit', '--checkers', CHECKERS, '-p', 'tsconfig.json']) },
+  { name: 'SDK under Node 20', run: () => execute(TSC, ['--checkers', CHECKERS, '-p', 'scripts/package/tsconfig.sdk.json']) },
   { name: 'CLI under Node 20', run: () => script('check-cli.ts') },
   {
     name: 'types of the UI',
@@ -62,9 +65,9 @@ const CHECKS: readonly Check[] = [
     name: 'layers',
     run: () => tool('depcruise', ['--config', '.dependency-cruiser.cjs', ...MODULES.split(' ')], /\([1-9]\d{2,} modules/),
   },
+  { name: 'types of Python', run: () => python('mypy', /no issues found in [1-9]/) },
   { name: 'format of Python', run: () => python(`ruff format --check ${PYTHON_FOLDERS}`, /[1-9]\d* files already formatted/) },
   { name: 'lint of Python', run: () => python(`ruff check ${PYTHON_FOLDERS}`, /^All checks passed/) },
-  { name: 'types of Python', run: () => python('mypy', /no issues found in [1-9]/) },
   { name: 'unused code', run: () => tool('knip', ['--no-progress']) },
   { name: 'examples built from their sources', run: () => script('build-examples.ts', '--check') },
   { name: 'program of an attempt built from its sources', run: () => script('build-child.ts', '--check') },

@@ -60,7 +60,7 @@ export function nodeFlags([command], major = Number.parseInt(process.versions.no
 }
 
 /**
- * Node's flags for `npm run simulate`.
+ * Node's flags for `npm run simulate` and the unit tests.
  * @param {number} major as for `nodeFlags`
  * @returns {string[]}
  */
