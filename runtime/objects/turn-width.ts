@@ -10,6 +10,11 @@
 const MIN_GAIN = 2 / 3;
 /** Socket buffers fill or drain after a change, which is not measured. */
 const SETTLE_MS = 250;
+/**
+ * The downloads that a trial stops keep their share of the link until their socket buffers are empty, which would make every smaller width
+ * seem slower. Such a trial therefore waits as long as one download takes for these bytes, the limit of a send buffer on Linux.
+ */
+const DRAIN = { bytes: 4 * 1024 * 1024, maxMs: 10_000 };
 /** Sockets take data in bursts, so a measurement needs these bytes, or else the longer time. */
 const WINDOW = { minMs: 750, bytes: 8 * 1024 * 1024, maxMs: 2_000 };
 const HOLD_MS = { first: 4_000, afterFailure: 8_000, max: 32_000 };
@@ -29,13 +34,13 @@ export class TurnWidth {
   /** The rate of the last measurement at this width. */
   #rate = 0;
   #window: Sample | null = null;
-  #changedAt: number;
+  #settledAt: number;
   #holdUntil: number;
   #holdMs = HOLD_MS.afterFailure;
   #prefersWider = true;
 
   constructor(now: number) {
-    this.#changedAt = now;
+    this.#settledAt = now + SETTLE_MS;
     this.#holdUntil = now + HOLD_MS.first;
   }
 
@@ -56,7 +61,7 @@ export class TurnWidth {
 
   /** Bytes per millisecond; null until a measurement is complete. */
   #measure(sample: Sample): number | null {
-    if (sample.now - this.#changedAt < SETTLE_MS) return null;
+    if (sample.now < this.#settledAt) return null;
     this.#window ??= sample;
     const [ms, bytes] = [sample.now - this.#window.now, sample.sentBytes - this.#window.sentBytes];
     if (ms < (bytes >= WINDOW.bytes ? WINDOW.minMs : WINDOW.maxMs)) return null;
@@ -71,7 +76,8 @@ export class TurnWidth {
     const next = wider > width && (this.#prefersWider || narrower === width) ? wider : narrower;
     if (next === width) return;
     this.#before = { width, rate: this.#rate };
-    this.#change(next, now);
+    const drainMs = next < width ? Math.min(DRAIN.maxMs, (DRAIN.bytes * width) / this.#rate) : 0;
+    this.#change(next, now + Math.max(SETTLE_MS, drainMs));
   }
 
   #decide(before: { readonly width: number; readonly rate: number }, rate: number, now: number): void {
@@ -82,10 +88,10 @@ export class TurnWidth {
     if (better === tried) this.#holdMs = HOLD_MS.afterFailure;
     else [this.#holdUntil, this.#holdMs] = [now + this.#holdMs, Math.min(HOLD_MS.max, 2 * this.#holdMs)];
     [this.#before, this.#rate] = [null, better.rate];
-    this.#change(better.width, now);
+    this.#change(better.width, now + SETTLE_MS);
   }
 
-  #change(width: number, now: number): void {
-    [this.#value, this.#changedAt, this.#window] = [width, now, null];
+  #change(width: number, settledAt: number): void {
+    [this.#value, this.#settledAt, this.#window] = [width, settledAt, null];
   }
 }
