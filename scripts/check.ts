@@ -13,6 +13,7 @@ const TSC = path.join(ROOT, 'node_modules', 'typescript-native', 'bin', 'tsc');
 const MODULES = 'runtime contract store actors gateway coordinator agent sdk bin ui/src scripts tests bench';
 /** Each thread of the Go type checkers resolves the shared types again, while the other checks need the cores too. */
 const CHECKERS = String(Math.min(Math.ceil(availableParallelism() / 2), 4));
+/** Half as many garbage collections save time, and cost half as much memory again. */
 const ENVIRONMENT = { GOMAXPROCS: CHECKERS, GOGC: '200', ...process.env };
 
 interface Check {
