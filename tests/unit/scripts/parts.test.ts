@@ -32,13 +32,13 @@ describe('the parts of the tests', () => {
 
 describe.runIf(process.platform === 'linux')('.ci/run, with a double of npm', () => {
   it.each([
-    ['', '', '8 passed, 0 failed'],
+    ['', '', '7 passed, 0 failed'],
     ['--full --part 1/12', '', '8 passed, 0 failed'],
     ['--full --part 11/12', '', '6 passed, 0 failed'],
-    ['', '"tools --") exit 1;;', '7 passed, 1 failed'],
+    ['--full', '"tools --") exit 1;;', '7 passed, 1 failed'],
     ['', '*--list) exit 1;;', '0 passed, 1 failed'],
-    ['', 'test*) exit 1;;', '3 passed, 1 failed'],
-    ['', 'test*) echo 3 passed, 2 failed, 1 skipped; exit 1;;', '6 passed, 2 failed'],
+    ['--full', 'test*) exit 1;;', '3 passed, 1 failed'],
+    ['--full', 'test*) echo 3 passed, 2 failed, 1 skipped; exit 1;;', '6 passed, 2 failed'],
   ])('counts its steps: %s %s', async (flags, fault, last) => {
     const folder = await temporaryFolder('ci');
     writeFileSync(path.join(folder, 'npm'), `#!/bin/sh\nshift 2; case "$*" in ${fault} test*) echo 5 passed, 0 failed;; esac`, {
