@@ -35,7 +35,7 @@ describe.runIf(process.platform === 'linux')('.ci/run, with a double of npm', ()
     ['', '', '7 passed, 0 failed'],
     ['--full --part 1/12', '', '8 passed, 0 failed'],
     ['--full --part 11/12', '', '6 passed, 0 failed'],
-    ['--full', '"tools --") exit 1;;', '7 passed, 1 failed'],
+    ['--full', '"tools -- --full") exit 1;;', '7 passed, 1 failed'],
     ['', '*--list) exit 1;;', '0 passed, 1 failed'],
     ['--full', 'test*) exit 1;;', '3 passed, 1 failed'],
     ['--full', 'test*) echo 3 passed, 2 failed, 1 skipped; exit 1;;', '6 passed, 2 failed'],
