@@ -7,6 +7,8 @@ import { TurnWidth } from './turn-width.ts';
  * when all others do. Other objects do not wait for it.
  *
  * A waiting download has its response, and gets one byte now and then. So every client and proxy waits, and none needs to know of turns.
+ *
+ * A client fetches several gigabytes in consecutive ranges. A range that continues a completed one goes first, so the client keeps its turn.
  */
 
 /** A shorter response never waits. */
@@ -26,6 +28,8 @@ interface Queue {
   /** The first `width.value` have their turn. */
   readonly downloads: Download[];
   readonly width: TurnWidth;
+  /** The offsets at which completed responses have ended. */
+  readonly ends: Set<number>;
   sentBytes: number;
   timer: Cancellable;
 }
@@ -38,16 +42,22 @@ export class DownloadTurns {
     this.#time = time;
   }
 
-  /** Yields the bytes of `source`, at full speed while the download has its turn. It leaves the queue as soon as `closed` aborts. */
-  async *pace(object: string, source: AsyncIterable<Uint8Array>, closed: AbortSignal): AsyncGenerator<Uint8Array> {
+  /**
+   * Yields the bytes of `source`, at full speed while the download has its turn. It leaves the queue as soon as `closed` aborts.
+   * @param start the offset of `source` in the object
+   */
+  async *pace(object: string, start: number, source: AsyncIterable<Uint8Array>, closed: AbortSignal): AsyncGenerator<Uint8Array> {
     const queue = this.#queues.get(object) ?? this.#open(object);
     const download: Download = { wake() {} };
     const mustWait = (): boolean => queue.downloads.indexOf(download) >= queue.width.value;
     const leave = (): void => this.#leave(object, queue, download);
-    queue.downloads.push(download);
+    if (queue.ends.has(start)) queue.downloads.unshift(download);
+    else queue.downloads.push(download);
     closed.addEventListener('abort', leave);
     try {
+      let end = start;
       for await (const chunk of source) {
+        end += chunk.length;
         let at = 0;
         while (at < chunk.length && mustWait()) {
           await this.#wait(download);
@@ -57,6 +67,7 @@ export class DownloadTurns {
         queue.sentBytes += chunk.length - at;
         if (at < chunk.length) yield chunk.subarray(at);
       }
+      queue.ends.add(end);
     } finally {
       closed.removeEventListener('abort', leave);
       leave();
@@ -80,7 +91,8 @@ export class DownloadTurns {
       wakeFirst(queue);
       queue.timer = scheduler.after(SAMPLE_MS, sample);
     };
-    const queue: Queue = { downloads: [], width: new TurnWidth(clock.now()), sentBytes: 0, timer: scheduler.after(SAMPLE_MS, sample) };
+    const timer = scheduler.after(SAMPLE_MS, sample);
+    const queue: Queue = { downloads: [], width: new TurnWidth(clock.now()), ends: new Set(), sentBytes: 0, timer };
     this.#queues.set(object, queue);
     return queue;
   }

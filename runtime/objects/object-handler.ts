@@ -96,7 +96,8 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
     const closed = new AbortController();
     response.once('close', () => closed.abort());
     response.flushHeaders();
-    await pipeline(opened.stream, (source: AsyncIterable<Uint8Array>) => turns.pace(sha256, source, closed.signal), response);
+    const start = range?.first ?? 0;
+    await pipeline(opened.stream, (source: AsyncIterable<Uint8Array>) => turns.pace(sha256, start, source, closed.signal), response);
   }
 
   async function refuse(request: IncomingMessage, response: ServerResponse, error: unknown): Promise<void> {

@@ -12,6 +12,8 @@ interface Machine {
   readonly speed: number;
   readonly object?: string;
   readonly leavesAtMs?: number;
+  /** It fetches the object in this many consecutive ranges. */
+  readonly ranges?: number;
 }
 
 /** Simulates a link that its active downloads share equally. Returns, in virtual time, when each ended and its longest silence. */
@@ -19,16 +21,19 @@ async function simulate(linkSpeed: number, machines: readonly Machine[], chunks:
   const host = virtualHost(1);
   const turns = new DownloadTurns(host);
   const sending = new Set<{ speed: number; left: number; sent(): void }>();
-  async function* source() {
-    for (let n = 0; n < chunks; n++) yield CHUNK;
+  async function* source(count: number) {
+    for (let n = 0; n < count; n++) yield CHUNK;
   }
-  const runs = machines.map(({ speed, object = 'model', leavesAtMs = untilMs }) => {
+  async function* download(object: string, ranges: number, closed: AbortSignal) {
+    for (let n = 0; n < chunks; n += chunks / ranges) yield* turns.pace(object, n * CHUNK.length, source(chunks / ranges), closed);
+  }
+  const runs = machines.map(({ speed, object = 'model', leavesAtMs = untilMs, ranges = 1 }) => {
     const run = { seconds: Infinity, bytes: 0, silenceMs: 0, isOver: false };
     const closed = new AbortController();
     const leaving = host.scheduler.after(leavesAtMs, () => closed.abort());
     void (async () => {
       let lastAt = 0;
-      for await (const { length } of turns.pace(object, source(), closed.signal)) {
+      for await (const { length } of download(object, ranges, closed.signal)) {
         run.silenceMs = Math.max(run.silenceMs, host.clock.now() - start - lastAt);
         if (length > 1) await new Promise<void>((sent) => sending.add({ speed, left: length, sent }));
         [run.bytes, lastAt] = [run.bytes + length, host.clock.now() - start];
@@ -63,6 +68,13 @@ describe('downloads of one large object', () => {
     expect(new Set(runs.map(({ bytes }) => bytes))).toEqual(new Set([2000 * MB]));
     expect(Math.max(...runs.map(({ silenceMs }) => silenceMs))).toBeLessThan(5_000);
     expect(timers).toBe(0);
+  });
+
+  it('keep their turn from one range to the next', async () => {
+    const machines = fleet(10, 100).map((machine) => ({ ...machine, ranges: 4 }));
+    const { runs } = await simulate(100, machines, 400);
+    for (const [n, { seconds }] of runs.entries()) expect(seconds).toBeLessThan(1.2 * 20 * (n + 1));
+    expect(new Set(runs.map(({ bytes }) => bytes))).toEqual(new Set([2000 * MB]));
   });
 
   it('run together as far as the link serves them at full speed', async () => {
