@@ -8,7 +8,7 @@ import { TurnWidth } from './turn-width.ts';
  *
  * A waiting download has its response, and gets one byte now and then. So every client and proxy waits, and none needs to know of turns.
  *
- * A client fetches several gigabytes in consecutive ranges. A range that continues a completed one goes first, so the client keeps its turn.
+ * A client fetches several gigabytes in consecutive ranges. The first range that continues a completed one takes its place.
  */
 
 /** A shorter response never waits. */
@@ -16,10 +16,20 @@ export const TURN_BYTES = 16 * 1024 * 1024;
 /** Well below the ten seconds after which an agent takes a download for stalled. */
 const KEEP_ALIVE_MS = 2_000;
 const SAMPLE_MS = 250;
+/** How long the place of a completed range is kept. Its last bytes may still be in the socket buffers. */
+const PLACE_MS = 30_000;
 
 type Time = Pick<Host, 'clock' | 'scheduler'>;
 
+export interface Span {
+  readonly object: string;
+  readonly start: number;
+  readonly length: number;
+}
+
 interface Download {
+  /** The lowest goes first. */
+  readonly place: number;
   /** Ends its wait early. */
   wake(): void;
 }
@@ -28,8 +38,8 @@ interface Queue {
   /** The first `width.value` have their turn. */
   readonly downloads: Download[];
   readonly width: TurnWidth;
-  /** The offsets at which completed responses have ended. */
-  readonly ends: Set<number>;
+  /** The completed ranges that none has continued yet. */
+  completed: { readonly end: number; readonly place: number; readonly at: number }[];
   sentBytes: number;
   timer: Cancellable;
 }
@@ -37,27 +47,22 @@ interface Queue {
 export class DownloadTurns {
   readonly #time: Time;
   readonly #queues = new Map<string, Queue>();
+  #arrivals = 0;
 
   constructor(time: Time) {
     this.#time = time;
   }
 
-  /**
-   * Yields the bytes of `source`, at full speed while the download has its turn. It leaves the queue as soon as `closed` aborts.
-   * @param start the offset of `source` in the object
-   */
-  async *pace(object: string, start: number, source: AsyncIterable<Uint8Array>, closed: AbortSignal): AsyncGenerator<Uint8Array> {
+  /** Yields the bytes of `source`, at full speed while the download has its turn. It leaves the queue as soon as `closed` aborts. */
+  async *pace({ object, start, length }: Span, source: AsyncIterable<Uint8Array>, closed: AbortSignal): AsyncGenerator<Uint8Array> {
     const queue = this.#queues.get(object) ?? this.#open(object);
-    const download: Download = { wake() {} };
+    const download = this.#join(queue, start);
     const mustWait = (): boolean => queue.downloads.indexOf(download) >= queue.width.value;
     const leave = (): void => this.#leave(object, queue, download);
-    if (queue.ends.has(start)) queue.downloads.unshift(download);
-    else queue.downloads.push(download);
     closed.addEventListener('abort', leave);
     try {
-      let end = start;
+      let left = length;
       for await (const chunk of source) {
-        end += chunk.length;
         let at = 0;
         while (at < chunk.length && mustWait()) {
           await this.#wait(download);
@@ -65,13 +70,23 @@ export class DownloadTurns {
         }
         if (closed.aborted) return;
         queue.sentBytes += chunk.length - at;
+        // The next request can arrive as soon as the last bytes are written.
+        if ((left -= chunk.length) === 0) queue.completed.push({ end: start + length, place: download.place, at: this.#time.clock.now() });
         if (at < chunk.length) yield chunk.subarray(at);
       }
-      queue.ends.add(end);
     } finally {
       closed.removeEventListener('abort', leave);
       leave();
     }
+  }
+
+  #join(queue: Queue, start: number): Download {
+    const since = this.#time.clock.now() - PLACE_MS;
+    const continued = queue.completed.find(({ end, at }) => end === start && at >= since);
+    queue.completed = queue.completed.filter((range) => range !== continued && range.at >= since);
+    const download: Download = { place: continued?.place ?? this.#arrivals++, wake() {} };
+    queue.downloads.splice(queue.downloads.findLastIndex(({ place }) => place <= download.place) + 1, 0, download);
+    return download;
   }
 
   #wait(download: Download): Promise<void> {
@@ -92,7 +107,7 @@ export class DownloadTurns {
       queue.timer = scheduler.after(SAMPLE_MS, sample);
     };
     const timer = scheduler.after(SAMPLE_MS, sample);
-    const queue: Queue = { downloads: [], width: new TurnWidth(clock.now()), ends: new Set(), sentBytes: 0, timer };
+    const queue: Queue = { downloads: [], width: new TurnWidth(clock.now()), completed: [], sentBytes: 0, timer };
     this.#queues.set(object, queue);
     return queue;
   }

@@ -96,8 +96,8 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
     const closed = new AbortController();
     response.once('close', () => closed.abort());
     response.flushHeaders();
-    const start = range?.first ?? 0;
-    await pipeline(opened.stream, (source: AsyncIterable<Uint8Array>) => turns.pace(sha256, start, source, closed.signal), response);
+    const span = { object: sha256, start: range?.first ?? 0, length: headers['content-length'] };
+    await pipeline(opened.stream, (source: AsyncIterable<Uint8Array>) => turns.pace(span, source, closed.signal), response);
   }
 
   async function refuse(request: IncomingMessage, response: ServerResponse, error: unknown): Promise<void> {

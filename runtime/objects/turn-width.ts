@@ -3,7 +3,8 @@
  *
  *   holding ──its time is over, or the rate has halved──▶ trying ──one measurement──▶ holding, with the better of the two widths
  *
- * A trial that changes nothing slows the downloads whose turn it is, so the next one comes later, and goes the other way.
+ * After a successful trial, the next step in that direction starts at once. A trial that changes nothing slows the downloads whose turn it
+ * is, so the next one comes later, and goes the other way.
  */
 
 /** A further download must add this share of the others' mean rate. One that does slows a lone download by at most a fifth. */
@@ -11,12 +12,15 @@ const MIN_GAIN = 2 / 3;
 /** Socket buffers fill or drain after a change, which is not measured. */
 const SETTLE_MS = 250;
 /**
- * The downloads that a trial stops keep their share of the link until their socket buffers are empty, which would make every smaller width
- * seem slower. Such a trial therefore waits as long as one download takes for these bytes, the limit of a send buffer on Linux.
+ * Stopped downloads keep their share of the link until their socket buffers are empty, which would make every smaller width seem slower.
+ * Its measurement therefore waits as long as one download takes for these bytes: Linux's default limits of a send buffer and of the
+ * receive buffer of a proxy in front of the link.
  */
-const DRAIN = { bytes: 4 * 1024 * 1024, maxMs: 10_000 };
-/** Sockets take data in bursts, so a measurement needs these bytes, or else the longer time. */
-const WINDOW = { minMs: 750, bytes: 8 * 1024 * 1024, maxMs: 2_000 };
+const DRAIN = { bytes: 10 * 1024 * 1024, maxMs: 10_000 };
+/** A socket takes over a megabyte at once, so a measurement needs these bytes for each download, or else the longer time. */
+const WINDOW = { minMs: 750, bytes: 8 * 1024 * 1024, maxMs: 4_000 };
+/** A measurement without any bytes ends after this time. */
+const STALL_MS = 2_000;
 const HOLD_MS = { first: 4_000, afterFailure: 8_000, max: 32_000 };
 
 export interface Sample {
@@ -27,10 +31,15 @@ export interface Sample {
   readonly downloads: number;
 }
 
+interface Measured {
+  readonly width: number;
+  readonly rate: number;
+}
+
 export class TurnWidth {
   #value = 1;
   /** Set during a trial: the width before it, and its rate. */
-  #before: { readonly width: number; readonly rate: number } | null = null;
+  #before: Measured | null = null;
   /** The rate of the last measurement at this width. */
   #rate = 0;
   #window: Sample | null = null;
@@ -38,6 +47,8 @@ export class TurnWidth {
   #holdUntil: number;
   #holdMs = HOLD_MS.afterFailure;
   #prefersWider = true;
+  /** No download was left waiting by the last trial, so one that waits now need not wait for the end of the hold. */
+  #servedAll = false;
 
   constructor(now: number) {
     this.#settledAt = now + SETTLE_MS;
@@ -52,11 +63,11 @@ export class TurnWidth {
   observe(sample: Sample): void {
     const rate = this.#measure(sample);
     if (rate === null) return;
-    if (this.#before !== null) return this.#decide(this.#before, rate, sample.now);
-    const hasFallen = rate <= this.#rate / 2;
+    if (this.#before !== null) return this.#decide(this.#before, rate, sample);
+    const mayBeTooNarrow = rate <= this.#rate / 2 || (this.#servedAll && sample.downloads > this.#value);
     this.#rate = rate;
-    if (hasFallen) this.#prefersWider = true;
-    if (hasFallen || sample.now >= this.#holdUntil) this.#try(sample);
+    if (mayBeTooNarrow) this.#prefersWider = true;
+    if (mayBeTooNarrow || sample.now >= this.#holdUntil) this.#try(sample);
   }
 
   /** Bytes per millisecond; null until a measurement is complete. */
@@ -64,7 +75,8 @@ export class TurnWidth {
     if (sample.now < this.#settledAt) return null;
     this.#window ??= sample;
     const [ms, bytes] = [sample.now - this.#window.now, sample.sentBytes - this.#window.sentBytes];
-    if (ms < (bytes >= WINDOW.bytes ? WINDOW.minMs : WINDOW.maxMs)) return null;
+    const hasEnough = bytes >= WINDOW.bytes * Math.min(this.#value, sample.downloads);
+    if (ms < (bytes === 0 ? STALL_MS : WINDOW[hasEnough ? 'minMs' : 'maxMs'])) return null;
     this.#window = sample;
     return bytes / ms;
   }
@@ -72,15 +84,15 @@ export class TurnWidth {
   #try({ now, downloads }: Sample): void {
     const width = Math.min(this.#value, downloads);
     // A step of one would be lost in the noise of many downloads.
-    const [wider, narrower] = [Math.min(downloads, Math.ceil(width * 1.5)), Math.max(1, Math.floor(width / 1.5))];
+    const [wider, narrower] = [Math.min(downloads, width * 2), Math.max(1, Math.floor(width / 1.5))];
     const next = wider > width && (this.#prefersWider || narrower === width) ? wider : narrower;
     if (next === width) return;
     this.#before = { width, rate: this.#rate };
-    const drainMs = next < width ? Math.min(DRAIN.maxMs, (DRAIN.bytes * width) / this.#rate) : 0;
-    this.#change(next, now + Math.max(SETTLE_MS, drainMs));
+    this.#change(this.#before, next, now);
   }
 
-  #decide(before: { readonly width: number; readonly rate: number }, rate: number, now: number): void {
+  #decide(before: Measured, rate: number, sample: Sample): void {
+    const { now } = sample;
     const tried = { width: this.#value, rate };
     const [narrow, wide] = tried.width < before.width ? [tried, before] : [before, tried];
     const better = wide.rate >= narrow.rate * (1 + MIN_GAIN * (wide.width / narrow.width - 1)) ? wide : narrow;
@@ -88,10 +100,17 @@ export class TurnWidth {
     if (better === tried) this.#holdMs = HOLD_MS.afterFailure;
     else [this.#holdUntil, this.#holdMs] = [now + this.#holdMs, Math.min(HOLD_MS.max, 2 * this.#holdMs)];
     [this.#before, this.#rate] = [null, better.rate];
-    this.#change(better.width, now + SETTLE_MS);
+    // A trial that was too wide has measured the link, which may have capacity for a part of the step.
+    const fitting = better === narrow && tried === wide ? Math.floor((wide.rate / narrow.rate) * narrow.width + 1 - MIN_GAIN) : 0;
+    this.#change(tried, Math.max(better.width, fitting), now);
+    this.#servedAll = this.#value >= sample.downloads;
+    if (better !== tried) return;
+    if (this.#servedAll || this.#value === 1) this.#holdUntil = now + (this.#servedAll ? HOLD_MS.max : this.#holdMs);
+    else this.#try(sample);
   }
 
-  #change(width: number, settledAt: number): void {
-    [this.#value, this.#settledAt, this.#window] = [width, settledAt, null];
+  #change(from: Measured, width: number, now: number): void {
+    const drainMs = width < from.width && from.rate > 0 ? Math.min(DRAIN.maxMs, (DRAIN.bytes * from.width) / from.rate) : 0;
+    [this.#value, this.#settledAt, this.#window] = [width, now + Math.max(SETTLE_MS, drainMs), null];
   }
 }

@@ -16,16 +16,21 @@ interface Machine {
   readonly ranges?: number;
 }
 
+async function* source(count: number) {
+  for (let n = 0; n < count; n++) yield CHUNK;
+}
+
 /** Simulates a link that its active downloads share equally. Returns, in virtual time, when each ended and its longest silence. */
 async function simulate(linkSpeed: number, machines: readonly Machine[], chunks: number, untilMs = 3_000_000) {
   const host = virtualHost(1);
   const turns = new DownloadTurns(host);
   const sending = new Set<{ speed: number; left: number; sent(): void }>();
-  async function* source(count: number) {
-    for (let n = 0; n < count; n++) yield CHUNK;
-  }
   async function* download(object: string, ranges: number, closed: AbortSignal) {
-    for (let n = 0; n < chunks; n += chunks / ranges) yield* turns.pace(object, n * CHUNK.length, source(chunks / ranges), closed);
+    const length = (chunks / ranges) * CHUNK.length;
+    for (let n = 0; n < ranges; n++) {
+      if (n > 0) await new Promise<void>((resolve) => host.scheduler.after(TICK_MS, resolve));
+      yield* turns.pace({ object, start: n * length, length }, source(chunks / ranges), closed);
+    }
   }
   const runs = machines.map(({ speed, object = 'model', leavesAtMs = untilMs, ranges = 1 }) => {
     const run = { seconds: Infinity, bytes: 0, silenceMs: 0, isOver: false };
@@ -75,6 +80,25 @@ describe('downloads of one large object', () => {
     const { runs } = await simulate(100, machines, 400);
     for (const [n, { seconds }] of runs.entries()) expect(seconds).toBeLessThan(1.2 * 20 * (n + 1));
     expect(new Set(runs.map(({ bytes }) => bytes))).toEqual(new Set([2000 * MB]));
+  });
+
+  it.each([
+    { afterMs: 0, starts: [1, CHUNK.length, CHUNK.length], running: [false, true, false] },
+    { afterMs: 31_000, starts: [CHUNK.length], running: [false] },
+  ])('give the place of a completed range only to the first that continues it in time: $running', async ({ afterMs, starts, running }) => {
+    const host = virtualHost(1);
+    const turns = new DownloadTurns(host);
+    const request = (start: number) =>
+      turns.pace({ object: 'model', start, length: CHUNK.length }, source(1), new AbortController().signal);
+    const first = request(0);
+    await first.next();
+    const second = request(2).next();
+    await Promise.all([first.next(), second]);
+    await host.advance(afterMs);
+    const pieces = starts.map((start) => request(start).next());
+    await host.settle();
+    await host.advance(2_000);
+    expect((await Promise.all(pieces)).map(({ value }) => value.length > 1)).toEqual(running);
   });
 
   it('run together as far as the link serves them at full speed', async () => {
