@@ -8,7 +8,7 @@ import { TurnWidth } from './turn-width.ts';
  *
  * A waiting download has its response, and gets one byte now and then. So every client and proxy waits, and none needs to know of turns.
  *
- * A client fetches several gigabytes in consecutive ranges. The first range that continues a completed one takes its place.
+ * A client fetches several gigabytes in consecutive ranges. The first range that continues a completed one inherits its queue position.
  */
 
 /** A shorter response never waits. */
@@ -41,6 +41,7 @@ interface Queue {
   /** The completed ranges that none has continued yet. */
   completed: { readonly end: number; readonly place: number; readonly at: number }[];
   sentBytes: number;
+  firstBytes: number;
   timer: Cancellable;
 }
 
@@ -70,6 +71,7 @@ export class DownloadTurns {
         }
         if (closed.aborted) return;
         queue.sentBytes += chunk.length - at;
+        if (queue.downloads[0] === download) queue.firstBytes += chunk.length - at;
         // The next request can arrive as soon as the last bytes are written.
         if ((left -= chunk.length) === 0) queue.completed.push({ end: start + length, place: download.place, at: this.#time.clock.now() });
         if (at < chunk.length) yield chunk.subarray(at);
@@ -102,12 +104,17 @@ export class DownloadTurns {
   #open(object: string): Queue {
     const { clock, scheduler } = this.#time;
     const sample = (): void => {
-      queue.width.observe({ now: clock.now(), sentBytes: queue.sentBytes, downloads: queue.downloads.length });
+      queue.width.observe({
+        now: clock.now(),
+        sentBytes: queue.sentBytes,
+        firstBytes: queue.firstBytes,
+        downloads: queue.downloads.length,
+      });
       wakeFirst(queue);
       queue.timer = scheduler.after(SAMPLE_MS, sample);
     };
     const timer = scheduler.after(SAMPLE_MS, sample);
-    const queue: Queue = { downloads: [], width: new TurnWidth(clock.now()), completed: [], sentBytes: 0, timer };
+    const queue: Queue = { downloads: [], width: new TurnWidth(clock.now()), completed: [], sentBytes: 0, firstBytes: 0, timer };
     this.#queues.set(object, queue);
     return queue;
   }

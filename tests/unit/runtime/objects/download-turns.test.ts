@@ -112,6 +112,11 @@ describe('downloads of one large object', () => {
     expect(runs[3]?.seconds).toBeLessThan(35);
   });
 
+  it.each([1, 4])('pass a slow machine that %i stalled ones follow', async (stalled) => {
+    const { runs } = await simulate(100, [{ speed: 10 }, ...fleet(stalled, 0), { speed: 100 }], 2_000, 600_000);
+    expect([runs[0]?.seconds, runs.at(-1)?.bytes]).toEqual([Infinity, 10_000 * MB]);
+  });
+
   it('lose the place of a machine that leaves, whether it had its turn or not', async () => {
     const { runs, timers } = await simulate(100, [{ speed: 100, leavesAtMs: 1_000 }, { speed: 100, leavesAtMs: 500 }, { speed: 100 }], 40);
     expect([runs[2]?.seconds, timers]).toEqual([expect.closeTo(3, 0), 0]);

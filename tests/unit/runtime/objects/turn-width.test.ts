@@ -10,16 +10,17 @@ const BUFFER_BYTES = 5e6;
 function widthsOver(seconds: number, bytesPerSecondAt: (second: number) => number): number[] {
   const width = new TurnWidth(0);
   const buffers = Array.from({ length: DOWNLOADS }, () => 0);
-  let sentBytes = 0;
+  let [sentBytes, firstBytes] = [0, 0];
   return Array.from({ length: (seconds * 1000) / STEP_MS }, (_, step) => {
     const now = (step + 1) * STEP_MS;
     const flows = buffers.filter((bytes, n) => bytes > 0 || n < width.value).length;
     const share = (bytesPerSecondAt(now / 1000) * STEP_MS) / 1000 / flows;
+    firstBytes += share;
     for (const [n, bytes] of buffers.entries()) {
       if (n < width.value) sentBytes += BUFFER_BYTES - bytes + share;
       buffers[n] = n < width.value ? BUFFER_BYTES : Math.max(0, bytes - share);
     }
-    width.observe({ now, sentBytes, downloads: DOWNLOADS });
+    width.observe({ now, sentBytes, firstBytes, downloads: DOWNLOADS });
     return width.value;
   });
 }
@@ -42,15 +43,16 @@ it.each([10, 20, 100])('recovers on a link of %i MB/s, whichever phase of a tria
 function widthsOfSlowLinks(bytesPerSecond: number, burstBytes: number, downloadsAt: (second: number) => number): number[] {
   const width = new TurnWidth(0);
   const free = Array.from({ length: DOWNLOADS }, () => BUFFER_BYTES);
-  let sentBytes = 0;
+  let [sentBytes, firstBytes] = [0, 0];
   return Array.from({ length: 60_000 / STEP_MS }, (_, step) => {
     const now = (step + 1) * STEP_MS;
     for (const [n, before] of free.entries()) {
       const bytes = Math.min(BUFFER_BYTES, before + (bytesPerSecond * STEP_MS) / 1000);
       const taken = n < width.value ? bytes - (bytes % burstBytes) : 0;
       [free[n], sentBytes] = [bytes - taken, sentBytes + taken];
+      if (n === 0) firstBytes += taken;
     }
-    width.observe({ now, sentBytes, downloads: downloadsAt(now / 1000) });
+    width.observe({ now, sentBytes, firstBytes, downloads: downloadsAt(now / 1000) });
     return width.value;
   });
 }
