@@ -43,7 +43,7 @@ export const machine: Benchmark = {
       const packageMb = (await packageBytes(grid, token)) / 1e6;
 
       const args = ['agent', '--url', grid.url, '--state', path.join(grid.folder, 'launched')];
-      // With the variable of `npm run bench`, the launcher would stay as a second process to watch npm's shell.
+      // If it inherited `npm_lifecycle_script`, the launcher would stay as a second process to watch npm's shell.
       const environment = { CORPGRID_TOKEN: token, CORPGRID_PIN: grid.pin, npm_lifecycle_script: '' };
       const launched = startNode([path.join(ROOT, 'bin', 'corpgrid'), ...args], environment);
       const bare = startNode(['--eval', 'setInterval(() => {}, 60_000)']);

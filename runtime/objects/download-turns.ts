@@ -28,7 +28,7 @@ export interface Span {
 }
 
 interface Download {
-  /** The lowest goes first. */
+  /** The queue is sorted by this number, in ascending order. */
   readonly place: number;
   /** Ends its wait early. */
   wake(): void;
@@ -38,7 +38,7 @@ interface Queue {
   /** The first `width.value` have their turn. */
   readonly downloads: Download[];
   readonly width: TurnWidth;
-  /** The completed ranges that none has continued yet. */
+  /** The completed ranges that no request has continued yet. */
   completed: { readonly end: number; readonly place: number; readonly at: number }[];
   sentBytes: number;
   firstBytes: number;

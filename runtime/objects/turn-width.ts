@@ -1,7 +1,7 @@
 /**
  * Finds how many downloads a link serves at full speed, by trying another number now and then and comparing the total rates.
  *
- *   holding ──its time is over, the rate has halved, or a first download waits──▶ trying ──one measurement──▶ holding or trying
+ *   holding ──its time is over, the rate has halved, or downloads start to wait──▶ trying ──one measurement──▶ holding or trying
  *
  * After a successful trial, the next step in that direction starts at once. A trial that changes nothing slows the downloads whose turn it
  * is, so the next one comes later, and goes the other way.
@@ -29,7 +29,7 @@ export interface Sample {
   readonly now: number;
   /** The total so far. */
   readonly sentBytes: number;
-  /** The part of it that went to whichever download was first in the queue. */
+  /** The part of `sentBytes` that went to whichever download was first in the queue. */
   readonly firstBytes: number;
   /** Running and waiting. */
   readonly downloads: number;
@@ -53,7 +53,7 @@ export class TurnWidth {
   #prefersWider = true;
   /** No download was left waiting by the last trial, so one that waits now need not wait for the end of the hold. */
   #servedAll = false;
-  /** By which the next wider trial multiplies the width. */
+  /** The next wider trial multiplies the width by this factor. */
   #factor = 2;
 
   constructor(now: number) {
@@ -116,6 +116,7 @@ export class TurnWidth {
     // A download that arrived during a failed narrower trial still counts as the first to wait.
     this.#servedAll = this.#value >= sample.downloads || (this.#servedAll && this.#value > tried.width);
     if (better !== tried) return;
+    // Every wider trial succeeds during a stall, so that result gets only a short hold.
     if (this.#servedAll || this.#value === 1) this.#holdUntil = now + (this.#servedAll && before.rate > 0 ? HOLD_MS.max : this.#holdMs);
     else this.#try(sample);
   }
