@@ -13,7 +13,7 @@ import { connectSql } from '#runtime/database/sql-client.ts';
 
 import { startServers, stopMachine } from './cluster.ts';
 
-const LAST_RELEASE = 'ea80240e';
+const LAST_RELEASE = '1eaf9045';
 export const TENANTS = ['design', 'research'];
 /** Each model repeats its text, in four tokens. */
 export const MODELS = { up: ' one two three four', down: ' four three two one' };

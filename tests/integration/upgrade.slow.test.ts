@@ -29,6 +29,7 @@ const RELEASES = [
   { commit: 'a82aa617', format: 2 },
   { commit: '889ad600', format: 3 },
   { commit: 'ea80240e', format: 4 },
+  { commit: '1eaf9045', format: 5 },
 ];
 const countFiles = (folder: string) => ['run', '--no-workdir', '--cache', '--input', folder, '--', 'sh', '-c', 'find . -type f | wc -l'];
 const FAILS_ON_LINKS = 'find . -type f | wc -l; test {index} = 1 -o -z "$(find . -type l)"';

@@ -161,7 +161,7 @@ describe('the local agent', () => {
     expect(refused).toMatchObject({ code: 2, stderr: expect.stringMatching(/grade "own", which cannot .* image[^]*corpgrid doctor/) });
   });
 
-  it.each(['89efb181', 'ea80240e'])('is listed by the client of %s, which also shows why a job waits', async (commit) => {
+  it.each(['89efb181', 'ea80240e', '1eaf9045'])('is listed by the client of %s, which also shows why a job waits', async (commit) => {
     const program = installRelease(commit);
     const released = (...args: string[]) => runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: key }, undefined, program);
     const [device] = await grid.client.devices();

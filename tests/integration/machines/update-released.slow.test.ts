@@ -8,7 +8,9 @@ import { installRelease } from '#tests/support/release.ts';
 import { createMachine, createToken, untilJoined } from '#tests/support/test-machine.ts';
 
 // The first release has no join line.
-it.each(['a82aa617', '889ad600', 'ea80240e'])('a machine that joined the release %s updates to this version', async (commit) => {
+const VERSIONS = { a82aa617: '0.1.0', '889ad600': '0.1.0', ea80240e: '0.1.0', '1eaf9045': '0.2.0' };
+
+it.each(Object.entries(VERSIONS))('a machine that joined the release %s updates to this version', async (commit, released) => {
   const grid = await startTestGrid({ environment: { CORPGRID_TLS: 'auto' }, program: installRelease(commit) });
   const [keyFolder, file] = [path.join(grid.folder, 'release-key'), path.join(grid.folder, 'agent.release')];
   const publicKey = (await grid.corpgrid('release', 'key', '--key-dir', keyFolder)).stdout.trim();
@@ -16,7 +18,7 @@ it.each(['a82aa617', '889ad600', 'ea80240e'])('a machine that joined the release
   const machine = createMachine();
   onTestFinished(() => machine.end());
   const { id, agentVersion } = await untilJoined(grid, 'desk', machine.start(`${line} --no-service --name desk --while-in-use --slots 1`));
-  expect(agentVersion).toBe('0.1.0');
+  expect(agentVersion).toBe(released);
   // The old agent makes the new one install each engine that the machine has.
   expect(await machine.run('.local/bin/corpgrid engines install cpu')).toMatchObject({ code: 0 });
 
