@@ -8,6 +8,7 @@ import type { AccessOrder } from '#contract/agent/access-order.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream, ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
+import type { WatchRecord } from '#contract/jobs/watch-record.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { KernelLaunch } from '#contract/jobs/kernels/gpu-kernel.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
@@ -153,6 +154,10 @@ export interface PreparedProcess {
   readonly outputs?: readonly string[] | undefined;
   /** Receives what the user should know if the attempt succeeds. Left out: the driver does not look for uncollected files. */
   readonly warn?: ((warning: ShardWarning) => void) | undefined;
+  /** Receives the masked record of an attempt that ran to its end, unless the machine cannot watch. Left out: the command is not watched. */
+  readonly record?: ((record: WatchRecord) => void) | undefined;
+  /** The result is compared with those of other machines, so even `sched_getaffinity` must report the job's cores. */
+  readonly exactCores?: boolean | undefined;
   /**
    * In a local run: gets the sandbox with its files, variables and network, and no polled limits, before the outputs of a successful program
    * are collected, and after any failure. Never rejects.

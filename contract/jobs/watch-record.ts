@@ -1,0 +1,114 @@
+import { z } from 'zod';
+
+/**
+ * What a sandbox observed of a command (decision 0093). It is not signed, and its machine may lie, so it may only ever cause a message.
+ *
+ * A path is relative if it is in the working directory, which is `.`. It starts with `~` if it is in the home folder, which is also /tmp.
+ * Other paths are absolute, and because the working directory is /work, `/x` also stands for `../x`.
+ */
+
+export const OBSERVATION_KINDS = [
+  /** The command looked for this path, and did not find it. */
+  'missing',
+  /** The command checked for this path, and then created it. */
+  'created',
+  /** The grade `own` did not let the command write to this path. */
+  'denied',
+  /** The command listed this folder. The detail is the number of its visible entries, if they are too many for `present`. */
+  'listed',
+  /** Python listed this folder to find modules. The detail is that of `listed`. */
+  'imported',
+  /** A visible entry of such a folder, when the command ended. */
+  'present',
+  /** The name or path by which the command started a program of the machine. The detail is its `programDigest`. */
+  'started',
+  /** The name of a system call that the sandbox refused. */
+  'refused',
+  /** Why the record lacks something: `bound`, or `hidden` if a process forbade the reading of its memory. */
+  'incomplete',
+] as const;
+export type ObservationKind = (typeof OBSERVATION_KINDS)[number];
+
+/** The bounds of one attempt's record. */
+export const MAX_OBSERVATIONS = 4000;
+export const MAX_RECORD_CHARACTERS = 200_000;
+export const MAX_SUBJECT_LENGTH = 1024;
+
+/** PostgreSQL stores neither NUL nor an unpaired surrogate. */
+const text = (length: number): z.ZodString =>
+  z
+    .string()
+    .max(length)
+    .regex(/^[^\0\p{Surrogate}]*$/u);
+
+/** The kind, its subject, and a detail or ''. Readers ignore the kinds of later releases. */
+const Observation = z.tuple([text(32), text(MAX_SUBJECT_LENGTH), text(64)]);
+export type Observation = z.infer<typeof Observation>;
+
+export function recordCharacters(observations: readonly Observation[]): number {
+  return observations.reduce((sum, [kind, subject, detail]) => sum + kind.length + subject.length + detail.length, 0);
+}
+
+/** The record of one attempt. */
+export const WatchRecord = z.object({
+  observations: z
+    .array(Observation)
+    .max(MAX_OBSERVATIONS)
+    .refine((all) => recordCharacters(all) <= MAX_RECORD_CHARACTERS),
+  /** The time that watching took. */
+  seconds: z.number().nonnegative().max(1e9),
+  /** The attempt failed. */
+  failed: z.boolean(),
+});
+export type WatchRecord = z.infer<typeof WatchRecord>;
+
+export interface JobObservation {
+  readonly kind: string;
+  readonly subject: string;
+  readonly detail: string;
+  /** The first failed shard that has it, or else the first shard. */
+  readonly shard: number;
+  readonly failed: boolean;
+}
+
+/** The records of a job's shards together. The failed attempts of a shard that succeeded later are left out. */
+export interface JobWatchRecord {
+  /** Each one once, in the order of their shards. If they are too many, one of them is `incomplete` with the subject `bound`. */
+  readonly observations: readonly JobObservation[];
+  /** The shards that ran to their end and have no record. Zero if the job did not ask for one. */
+  readonly unwatched: number;
+  /** The time that watching took, and the whole time of the same attempts. */
+  readonly watchSeconds: number;
+  readonly seconds: number;
+}
+
+/** A shorter delay is not worth a message. */
+const NOTICEABLE_SECONDS = 0.25;
+
+/** What a record says without a look at the user's machine. `off` is the reader's setting that ends watching. */
+export function recordNotes({ observations, unwatched, watchSeconds, seconds }: JobWatchRecord, off = '--watch off'): string[] {
+  const incomplete = (why: string): JobObservation | undefined =>
+    observations.find(({ kind, subject }) => kind === 'incomplete' && subject === why);
+  const bounded = incomplete('bound');
+  const hidden = incomplete('hidden');
+  const refused = observations.filter(({ kind, failed }) => kind === 'refused' && failed);
+  const denied = observations.filter(({ kind, failed }) => kind === 'denied' && failed);
+  const isSlowed = watchSeconds >= NOTICEABLE_SECONDS && watchSeconds > (seconds - watchSeconds) / 10;
+  return [
+    refused[0] &&
+      `shard ${refused[0].shard} failed after the sandbox refused these system calls: ${subjects(refused, 12)}. docs/reference/sandbox.md has the reasons`,
+    denied[0] &&
+      `shard ${denied[0].shard} failed after the sandbox grade "own" refused to write ${subjects(denied, 3)}. \`corpgrid doctor\` on its machine says how to get the full sandbox`,
+    unwatched > 0 &&
+      `${unwatched === 1 ? '1 shard was' : `${unwatched} shards were`} not watched for missing files. That needs Linux 5.8, an agent newer than 0.2.0, and permission to use ptrace`,
+    bounded && `the record of shard ${bounded.shard} reached its bound, so further missing files are not named`,
+    hidden && `a process of shard ${hidden.shard} could not be watched, so the files that it missed are not named`,
+    isSlowed &&
+      `watching for missing files took ${watchSeconds.toFixed(1)} s of the shards' ${seconds.toFixed(1)} s; ${off} saves that time`,
+  ].filter((note) => typeof note === 'string');
+}
+
+function subjects(observations: readonly JobObservation[], limit: number): string {
+  const named = observations.slice(0, limit).map(({ subject }) => subject);
+  return named.join(', ') + (observations.length > limit ? ` and ${observations.length - limit} more` : '');
+}
