@@ -36,6 +36,8 @@ export interface AgentOptions {
   readonly site?: string | undefined;
   /** The hosts and folders that jobs may ask for; undefined for none. */
   readonly access?: OwnerAccess | undefined;
+  /** The absolute paths of further folders that commands may read. */
+  readonly software?: readonly string[] | undefined;
   /** Where the machine may serve chunks to other devices, if an admin allows that too. */
   readonly peers?: PeerPort | undefined;
   /** GGUF files, or folders of them, to offer. */

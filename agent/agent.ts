@@ -1,6 +1,7 @@
 import path from 'node:path';
 
 import { openJobAccess } from '#agent/access/job-access.ts';
+import { openSoftware } from '#agent/access/software-folders.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
 import { BulkWork } from '#agent/bulk/bulk-work.ts';
@@ -78,7 +79,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     // Check the models before enrolling, so that a bad option does not use up the token.
     const modelFolder = path.join(folder.root, CACHE_FOLDERS.models);
     const { own, others } = await listModels(options, modelFolder, host);
-    const access = await openJobAccess(options.access, { stateFolder: folder.root, scheduler: host.scheduler, log });
+    const accessContext = { stateFolder: folder.root, scheduler: host.scheduler, log };
+    const access = await openJobAccess(options.access, accessContext);
+    const listSoftware = await openSoftware(options.software ?? [], accessContext);
     const membership = await join(folder.root, key, options);
     joined = true;
     const found = await searching;
@@ -91,7 +94,13 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const whileInUse = options.whileInUse === true || options.dedicated === true;
     const isUnattended = (): boolean => opened?.isUnattended() === true;
     const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, whileInUse, isUnattended, log });
-    const runner = await openRunner(options, compute, { host, isOverDiskLimit: control.isOverDiskLimit, trialFolder: folder.work });
+    const runner = await openRunner(options, compute, {
+      host,
+      isOverDiskLimit: control.isOverDiskLimit,
+      trialFolder: folder.work,
+      settingsFolder: folder.settings,
+      listSoftware,
+    });
     const runsStages = options.modelsDiskBytes > 0 && options.llamaServer === undefined;
     const stages = runsStages ? { stock: new StageStore(await listSlices(modelFolder)), start: stageStarter(options, compute) } : undefined;
     const capabilities = readCapabilities({

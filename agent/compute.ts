@@ -59,7 +59,7 @@ export function openEngines(options: AgentOptions, { plan }: Compute, parts: { h
 export function openRunner(
   options: AgentOptions,
   { plan, usableGpus, confinement }: Compute,
-  context: Pick<DriverContext, 'host' | 'isOverDiskLimit' | 'trialFolder'>,
+  context: Pick<DriverContext, 'host' | 'isOverDiskLimit' | 'trialFolder' | 'settingsFolder' | 'listSoftware'>,
 ): Promise<SelectedDrivers> {
   const offered = plan.gpus.map((gpu, at) => ({ ...gpu, isWithheld: usableGpus[at]?.withheld }));
   const offersNoGpu = options.gpu === 'off' || (offered.length > 0 && offered.every(({ isWithheld }) => isWithheld === true));

@@ -122,6 +122,12 @@ const WORKLOADS: readonly Tool[] = [
     },
   },
   {
+    name: 'packaged-software',
+    check: inSystem('mvn chromium rpm rpmbuild'),
+    files: ['integration/access/machine-software.slow'],
+    recipe: { apt: 'maven chromium rpm' },
+  },
+  {
     name: 'runtimes',
     check: `${inSystem('javac Rscript')}; command -v go && test -x "$CORPGRID_RUNTIMES/bin/mpirun"`,
     files: ['unit/agent/drivers/process/runtimes.slow'],

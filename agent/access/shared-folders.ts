@@ -61,9 +61,13 @@ export function createFolderCheck(scheduler: Pick<Scheduler, 'after'>, start = s
 /** They contain devices, the sockets of services, or other processes. */
 const SYSTEM_FOLDERS = ['/proc', '/sys', '/dev', '/run/user'];
 
+/** Whether `inner` is `outer` or lies below it. */
+export function contains(outer: string, inner: string): boolean {
+  return `${inner}/`.startsWith(outer === '/' ? outer : `${outer}/`);
+}
+
 /** Why this folder must not be shared; null if it may. Both paths are without symbolic links. */
 export function sharingProblem(folder: string, stateFolder: string): string | null {
-  const contains = (outer: string, inner: string): boolean => `${inner}/`.startsWith(outer === '/' ? outer : `${outer}/`);
   const overlaps = (other: string): boolean => contains(folder, other) || contains(other, folder);
   if (overlaps(stateFolder)) return 'overlaps the agent’s state folder, which holds its key and the files of other tenants';
   const system = SYSTEM_FOLDERS.find(overlaps);

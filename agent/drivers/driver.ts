@@ -60,6 +60,10 @@ export interface DriverContext extends Place {
   readonly nativeKernels?: boolean | undefined;
   /** An existing private folder for trial runs and sandboxes, on the same file system as the files of attempts. */
   readonly trialFolder: string;
+  /** A path in a private folder, for the copy of the packaged settings in /etc. Left out: commands do not see them. */
+  readonly settingsFolder?: string | undefined;
+  /** Lists the folders that the machine's owner exposes. */
+  readonly listSoftware?: (() => Promise<TreeOptions['software']>) | undefined;
   /** Told why large inputs are copied on a system that could have overlays. */
   readonly onCopying?: ((problem: string) => void) | undefined;
   /** Whether a command that has written this much must end, so that the machine keeps to its disk limit. */

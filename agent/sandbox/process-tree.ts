@@ -83,6 +83,15 @@ export interface Bind {
   readonly isWritable?: boolean;
 }
 
+/** The settings in /etc that are unchanged from their package. */
+export interface SettingsView {
+  /** A folder of the agent that can take the place of /etc. */
+  readonly copy: string;
+  readonly files: readonly string[];
+  /** The folders that contain nothing but `files`. */
+  readonly folders: readonly string[];
+}
+
 export interface TreeOptions {
   readonly scheduler: Pick<Scheduler, 'after'>;
   /** The sandbox keeps its files in a new folder below this one. */
@@ -117,6 +126,10 @@ export interface TreeOptions {
   readonly hosts?: readonly string[] | undefined;
   /** Folders of the machine, which are mounted read-only under their names. Only on Linux. */
   readonly sharedFolders?: readonly { readonly name: string; readonly path: string }[] | undefined;
+  /** Only on Linux, and not in an image. */
+  readonly settings?: SettingsView | undefined;
+  /** Further folders of the machine's software, which are read-only and may have any path. Only on Linux, and not in an image. */
+  readonly software?: readonly Bind[] | undefined;
   /** Only with one of `Sandbox.layouts`. */
   readonly environment?: EnvironmentTree | undefined;
 }

@@ -13,6 +13,8 @@ export interface StateFolder {
   readonly cache: string;
   /** One folder per running attempt; emptied at each start. */
   readonly work: string;
+  /** The copy of the settings in /etc that commands see. */
+  readonly settings: string;
   /** The file that lists the GPU plans of models that have failed. */
   readonly plans: string;
   /** Unlocks the folder for another agent. */
@@ -42,6 +44,7 @@ export async function openStateFolder(root: string): Promise<StateFolder> {
   return {
     root,
     ...folders,
+    settings: path.resolve(root, 'public-settings'),
     release,
     abandon: () => (made === undefined ? release() : rm(root, { recursive: true, force: true })),
   };

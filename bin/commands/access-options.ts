@@ -14,6 +14,7 @@ import { badFlag } from '#sdk/client/run-flags/units.ts';
 export interface AccessOptions {
   readonly allowHost?: readonly string[] | undefined;
   readonly share?: readonly string[] | undefined;
+  readonly software?: readonly string[] | undefined;
 }
 
 /** Commas, spaces and line breaks separate the items, as in a list that `$(cat hosts.txt)` supplies. */
@@ -57,6 +58,13 @@ function parseShare(text: string): SharedFolder {
   }
   if (!FolderTenants.safeParse(tenants).success) throw refuse('has an invalid list of tenants');
   return { name, path: folder, tenants };
+}
+
+/** @throws GridError BAD_CONFIGURATION */
+export function softwareOf({ software = [] }: AccessOptions): string[] {
+  // An empty value, as from an unset variable, must not expose the current folder.
+  if (software.includes('')) throw badFlag('--software', 'the path is empty', 'give a folder, such as /opt/solver');
+  return software.map((folder) => path.resolve(folder));
 }
 
 /** @throws GridError BAD_CONFIGURATION */

@@ -22,7 +22,14 @@ export const anySandbox = hasFullSandbox ? sandbox : (await findSandbox(TEST_MAC
 /** A process driver in the real sandbox for the enclosing suite. Its folder has the mode 700, like an agent's state folder. */
 export function commandDriver(context: Partial<DriverContext> = {}, parent = tmpdir()) {
   const folder = realpathSync(mkdtempSync(path.join(parent, 'corpgrid-commands-')));
-  const driver = createProcessDriver({ host: realHost(), sandbox, gpus: null, trialFolder: folder, ...context });
+  const driver = createProcessDriver({
+    host: realHost(),
+    sandbox,
+    gpus: null,
+    trialFolder: folder,
+    settingsFolder: path.join(folder, 'settings'),
+    ...context,
+  });
   const sandboxes = (): string[] => readdirSync(folder).filter((name) => name.startsWith('sandbox-'));
   afterAll(async () => {
     await driver.close();

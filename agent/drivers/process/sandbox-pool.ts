@@ -2,6 +2,7 @@ import { chmod, stat } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 
 import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
+import { PublicSettings } from '#agent/sandbox/public-settings.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
@@ -58,7 +59,15 @@ interface Opened extends Pick<Lease, 'copied'> {
   readonly oomKills: OomKills | null;
 }
 
-export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder, onCopying }: DriverContext): SandboxPool {
+export function createSandboxPool({
+  host: { scheduler },
+  sandbox,
+  trialFolder,
+  onCopying,
+  settingsFolder,
+  listSoftware,
+}: DriverContext): SandboxPool {
+  const settings = settingsFolder === undefined || process.platform !== 'linux' ? undefined : new PublicSettings(settingsFolder);
   const idle = new Map<Opened, Cancellable>();
   const closing = new Set<Promise<void>>();
   const room = new CopyRoom(trialFolder);
@@ -123,11 +132,14 @@ export function createSandboxPool({ host: { scheduler }, sandbox, trialFolder, o
     const entries = overlay === undefined ? [...shared.entries.values()] : [];
     const { network, sharedFolders } = request.process ?? {};
     const access = { hasNetwork: network !== undefined, hosts: network?.hosts, sharedFolders };
+    // Only builds have binds. What they make must also work on other machines.
+    const seesMachine = request.process?.binds === undefined;
     const tree = await sandbox.openTree({
       scheduler,
       parentFolder: trialFolder,
       ...bounds,
       ...access,
+      ...(seesMachine && { software: await listSoftware?.(), settings: await settings?.current() }),
       entries,
       overlay,
       program,

@@ -57,7 +57,7 @@ export function imageMounts(folder: string, hasSharedFolders: boolean, machineFo
   return [...above, ...entriesOf('/'), ...own, '--dir', '/run'];
 }
 
-function foldersAbove(file: string): string[] {
+export function foldersAbove(file: string): string[] {
   const parent = path.dirname(file);
   return parent === '/' ? [] : [...foldersAbove(parent), parent];
 }

@@ -1,15 +1,18 @@
-import { existsSync, lstatSync, readdirSync, readlinkSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, readlinkSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 
 import {
+  type Bind,
   type EnvironmentTree,
+  GENERATED_ETC,
   GPU_LIBRARY_PATH,
   GPU_PROGRAM_PATH,
   type GpuAccess,
+  type SettingsView,
   SHARED_FOLDERS_PATH,
   type TreeOptions,
 } from '../process-tree.ts';
-import { hasNvrtc } from './environment-view.ts';
+import { foldersAbove, hasNvrtc } from './environment-view.ts';
 
 /** The parts of the machine's own file system that sandboxes see, as arguments for bubblewrap. All of them are read-only. */
 
@@ -19,7 +22,7 @@ const LOCAL = '/usr/local';
 const LOCAL_SOFTWARE = /^(bin|sbin|lib|lib64|libexec|include|share|cuda(-[\d.]+)?)$/;
 /** What the dynamic loader needs. */
 const LOADER_SETTINGS = ['/etc/ld.so.cache', '/etc/alternatives'];
-/** Entries of /etc that belong to programs in /usr and say nothing about the machine's users or network. */
+/** Entries of /etc that commands see even if they are generated or edited. They say nothing about the machine's users or network. */
 export const PROGRAM_SETTINGS =
   /^(crypto-policies|flexiblasrc(\.d)?|fonts|ghostscript|ImageMagick-\d+|java(-.+)?|libreoffice|magic|matplotlibrc|mime\.types|OpenCL|openmpi|os-release|papersize|paperspecs|perl|protocols|python3[\d.]*|R|services|texmf|vulkan)$/;
 const PROGRAM_DATA = ['/etc/ssl/openssl.cnf', '/var/cache/fontconfig', '/var/lib/ghostscript', '/var/lib/texmf'];
@@ -56,12 +59,37 @@ export function systemLibraries(): SystemView {
   };
 }
 
-/** /usr, the software in /usr/local, and the settings that common programs need. */
-export function systemPrograms(): SystemView {
+/** Whether sandboxes get this file of /etc in another way than as a packaged setting. Replacing its copy would detach their mounts. */
+export function hasOwnMount(file: string): boolean {
+  const name = file.split('/')[2] ?? '';
+  if (PROGRAM_SETTINGS.test(name) || [...GENERATED_ETC, 'localtime', 'resolv.conf'].includes(name)) return true;
+  return [...LOADER_SETTINGS, ...PROGRAM_DATA, ...AUTHORITIES].some((each) => `${file}/`.startsWith(`${each}/`));
+}
+
+export function linkTimeZone(etc: string): void {
+  if (existsSync(UTC)) symlinkSync(UTC, path.join(etc, 'localtime'));
+}
+
+/** /usr, the software in /usr/local, and the settings that programs need. */
+export function systemPrograms(settings?: SettingsView): SystemView {
   const { first, last } = systemLibraries();
   const local = last.length === 0 ? [] : matching(LOCAL, LOCAL_SOFTWARE).flatMap(mirror);
   const zone = existsSync(UTC) ? ['--symlink', UTC, '/etc/localtime'] : [];
-  return { first: [...first, ...local, ...zone, ...optional([...matching('/etc', PROGRAM_SETTINGS), ...PROGRAM_DATA])], last };
+  // The copy is writable until bubblewrap has created its mount points there.
+  const etc = settings === undefined ? ['--dir', '/etc', ...zone] : ['--bind', settings.copy, '/etc'];
+  return {
+    first: [...etc, '--dir', '/etc/ssl', ...first, ...local, ...optional([...matching('/etc', PROGRAM_SETTINGS), ...PROGRAM_DATA])],
+    last: settings === undefined ? last : [...last, '--remount-ro', '/etc'],
+  };
+}
+
+/** Leaves out the paths that `systemPrograms` has, which may be links. */
+export function softwareMounts(folders: readonly Bind[] = []): readonly string[] {
+  const isVisible = (file: string): boolean =>
+    `${file}/`.startsWith(`${LOCAL}/`) ? LOCAL_SOFTWARE.test(file.split('/')[3] ?? '') : isOfSystem(`${file}/`);
+  return folders
+    .filter(({ target }) => !isVisible(target))
+    .flatMap(({ source, target }) => [...foldersAbove(target).flatMap((folder) => ['--dir', folder]), '--ro-bind-try', source, target]);
 }
 
 /** The paths of `systemPrograms`, for a sandbox without mounts. Of /usr it has only the software: containers keep projects in /usr/src. */

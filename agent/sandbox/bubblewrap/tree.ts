@@ -20,7 +20,7 @@ import { receivePort } from './network-port.ts';
 import { killSandbox, type StartedSupervisor, Supervisor } from './supervisor.ts';
 import { encodeMessage, entryFields, listOf } from './supervisor-link.ts';
 import { type FilteredArch, mainCommandFilter, processTreeFilter, overlayFilter } from './seccomp.ts';
-import { authorityMounts, gpuMounts, sharedFolderMounts, systemPrograms, type SystemView } from './system-view.ts';
+import { authorityMounts, gpuMounts, sharedFolderMounts, softwareMounts, systemPrograms, type SystemView } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
 import {
   areStopped,
@@ -128,18 +128,22 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
 /** The programs and libraries that a sandbox sees, and the command that starts Perl among them. */
 function systemOf(
   { perl, hostPerl }: TreeTools,
-  { environment, hasNetwork, gpus, sharedFolders = [] }: TreeOptions,
+  { environment, hasNetwork, gpus, settings, software, sharedFolders = [] }: TreeOptions,
 ): SystemView & { readonly perl: readonly string[] } {
   if (environment?.layout === 'root') {
     if (hostPerl === undefined) throw new Error('this machine cannot run container images');
     const image = imageMounts(environment.folder, sharedFolders.length > 0, gpus?.driverStore);
     return { first: [...image, ...hostPerl.options], last: [], perl: hostPerl.argv };
   }
-  const { first, last } = systemPrograms();
-  const parents = ['/etc', '/etc/ssl', '/var/cache', '/var/lib', '/corpgrid'].flatMap((folder) => ['--dir', folder]);
+  const { first, last } = systemPrograms(settings);
+  const parents = ['/var/cache', '/var/lib', '/corpgrid'].flatMap((folder) => ['--dir', folder]);
   const prefix = environment === undefined ? [] : prefixMounts(environment.folder);
   const { options, argv } = typeof perl === 'string' ? { options: [], argv: [perl] } : perl;
-  return { first: [...parents, ...first, ...(hasNetwork === true ? authorityMounts() : []), ...prefix, ...options], last, perl: argv };
+  return {
+    first: [...parents, ...first, ...(hasNetwork === true ? authorityMounts() : []), ...softwareMounts(software), ...prefix, ...options],
+    last,
+    perl: argv,
+  };
 }
 
 function optionsOf(

@@ -69,13 +69,13 @@ export function killOrphans(): Promise<void> {
 
 export async function startCommand(
   { perl: [perl = '', ...args], arch, abi }: OwnTools,
-  { tasks, memoryBytes: maxBytes, hasChannel = false }: TreeOptions,
+  { tasks, memoryBytes: maxBytes, hasChannel = false, settings }: TreeOptions,
   folders: TreeFolders,
   command: TreeCommand,
   { reads, writes, port }: Grants,
 ): Promise<RunningCommand> {
   const { stdinPath, stdoutPath = '' } = command;
-  const ruleset = rulesetOf(abi, [...reads, stdinPath], [...writes, stdoutPath], port);
+  const ruleset = rulesetOf(abi, [...reads, stdinPath], [...writes, stdoutPath], port, settings);
   const stdio = Array.from({ length: hasChannel ? 5 : 3 }, () => 'pipe' as const);
   const child = spawn(perl, [...args, '-e', SUPERVISOR, arch], { env: {}, stdio, detached: true });
   if (child.pid === undefined) await once(child, 'spawn');

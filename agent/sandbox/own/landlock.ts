@@ -3,6 +3,7 @@ import { existsSync, statSync } from 'node:fs';
 import { promisify } from 'node:util';
 
 import { systemFiles } from '../bubblewrap/system-view.ts';
+import type { SettingsView } from '../process-tree.ts';
 
 /** The Landlock ruleset of a command. The bits are those of linux/landlock.h. */
 
@@ -31,7 +32,13 @@ export async function landlockAbi([perl = '', ...args]: readonly string[]): Prom
 }
 
 /** The arguments of `apply_landlock` in supervisor.pl. */
-export function rulesetOf(abi: number, reads: readonly string[], writes: readonly string[], port = 0): (string | number)[] {
+export function rulesetOf(
+  abi: number,
+  reads: readonly string[],
+  writes: readonly string[],
+  port = 0,
+  settings?: SettingsView,
+): (string | number)[] {
   if (abi === 0) return [];
   const handled = ALL_OF_ABI_2 | (abi >= SINCE.truncation ? TRUNCATE : 0) | (abi >= SINCE.socketFiles ? RESOLVE_UNIX : 0);
   const allow = (rights: number, files: readonly string[]): (string | number)[] =>
@@ -44,6 +51,8 @@ export function rulesetOf(abi: number, reads: readonly string[], writes: readonl
     abi >= SINCE.signals ? SOCKETS_AND_SIGNALS : 0,
     port,
     ...allow(EXECUTE | READ_FILE | READ_DIR, [...systemFiles(), ...MACHINE, ...SETTINGS, ...reads]),
+    ...(settings?.files ?? []).flatMap((file) => [file, EXECUTE | READ_FILE]),
+    ...(settings?.folders ?? []).flatMap((folder) => [folder, READ_DIR]),
     ...allow(CHANGE, DEVICES),
     // The C library keeps semaphores there, which Python's multiprocessing needs. A command cannot list the folder.
     ...allow(CHANGE | MAKE_REG | REMOVE_FILE, ['/dev/shm']),

@@ -69,7 +69,8 @@ async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): 
       if (prefix !== undefined && existsSync(packages)) await symlink(packages, path.join(folders.root, 'node_modules'));
       if (prefix !== undefined) await relocateCommands(folders.work, prefix, options);
       const argv = program !== undefined && command.argv[0] === PROGRAM_PATH ? command.argv.with(0, program) : command.argv;
-      const reads = [...grants.reads, folders.root, program, prefix].filter((file) => file !== undefined);
+      const software = (options.software ?? []).map(({ source }) => source);
+      const reads = [...grants.reads, ...software, folders.root, program, prefix].filter((file) => file !== undefined);
       return startCommand(tools, options, folders, { ...command, argv }, { ...grants, reads });
     },
   };

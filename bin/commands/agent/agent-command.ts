@@ -23,6 +23,7 @@ export function agentCommand(program: Command): void {
     .option('--site <name>', 'site of this machine (or CORPGRID_SITE), for jobs with site constraints')
     .option('--allow-host <host...>', 'hosts that jobs may ask for, as HOST[:PORT], *.DOMAIN or * for any (default: none); Linux only')
     .option('--share <folder...>', 'folders that jobs may mount read-only, as NAME=/PATH[:TENANT,…] (default tenant: default); Linux only')
+    .option('--software <dir...>', 'folders that the commands of all tenants may read at their own paths, such as /opt/solver; Linux only')
     .option(
       '--peers <[ip:]port>',
       'serve cached data to other devices on this TCP port, such as 7071, if an admin allows it for their pool',

@@ -18,7 +18,7 @@ import { parseMiB } from '#sdk/client/run-flags/units.ts';
 import { isAllocatedNoGpu } from '#agent/telemetry/allocation.ts';
 import { TEMPORARY_TOKEN } from '#contract/agent/temporary-token.ts';
 
-import { type AccessOptions, ownerAccessOf } from '../access-options.ts';
+import { type AccessOptions, ownerAccessOf, softwareOf } from '../access-options.ts';
 import { installForSandbox } from './install-for-sandbox.ts';
 import { parseChoice } from '../setting-options.ts';
 import { peerPortOf } from './peer-port.ts';
@@ -163,6 +163,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     slots: options.slots === undefined ? undefined : parseWhole(options.slots, '--slots', 0, 4096),
     site: options.site ?? (process.env['CORPGRID_SITE'] || undefined),
     access: ownerAccessOf(options),
+    software: softwareOf(options),
     // A check may run beside the service, which has the port.
     peers: checkOnly ? undefined : peers,
     models: options.models,

@@ -2,15 +2,17 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { openSoftware } from '#agent/access/software-folders.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { sandboxNotice } from '#bin/terminal/sandbox-notice.ts';
 import type { Coordinator } from '#coordinator/coordinator.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { GridError } from '#runtime/errors.ts';
+import { realHost } from '#runtime/host.ts';
 
 import { nodeFlags } from '../../launcher/node-flags.js';
-import { type AccessOptions, ownerAccessOf } from '../access-options.ts';
+import { type AccessOptions, ownerAccessOf, softwareOf } from '../access-options.ts';
 import { installForSandbox } from '../agent/install-for-sandbox.ts';
 import { ROOT } from '../settings.ts';
 
@@ -22,7 +24,7 @@ export interface LocalAgentOptions {
   readonly url: string;
   readonly dataFolder: string;
   readonly level: string;
-  /** The result of `accessArguments`, and the arguments of `findLocalSandbox`. */
+  /** The results of `accessArguments` and `softwareArguments`, and the arguments of `findLocalSandbox`. */
   readonly args: readonly string[];
 }
 
@@ -35,6 +37,15 @@ export function accessArguments(options: AccessOptions & { readonly withAgent?: 
   }
   ownerAccessOf(options);
   return [...allowHost.map((host) => `--allow-host=${host}`), ...share.map((folder) => `--share=${folder}`)];
+}
+
+/** Checks the folders here, because an agent that refuses them would be restarted for ever. @throws GridError BAD_CONFIGURATION */
+export async function softwareArguments(options: AccessOptions & { readonly withAgent?: boolean }, dataFolder: string): Promise<string[]> {
+  const folders = softwareOf(options);
+  if (folders.length > 0 && options.withAgent !== true)
+    throw new GridError('BAD_CONFIGURATION', '--software cannot be used without a local agent', { fix: 'add --with-agent' });
+  await openSoftware(folders, { stateFolder: path.resolve(dataFolder), scheduler: realHost().scheduler, log: console });
+  return folders.map((folder) => `--software=${folder}`);
 }
 
 export interface LocalSandbox {

@@ -22,7 +22,7 @@ import { checkGridUrl } from '#sdk/client/grid-client.ts';
 import { ensureUiBuilt } from '../../launcher/build-ui.ts';
 import { limitHeapGrowth } from '../../launcher/heap-flags.ts';
 import { type AccessOptions, parseHosts } from '../access-options.ts';
-import { accessArguments, findLocalSandbox, startLocalAgent } from './local-agent.ts';
+import { accessArguments, findLocalSandbox, softwareArguments, startLocalAgent } from './local-agent.ts';
 import { operatorName, storeOperatorKey } from './operator-credentials.ts';
 import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from '../settings.ts';
 import { beginIn } from './start-folder.ts';
@@ -61,7 +61,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   const tls = tlsOptionOf(options, process.env);
   const keepEventsMs = msOf(EVENT_DAYS, options.keepEvents);
   const oidc = oidcSettingsOf(process.env);
-  const access = accessArguments(options);
+  const access = [...accessArguments(options), ...(await softwareArguments(options, options.data))];
   if (options.sandbox !== undefined && options.withAgent !== true)
     throw new GridError('BAD_CONFIGURATION', '--sandbox cannot be used without a local agent', { fix: 'add --with-agent' });
   const bucketHosts = parseHosts([process.env['CORPGRID_BUCKET_HOSTS'] || 'none'], 'CORPGRID_BUCKET_HOSTS');

@@ -34,6 +34,7 @@ export function upCommand(program: Command): void {
     .option('--allow-origin <origin...>', 'browser origins allowed to call the model APIs (CORS), such as https://app.example')
     .option('--with-agent', 'also start an agent on this machine, as a separate process')
     .option('--allow-host <host...>', 'for --with-agent, as for `corpgrid agent` (default: *, so the tenant’s policy decides)')
+    .option('--software <dir...>', 'for --with-agent, as for `corpgrid agent`')
     .option('--share <folder...>', 'for --with-agent, as for `corpgrid agent`')
     .addOption(sandboxOption('for --with-agent: `own` runs admins’ commands without namespaces, also without Landlock or beyond loopback'))
     .option('--hide-key', 'do not print the first admin key, for output that goes to a log; it is still stored for your commands')

@@ -188,7 +188,8 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
   const { folder, outputPath, failedPath, environment, shell, signal, grid } = place;
   const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
   const { sandbox, problem } = place.found;
-  const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder }).find(
+  const settingsFolder = path.join(folder, 'public-settings');
+  const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder, settingsFolder }).find(
     ({ kind }) => kind === 'process',
   );
   const fingerprint = await driver?.fingerprint();
