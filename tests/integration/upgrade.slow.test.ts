@@ -133,11 +133,11 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
   });
 
   if (format >= 4) {
-    it('keeps the due time, the literal {date} and the time zone of a stored schedule’s command', async () => {
+    it('keeps the due time, the meaning of {date} and the time zone of a stored schedule’s command', async () => {
       expect(await json(released, 'schedules', 'list')).toMatchObject([oldSchedule]);
       const { id } = await json<JobSummary>(CORPGRID, 'schedules', 'run', 'nightly');
       await json(released, 'results', id, '--out', 'nightly');
-      expect((await filesIn('nightly'))['shard-000000']).toBe('{date} UTC\n');
+      expect((await filesIn('nightly'))['shard-000000']).toMatch(format === 4 ? /^\{date\} UTC\n$/ : /^\d{4}-\d\d-\d\d Asia\/Tokyo\n$/);
       expect(await json(CORPGRID, 'schedules', 'show', 'nightly')).toMatchObject({ ...oldSchedule, lastRun: { jobs: [id] } });
     });
   }
@@ -155,8 +155,8 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
 
   it('has the right estimate of a stored model, keeps its context, and serves it with settings from the released agent', async () => {
     const report = (url = grid.url): Promise<ModelReport> => json(CORPGRID, 'models', 'set', 'windowed', '--url', url);
-    // Released versions did not count checkpoints. Each of four sequences keeps four, of 2.75 MiB.
-    const withCheckpoints = (oldModel.needsBytes ?? 0) + 44 * 1024 ** 2;
+    // Version 0.1.0 did not count checkpoints. Each of four sequences keeps four, of 2.75 MiB.
+    const withCheckpoints = (oldModel.needsBytes ?? 0) + (format < 5 ? 44 * 1024 ** 2 : 0);
     // Five of its six layers cache 1,536 instead of 4,096 tokens: 25 MiB less, and 5.4 MiB more to compute.
     const isCorrected = async () => Math.floor((withCheckpoints - ((await report()).needsBytes ?? 0)) / 1024 ** 2) === 19;
     if (format === 1) await waitUntil('its header is read again', isCorrected);
@@ -207,17 +207,24 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade of its coord
     else expect(command).toMatchObject({ state: 'done', votes: 8 });
   });
 
-  it.runIf(format >= 3)('keeps no result that the release computed with links in place of inputs, and keeps the others', async () => {
-    const printed = async ({ id }: JobSummary) =>
-      (await grid.client.shardReports(id, 0)).map(({ outputBase64 = '' }) => atob(outputBase64));
-    expect(await printed(halfDone)).toEqual(['256\n', '']);
-    expect(await json(CORPGRID, ...countFiles('texts'))).toMatchObject({ reused: 1 });
-    expect(await printed(await json(CORPGRID, ...countFiles('many')))).toEqual(['300\n']);
-    expect(await json(CORPGRID, ...countFiles('many'))).toMatchObject({ reused: 1 });
-    const retry = await json<JobSummary>(CORPGRID, 'retry', halfDone.id, '--failed');
-    expect(await printed(retry)).toEqual(['300\n', '300\n']);
-    expect(retry.warning).toContain(`no result of job ${halfDone.id} is kept`);
+  it.runIf(format >= 5)('reuses the cached results of the release', async () => {
+    for (const folder of ['many', 'texts']) expect(await json(CORPGRID, ...countFiles(folder))).toMatchObject({ reused: 1 });
   });
+
+  it.runIf(format === 3 || format === 4)(
+    'keeps no result that the release computed with links in place of inputs, and keeps the others',
+    async () => {
+      const printed = async ({ id }: JobSummary) =>
+        (await grid.client.shardReports(id, 0)).map(({ outputBase64 = '' }) => atob(outputBase64));
+      expect(await printed(halfDone)).toEqual(['256\n', '']);
+      expect(await json(CORPGRID, ...countFiles('texts'))).toMatchObject({ reused: 1 });
+      expect(await printed(await json(CORPGRID, ...countFiles('many')))).toEqual(['300\n']);
+      expect(await json(CORPGRID, ...countFiles('many'))).toMatchObject({ reused: 1 });
+      const retry = await json<JobSummary>(CORPGRID, 'retry', halfDone.id, '--failed');
+      expect(await printed(retry)).toEqual(['300\n', '300\n']);
+      expect(retry.warning).toContain(`no result of job ${halfDone.id} is kept`);
+    },
+  );
 
   it('warns of devices of one owner in receipts that the released CLI still fetches and accepts', async () => {
     const excludeDevices = grid.agents.map(({ device }) => device);
