@@ -100,6 +100,10 @@ export interface TreeOptions {
   readonly memoryBytes: number;
   /** The number of CPUs that commands are told of on Linux. It is not enforced. Default: all. */
   readonly cores?: number | undefined;
+  /** On Linux, `sched_getaffinity` reports `cores` too, and `sched_setaffinity` has no effect. */
+  readonly exactCores?: boolean | undefined;
+  /** Where the machine can do so, the sandbox calls `TreeCommand.observed`. */
+  readonly isWatched?: boolean | undefined;
   /** Processes and threads together. The kernel refuses to start more than one beyond this number. */
   readonly tasks: number;
   /** What the working directory of every command starts with. */
@@ -144,6 +148,16 @@ export interface SandboxProxy {
   note(text: string): void;
 }
 
+/**
+ * An observation of contract/jobs/watch-record.ts, with the absolute path that the command used. The detail of `started` is the program's
+ * first argument. Each record ends with the kind `seconds`, whose subject is the time that watching took.
+ */
+export interface Observed {
+  readonly kind: string;
+  readonly subject: string;
+  readonly detail: string;
+}
+
 export interface TreeCommand {
   /** Neither the arguments nor the environment may contain NUL. On Linux, an empty command keeps the last one's files, and waits to be killed. */
   readonly argv: readonly string[];
@@ -160,6 +174,8 @@ export interface TreeCommand {
   readonly started: () => void;
   /** The command has renamed a folder of an overlay that a process has open, and that process now sees an empty folder. */
   readonly onStaleFolder?: (() => void) | undefined;
+  /** Takes the command's record before its end, and before `WorkerChannel.drainOutput` resolves. */
+  readonly observed?: ((observed: Observed) => void) | undefined;
   /** Takes the command's connections. They are destroyed when it ends. Left out: they are refused. */
   readonly proxy?: SandboxProxy | undefined;
   /** No more output is delivered until a returned promise has resolved. It must not reject. */

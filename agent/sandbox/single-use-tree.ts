@@ -43,6 +43,8 @@ export interface RunningCommand extends Pick<
   /** With `TreeOptions.hasChannel`, if the command could be started. */
   readonly pipes?: Pick<WorkerChannel, 'requests' | 'replies'> | undefined;
   setFrozen(isFrozen: boolean): void;
+  /** Resolves when `TreeCommand.observed` has the record so far. */
+  drainRecord?(): Promise<void>;
 }
 
 /** What a command must be able to use, besides the system's software. */
@@ -118,7 +120,10 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     isReusable: false,
     get channel() {
       // Output that was written before a reply is readable by then, and is relayed within two turns of the event loop.
-      const drainOutput = (): Promise<void> => nextTurn().then(() => nextTurn());
+      async function drainOutput(): Promise<void> {
+        await running?.drainRecord?.();
+        await nextTurn().then(() => nextTurn());
+      }
       return (
         running?.pipes && {
           ...running.pipes,

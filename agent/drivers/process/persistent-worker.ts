@@ -1,7 +1,7 @@
 import { devNull } from 'node:os';
 
 import { createProxy, type Handler } from '#agent/network/proxy.ts';
-import type { CommandEnd, SandboxProxy, WorkerChannel } from '#agent/sandbox/process-tree.ts';
+import type { CommandEnd, Observed, SandboxProxy, WorkerChannel } from '#agent/sandbox/process-tree.ts';
 import { type FailurePlace, placeFields } from '#contract/jobs/failure-words.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { FromWorker } from '#contract/jobs/worker.ts';
@@ -17,6 +17,7 @@ import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import type { Lease, SandboxNeeds, SandboxPool } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
+import { deliverRecord } from './watch-record.ts';
 import { FrameDecoder, type FramePart, WorkerProtocolError } from './worker-frames.ts';
 import { type Reply, type WorkerCause, WorkerShard } from './worker-shard.ts';
 import { OVERLAY_WARNINGS } from './overlay-layers.ts';
@@ -47,7 +48,7 @@ export async function runInWorker(host: DriverHost, pool: SandboxPool, needs: Sa
   if (process?.worker === undefined) throw new TypeError('the attempt has no worker');
   const { seat, keepFiles } = process.worker;
   // These may change while a job runs: a secret is replaced, or a link to a shared folder.
-  const key = JSON.stringify([process.env, process.sharedFolders, gpus?.devices]);
+  const key = JSON.stringify([process.env, process.sharedFolders, gpus?.devices, process.record !== undefined, process.exactCores]);
   if (seat.worker instanceof PersistentWorker && seat.worker.isIdle && seat.worker.key === key) return seat.worker.serve(request);
   await seat.worker?.close();
   const layers = process.layers.filter(({ isOwn }) => !isOwn);
@@ -67,6 +68,7 @@ class PersistentWorker implements KeptWorker {
   readonly #ready = Promise.withResolvers<void>();
   /** Resolves when no process is left, and all messages are read. */
   readonly #ended = Promise.withResolvers<CommandEnd>();
+  readonly #observed: Observed[] = [];
   #state: State = 'starting';
   /** The current shard, or the last one. */
   #shard: WorkerShard | undefined;
@@ -130,6 +132,8 @@ class PersistentWorker implements KeptWorker {
       request.signal.removeEventListener('abort', stop);
       await shard.close();
     }
+    const observed = this.#observed.splice(0);
+    if (!request.signal.aborted) deliverRecord(observed, this.#lease, request, reply?.type !== 'result');
     if (this.isIdle && this.#lease.tree.isEntered === true) this.#end('stopped');
     if (this.isIdle) this.#suspending = this.#host.scheduler.after(SUSPEND_AFTER_MS, () => this.#lease.tree.freeze());
     const measured = { seconds: shard.seconds, peakMemoryBytes: this.#watch?.peakBytes() || undefined };
@@ -215,6 +219,7 @@ class PersistentWorker implements KeptWorker {
           this.#shard?.attach(tree);
           reading = this.#read();
         },
+        observed: (each) => void this.#observed.push(each),
         onStaleFolder: () => this.#shard?.output.note(OVERLAY_WARNINGS.staleFolder),
         proxy: this.#proxy(request),
         output: (stream, bytes) => this.#shard?.output.write(stream, bytes),

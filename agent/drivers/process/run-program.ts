@@ -2,7 +2,7 @@ import { rm } from 'node:fs/promises';
 import { devNull } from 'node:os';
 
 import { createProxy } from '#agent/network/proxy.ts';
-import type { CommandEnd } from '#agent/sandbox/process-tree.ts';
+import type { CommandEnd, Observed } from '#agent/sandbox/process-tree.ts';
 import { MAX_WARNING_LENGTH, type ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -27,6 +27,7 @@ import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
 import { findUncollected } from './uncollected-files.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
+import { deliverRecord } from './watch-record.ts';
 import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 
 /** Errors that no program can cause at will. */
@@ -41,6 +42,7 @@ interface Ran {
   readonly sampledBytes: number;
   readonly stderr: string;
   readonly stdout: string;
+  readonly observed: readonly Observed[];
   /** The result, if it has no file. */
   readonly bytes?: Uint8Array | undefined;
 }
@@ -60,6 +62,7 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
   if (!ran.hasStarted && lease.isWarm) return null;
   if (ran.cause === null && isSuccess(ran.end, needs.request)) await holdForShell(lease, needs, false);
   const outcome = await outcomeOf(ran, lease, needs);
+  deliverRecord(ran.observed, lease, needs.request, !outcome.ok);
   if (!outcome.ok) await holdForShell(lease, needs, true);
   if (!outcome.ok && outcome.machineFailed !== true && ran.hasStarted) await collectFailed(lease, needs.request);
   return outcome;
@@ -118,7 +121,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
   const { signal, checkpoints: order } = request;
   if (signal.aborted) {
     const end = { kind: 'lost', reason: 'stopped', exceeded: null } as const;
-    return { end, cause: 'stopped', hasStarted: false, seconds: 0, sampledBytes: 0, stderr: '', stdout: '' };
+    return { end, cause: 'stopped', hasStarted: false, seconds: 0, sampledBytes: 0, stderr: '', stdout: '', observed: [] };
   }
   let cause = null as Cause | null;
   function endFor(why: Cause): void {
@@ -131,6 +134,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
   const output = createProgramOutput(request, limits, endFor);
   const scratch = createScratchMeter(host.clock, lease, needs, output.stdoutPath);
   const network = request.process?.network;
+  const observed: Observed[] = [];
   let watch: LimitWatch | undefined;
   let taker: CheckpointTaker | undefined;
 
@@ -166,6 +170,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
       started,
+      observed: (each) => void observed.push(each),
       onStaleFolder: () => noteOf(request)(OVERLAY_WARNINGS.staleFolder),
       proxy: network && createProxy({ ...network, bulk: request.bulk, note: (text) => output.note(text) }),
       output: (stream, bytes) => output.write(stream, bytes),
@@ -194,6 +199,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
       sampledBytes,
       stderr: output.tail('stderr'),
       stdout: output.tail('stdout'),
+      observed,
       bytes: output.bytes(),
     };
   } finally {

@@ -145,6 +145,8 @@ export function createSandboxPool({
       program,
       hasChannel: request.process?.worker !== undefined,
       binds: request.process?.binds,
+      isWatched: request.process?.record !== undefined,
+      exactCores: request.process?.exactCores,
       checkpointFolder,
       gpus,
       environment: request.process?.environment,

@@ -4,12 +4,13 @@ import { MIB } from '#contract/primitives.ts';
 import { librariesOfNode } from '#runtime/os/node-libraries.ts';
 import { messageOf } from '#runtime/errors.ts';
 
+import type { FilteredArch } from '../calls/filter-program.ts';
 import type { Cgroups } from '../cgroup.ts';
 import { type ConfinedProgram, DEFAULT_MEMORY_MIB, type Sandbox } from '../sandbox.ts';
 import type { HostPerl, Perl } from './host-perl.ts';
 import { JOB_USER, switchesUser } from './job-user.ts';
 import { createLauncher } from './launch.ts';
-import { type FilteredArch, singleProcessFilter } from './seccomp.ts';
+import { singleProcessFilter } from './seccomp.ts';
 import { gpuMounts, isOfSystem, readOnlyKernelSettings, systemLibraries } from './system-view.ts';
 import { openTree } from './tree.ts';
 import { testOverlay } from '../self-test.ts';

@@ -98,7 +98,8 @@ sub serve_entered {
 
 sub is_entered { $entered_sessions{ contents("/proc/$_[0]/stat") =~ /.*\) \S+ \d+ \d+ (\d+)/s ? $1 : 0 } }
 
-# Entered commands may have timers, and one that sends SIGCONT would end a suspension. Killing only its process would let another replace it.
+# A timer that sends SIGCONT would end a suspension. An entered command can create one, and so can a thread that changes the request
+# after the supervisor has checked it. Killing only its process would let another replace it.
 sub enforce_suspension {
   kill 'KILL', -1 if grep { my $timers; open $timers, '<', "/proc/$_/timers" and grep { m{^signal: 18/} } <$timers> } other_processes();
 }

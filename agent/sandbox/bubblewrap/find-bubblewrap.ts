@@ -12,7 +12,7 @@ import { testImage, testLinuxProcess, testLinuxTree } from '../self-test.ts';
 import { createBubblewrap } from './bubblewrap.ts';
 import { findHostPerl, type HostPerl, type Perl } from './host-perl.ts';
 import { switchesUser } from './job-user.ts';
-import type { FilteredArch } from './seccomp.ts';
+import type { FilteredArch } from '../calls/filter-program.ts';
 import { userNamespaceFix } from './user-namespaces.ts';
 
 /** Installs a program that the machine lacks, and returns its executable; undefined if that fails. */

@@ -2,35 +2,21 @@
 # folder of the layers, and gives a hard link to one of their files another inode number than the file. So each rename and link waits for
 # the supervisor, which first rebuilds such a folder or file in the overlay's writable part. The kernel then performs the command's own call.
 
-sub watch_calls {
-  my $filter = shift;
-  my $program = pack 'S x6 P', length($filter) / 8, $filter;
-  # From Linux 5.19 on, a signal need not interrupt a call that the supervisor has received.
-  my $listener = syscall $NUMBER->{seccomp}, $SET_MODE_FILTER, $NEW_LISTENER | $WAIT_KILLABLE, $program;
-  $listener = call('seccomp', $SET_MODE_FILTER, $NEW_LISTENER, $program) if $listener < 0;
-  open $overlay_calls, '<&=', $listener or die "seccomp: $!\n";
-  # From Linux 6.6 on, the supervisor then answers on the core of the caller, without waiting for the scheduler.
-  ioctl $overlay_calls, $NOTIF_SET_FLAGS, $SYNC_WAKE_UP;
-}
-
-sub receive_call {
-  ioctl $overlay_calls, $NOTIF_RECV, my $call = "\0" x 80 or return;
-  my ($id, $pid, $number, @arguments) = unpack 'Q L x4 l x12 q5', $call;
+sub queue_call {
+  my ($pid, undef, @arguments) = @_;
+  my ($call, $number) = hold_call();
   @arguments = ($AT_FDCWD, $arguments[0], $AT_FDCWD, $arguments[1]) if $number == $NUMBER->{rename} || $number == $NUMBER->{link};
   my $is_link = $number == $NUMBER->{link} || $number == $NUMBER->{linkat};
   my $is_exchange = $number == $NUMBER->{renameat2} && $arguments[4] & $RENAME_EXCHANGE;
-  push @waiting_calls, [$id, path_of($pid, @arguments[0, 1]), path_of($pid, @arguments[2, 3]), $is_exchange, $is_link, $pid];
+  push @waiting_calls, [$call, path_of($pid, @arguments[0, 1]), path_of($pid, @arguments[2, 3]), $is_exchange, $is_link, $pid];
+  return;
 }
 
 # The absolute path, without links among its folders, that a process has given as a descriptor and the address of a name.
 sub path_of {
   my ($pid, $base, $address) = @_;
-  open my $memory, '<', "/proc/$pid/mem" or return '';
-  sysseek $memory, $address, 0;
-  sysread $memory, my $bytes, 4096;
-  my $path = unpack 'Z*', $bytes;
-  $base = unpack 'l', pack 'q', $base;
-  $path = "/proc/$pid/" . ($base == $AT_FDCWD ? 'cwd' : "fd/$base") . "/$path" if $path !~ m{^/};
+  my $path = read_text($pid, $address);
+  $path = folder_link($pid, $base) . "/$path" if $path !~ m{^/};
   $path =~ s{^/(?:proc/self|dev(?=/fd/))/}{/proc/$pid/};
   my ($parent, $name) = $path =~ m{^(.*/)(?!\.\.?/*\z)([^/]+)/*\z}s or return '';
   sysopen my $folder, $parent, $O_PATH or return '';
@@ -43,7 +29,7 @@ sub in_layers {
 }
 
 # Answers the waiting calls in order, up to one that needs a rebuild. That may copy much, so the supervisor must stay free to suspend it.
-sub serve_calls {
+sub serve_overlay {
   while (@waiting_calls && !$rebuilder) {
     my (undef, $from, $to, $is_exchange, $is_link, $pid) = @{ $waiting_calls[0] };
     if ($from !~ m{^/work/} || $to !~ m{^/work/}) { answer_call(0); next }
@@ -65,7 +51,7 @@ sub serve_calls {
 
 sub answer_call {
   my $errno = shift;
-  ioctl $overlay_calls, $NOTIF_SEND, my $answer = pack 'Q x8 l L', shift(@waiting_calls)->[0], -$errno, $errno ? 0 : $NOTIF_CONTINUE;
+  answer(@{ shift(@waiting_calls)->[0] }, $errno ? -$errno : undef);
 }
 
 # The rebuilder's exit code is 0, $STALE_FOLDER or an errno. The second argument says whether the agent has stopped the command.
@@ -77,10 +63,7 @@ sub end_rebuild {
   answer_call($code == $STALE_FOLDER ? 0 : $code);
 }
 
-sub move {
-  my ($from, $to) = @_;
-  return syscall($NUMBER->{renameat2}, $AT_FDCWD, $from, $AT_FDCWD, $to, 0, $OWN_CALL) == 0;
-}
+sub move { rename $_[0], $_[1] }
 
 sub beside { $_[0] =~ s{[^/]+\z}{.corpgrid-rebuilt-$$}r }
 

@@ -1,18 +1,26 @@
-/** Seccomp filters, assembled here so that an agent needs neither a library nor a compiler. */
+import {
+  ALLOW,
+  always,
+  answer,
+  answerIf,
+  assemble,
+  byArgument,
+  type Calls,
+  ENOSYS,
+  type FilteredArch,
+  type Instruction,
+  loadArgument,
+  NOTIFY,
+  OP,
+  refuse,
+  type Rule,
+} from '../calls/filter-program.ts';
 
-/** Offsets in `struct seccomp_data` (linux/seccomp.h). Arguments have 64 bits, with the low half first on both architectures. */
-const AT = { number: 0, architecture: 4, arguments: 16 } as const;
-/** Classic BPF: load a word, compare it with a constant, return. */
-const OP = { load: 0x20, equal: 0x15, atLeast: 0x35, anyBit: 0x45, answer: 0x06 } as const;
+/** The system calls that each kind of sandbox refuses, with the reasons. docs/reference/sandbox.md repeats those of commands. */
 
-const ALLOW = 0x7fff0000;
-const NOTIFY = 0x7fc00000;
-const KILL = 0x80000000;
-const refuse = (errno: number): number => 0x00050000 | errno;
 const EPERM = refuse(1);
 const ENOMEM = refuse(12);
-/** Libraries fall back to another method after these two. */
-const ENOSYS = refuse(38);
+/** Libraries fall back to another method after this error, as after ENOSYS. */
 const EOPNOTSUPP = refuse(95);
 const EAFNOSUPPORT = refuse(97);
 
@@ -25,26 +33,18 @@ const REFUSED_FCNTLS = [10, 1024, 1031];
 /** TIOCSTI and TIOCLINUX type into a terminal. */
 const REFUSED_IOCTLS = [0x5412, 0x541c];
 const MAP = { shared: 0x01, anonymous: 0x20, growsDown: 0x100 } as const;
-/** Calls of the x32 ABI have this bit. */
-const X32 = 0x40000000;
+/** SCHED_OTHER, SCHED_BATCH and SCHED_IDLE, also with SCHED_RESET_ON_FORK. None ranks above the machine's user. */
+const ORDINARY_POLICIES = [0, 3, 5].flatMap((policy) => [policy, policy | 0x40000000]);
+/** The query, the default, and ADDR_NO_RANDOMIZE, with which sanitizers restart themselves. */
+const ORDINARY_PERSONALITIES = [0xffffffff, 0, 0x40000];
+const NEW_LISTENER = 8;
 
-export type FilteredArch = 'x64' | 'arm64';
-/** AUDIT_ARCH_X86_64 and AUDIT_ARCH_AARCH64. */
-const ARCHITECTURE: Readonly<Record<FilteredArch, number>> = { x64: 0xc000003e, arm64: 0xc00000b7 };
-
-/** Newer calls return ENOSYS until they have been reviewed. */
-const NEWEST = 462;
-
-/** From the kernel's tables: arch/x86/entry/syscalls/syscall_64.tbl and include/uapi/asm-generic/unistd.h. */
-type Numbers = readonly [x64: number | null, arm64: number | null];
-type Calls = Readonly<Record<string, Numbers>>;
+/** Access to other processes. Only a supervisor may have it. */
+const TRACING: Calls = { ptrace: [101, 117], process_vm_readv: [310, 270], process_vm_writev: [311, 271] };
 
 /** Refused in every sandbox. */
 const DENIED: Calls = {
   // Access to other processes.
-  ptrace: [101, 117],
-  process_vm_readv: [310, 270],
-  process_vm_writev: [311, 271],
   process_madvise: [440, 440],
   kcmp: [312, 272],
   pidfd_getfd: [438, 438],
@@ -57,7 +57,6 @@ const DENIED: Calls = {
   perf_event_open: [298, 241],
   vmsplice: [278, 75],
   modify_ldt: [154, null],
-  personality: [135, 92],
   // Mounts, namespaces, and files by handle.
   mount: [165, 40],
   umount2: [166, 39],
@@ -89,8 +88,6 @@ const DENIED: Calls = {
   quotactl_fd: [443, 443],
   settimeofday: [164, 170],
   clock_settime: [227, 112],
-  clock_adjtime: [305, 266],
-  adjtimex: [159, 171],
   sethostname: [170, 161],
   setdomainname: [171, 162],
   iopl: [172, null],
@@ -105,7 +102,6 @@ const DENIED: Calls = {
   move_pages: [279, 239],
   set_mempolicy_home_node: [450, 450],
   sched_setattr: [314, 274],
-  sched_setscheduler: [144, 119],
   // Memory that cannot be swapped or measured.
   memfd_secret: [447, 447],
   // Obsolete calls.
@@ -164,50 +160,39 @@ const MEMORY_FILES: Calls = {
   memfd_create: [319, 279],
 };
 
-const SYSTEM_V: Calls = {
+/** Memory that outlives its processes. */
+export const SYSTEM_V: Calls = {
   shmget: [29, 194],
   msgget: [68, 186],
   semget: [64, 190],
 };
 
 /** The kernel allows each user only a few instances, which the machine's user needs. */
-const INOTIFY: Calls = {
+export const INOTIFY: Calls = {
   inotify_init: [253, null],
   inotify_init1: [294, 26],
 };
 
 /** A timer can send SIGCONT, which wakes a process that SIGSTOP has suspended. */
-const TIMERS: Calls = { timer_create: [222, 107] };
+export const TIMERS: Calls = { timer_create: [222, 107] };
 
-const FALLOCATE: Numbers = [285, 47];
-const CLONE: Numbers = [56, 220];
-const SOCKET: Numbers = [41, 198];
-const SOCKETPAIR: Numbers = [53, 199];
-const FCNTL: Numbers = [72, 25];
-const IOCTL: Numbers = [16, 29];
-const MMAP: Numbers = [9, 222];
-const PRLIMIT: Numbers = [302, 261];
-
-type Instruction = readonly [operation: number, whenTrue: number, whenFalse: number, constant: number];
-/** `body` runs for that call, and ends with an answer on every path. */
-type Rule = readonly [call: Numbers, body: readonly Instruction[]];
-
-const answer = (what: number): Instruction => [OP.answer, 0, 0, what];
-const load = (offset: number): Instruction => [OP.load, 0, 0, offset];
-const loadArgument = (index: number): Instruction => load(AT.arguments + 8 * index);
-const answerIf = (test: number, constant: number, what: number): Instruction[] => [[test, 0, 1, constant], answer(what)];
-
-function always(what: number, ...groups: Calls[]): Rule[] {
-  return groups.flatMap((calls) => Object.values(calls).map((call): Rule => [call, [answer(what)]]));
-}
-
-function byArgument(call: Numbers, index: number, values: readonly number[], matching: number, otherwise: number): Rule {
-  return [call, [loadArgument(index), ...values.flatMap((value) => answerIf(OP.equal, value, matching)), answer(otherwise)]];
-}
+const FALLOCATE: Calls = { fallocate: [285, 47] };
+const CLONE: Calls = { clone: [56, 220] };
+const SOCKET: Calls = { socket: [41, 198] };
+const SOCKETPAIR: Calls = { socketpair: [53, 199] };
+const FCNTL: Calls = { fcntl: [72, 25] };
+const IOCTL: Calls = { ioctl: [16, 29] };
+const MMAP: Calls = { mmap: [9, 222] };
+const PRLIMIT: Calls = { prlimit: [302, 261] };
+const SCHEDULER: Calls = { sched_setscheduler: [144, 119] };
+const PERSONALITY: Calls = { personality: [135, 92] };
+const SECCOMP: Calls = { seccomp: [317, 277] };
+/** Without capabilities, they only read the state of the clock. */
+const CLOCK_STATE: Calls = { clock_adjtime: [305, 266], adjtimex: [159, 171] };
 
 const COMMON: readonly Rule[] = [
-  ...always(EPERM, DENIED),
-  ...always(ENOSYS, MISSING),
+  always(EPERM, TRACING, DENIED),
+  always(ENOSYS, MISSING),
   byArgument(SOCKETPAIR, 0, [FAMILY.unix], ALLOW, EAFNOSUPPORT),
   byArgument(FCNTL, 1, REFUSED_FCNTLS, EPERM, ALLOW),
   byArgument(IOCTL, 1, REFUSED_IOCTLS, EPERM, ALLOW),
@@ -221,100 +206,69 @@ export function singleProcessFilter(arch: FilteredArch, { loadsCuda = false }: {
   const sharedAnonymous: Instruction[] = loadsCuda ? [] : [[OP.anyBit, 0, 2, MAP.anonymous], ...answerIf(OP.anyBit, MAP.shared, ENOMEM)];
   return assemble(arch, [
     ...COMMON,
-    ...always(EPERM, PROCESSES, EXTENDED_ATTRIBUTES, loadsCuda ? {} : MEMORY_FILES, SYSTEM_V, INOTIFY),
-    ...always(ENOSYS, TIMERS),
+    always(EPERM, PROCESSES, EXTENDED_ATTRIBUTES, loadsCuda ? {} : MEMORY_FILES, SYSTEM_V, INOTIFY),
+    always(EPERM, SCHEDULER, PERSONALITY, CLOCK_STATE),
+    always(ENOSYS, TIMERS),
     byArgument(SOCKET, 0, loadsCuda ? [FAMILY.unix] : [], ALLOW, EAFNOSUPPORT),
     [CLONE, [loadArgument(0), ...answerIf(OP.anyBit, CLONE_THREAD, ALLOW), answer(EPERM)]],
     [MMAP, [loadArgument(3), ...answerIf(OP.anyBit, MAP.growsDown, ENOMEM), ...sharedAnonymous, answer(ALLOW)]],
   ]);
 }
 
-type TreeFacts = Readonly<Record<'hasCgroup' | 'hasGpus' | 'listsTimers', boolean>>;
-
-/** For a tree of ordinary programs. Their sockets end in the sandbox's own network namespace. */
-export function processTreeFilter(arch: FilteredArch, facts: TreeFacts): Buffer {
-  return assemble(arch, treeRules(facts, true, 1));
+/**
+ * For bubblewrap's supervisor, which adds a stricter filter to each command. An error here would take precedence over that filter's
+ * notification, and the refusal could not be recorded. A notification without a listener fails with ENOSYS.
+ */
+export function supervisorFilter(arch: FilteredArch): Buffer {
+  return assemble(arch, [always(NOTIFY, DENIED)]);
 }
 
-function treeRules({ hasCgroup, hasGpus, listsTimers }: TreeFacts, hasInternet: boolean, supervisor: number): Rule[] {
+type TreeFacts = Readonly<Record<'hasCgroup' | 'hasGpus' | 'allowsTimers', boolean>>;
+
+/** For a tree of ordinary programs. Their sockets end in the sandbox's own network namespace. */
+export function treeRules({ hasCgroup, hasGpus, allowsTimers }: TreeFacts, hasInternet = true, supervisor = 1): Rule[] {
   const families = [FAMILY.unix, ...(hasInternet ? [FAMILY.inet, FAMILY.inet6] : [])].flatMap((family) =>
     answerIf(OP.equal, family, ALLOW),
   );
   // getifaddrs needs a routing socket.
   const routing: Instruction[] = [[OP.equal, 0, 3, FAMILY.netlink], loadArgument(2), ...answerIf(OP.equal, NETLINK_ROUTE, ALLOW)];
+  const [, ordinaryPolicy] = byArgument(SCHEDULER, 1, ORDINARY_POLICIES, ALLOW, EPERM);
   return [
     ...COMMON,
-    ...always(EOPNOTSUPP, EXTENDED_ATTRIBUTES),
+    always(EOPNOTSUPP, EXTENDED_ATTRIBUTES),
     // One call could take much disk space before the next measurement. NCCL has no fallback, and the limit of a file's size bounds its mode 0.
     byArgument(FALLOCATE, 1, hasGpus ? [0] : [], ALLOW, EOPNOTSUPP),
-    ...always(ENOSYS, INOTIFY),
-    ...(hasCgroup ? [] : always(ENOSYS, SYSTEM_V, listsTimers ? {} : TIMERS)),
+    always(ENOSYS, INOTIFY),
+    ...(hasCgroup ? [] : [always(ENOSYS, SYSTEM_V, allowsTimers ? {} : TIMERS)]),
     // CUDA does not start without memfd_create.
-    ...(hasCgroup || hasGpus ? [] : always(ENOSYS, MEMORY_FILES)),
+    ...(hasCgroup || hasGpus ? [] : [always(ENOSYS, MEMORY_FILES)]),
     [SOCKET, [loadArgument(0), ...families, ...routing, answer(EAFNOSUPPORT)]],
     [CLONE, [loadArgument(0), ...answerIf(OP.anyBit, CLONE_NAMESPACES, EPERM), answer(ALLOW)]],
     // A resource limit could kill the supervisor, which would look like a fault of the machine.
     byArgument(PRLIMIT, 0, [supervisor], EPERM, ALLOW),
+    [SCHEDULER, [loadArgument(0), ...answerIf(OP.equal, supervisor, EPERM), ...ordinaryPolicy]],
+    byArgument(PERSONALITY, 0, ORDINARY_PERSONALITIES, ALLOW, EPERM),
+    // A listener of the command's own could let a refused call continue.
+    [SECCOMP, [loadArgument(1), ...answerIf(OP.anyBit, NEW_LISTENER, EPERM), answer(ALLOW)]],
   ];
 }
 
 /** Without an IPC namespace, these would reach the objects of other programs. */
 const FOREIGN_MEMORY: Calls = { shmat: [30, 196], shmctl: [31, 195], semop: [65, 193], semctl: [66, 191], semtimedop: [220, 192] };
 const FOREIGN_QUEUES: Calls = { msgsnd: [69, 189], msgrcv: [70, 188], msgctl: [71, 187], mq_unlink: [241, 181] };
-const KILL_CALL: Numbers = [62, 129];
+const KILL_CALL: Calls = { kill: [62, 129] };
 
 type SharedFacts = Readonly<Record<'hasTcp' | 'isRoot' | 'mayTruncate', boolean> & { supervisor: number }>;
 
 /** For a tree without namespaces, which shares the machine's network and processes. */
-export function sharedMachineFilter(arch: FilteredArch, { supervisor, hasTcp, isRoot, mayTruncate }: SharedFacts): Buffer {
-  return assemble(arch, [
-    ...treeRules({ hasCgroup: false, hasGpus: false, listsTimers: false }, hasTcp, supervisor),
-    ...always(ENOSYS, FOREIGN_MEMORY, FOREIGN_QUEUES),
+export function sharedMachineRules({ supervisor, hasTcp, isRoot, mayTruncate }: SharedFacts): Rule[] {
+  return [
+    ...treeRules({ hasCgroup: false, hasGpus: false, allowsTimers: false }, hasTcp, supervisor),
+    always(ENOSYS, FOREIGN_MEMORY, FOREIGN_QUEUES),
     // -1 means every process of the user.
     byArgument(KILL_CALL, 0, [-1, supervisor, -supervisor], EPERM, ALLOW),
     // As root, `tar` and `cp -a` fail unless they can set owners. The calls succeed without an effect.
-    ...(isRoot ? always(refuse(0), OWNERS) : []),
-    ...(mayTruncate ? [] : always(EPERM, { truncate: [76, 45] })),
-  ]);
-}
-
-/** Added for a tree's own command if it has no cgroup. Entered commands such as Vim need timers, and the supervisor watches theirs in /proc. */
-export function mainCommandFilter(arch: FilteredArch): Buffer {
-  return assemble(arch, always(ENOSYS, TIMERS));
-}
-
-const RENAMES_AND_LINKS: Calls = { rename: [82, null], renameat: [264, 38], renameat2: [316, 276], link: [86, null], linkat: [265, 37] };
-/** The unused sixth argument of the supervisor's own calls. A command that passes it only forgoes the supervisor's help. */
-const OWN_CALL = 0x63677264;
-
-/** Added for a tree with an overlay: each rename and hard link waits for overlay-calls.pl. */
-export function overlayFilter(arch: FilteredArch): Buffer {
-  return assemble(
-    arch,
-    Object.values(RENAMES_AND_LINKS).map((call) => byArgument(call, 5, [OWN_CALL], ALLOW, NOTIFY)),
-  );
-}
-
-function assemble(arch: FilteredArch, rules: readonly Rule[]): Buffer {
-  const program: readonly Instruction[] = [
-    load(AT.architecture),
-    [OP.equal, 1, 0, ARCHITECTURE[arch]],
-    answer(KILL),
-    load(AT.number),
-    ...(arch === 'x64' ? answerIf(OP.atLeast, X32, ENOSYS) : []),
-    ...answerIf(OP.atLeast, NEWEST + 1, ENOSYS),
-    ...rules.flatMap(([[x64, arm64], body]): Instruction[] => {
-      const number = arch === 'x64' ? x64 : arm64;
-      return number === null ? [] : [[OP.equal, 0, body.length, number], ...body];
-    }),
-    answer(ALLOW),
+    ...(isRoot ? [always(refuse(0), OWNERS)] : []),
+    ...(mayTruncate ? [] : [always(EPERM, { truncate: [76, 45] })]),
   ];
-  const bytes = Buffer.alloc(program.length * 8);
-  for (const [n, [operation, whenTrue, whenFalse, constant]] of program.entries()) {
-    bytes.writeUInt16LE(operation, n * 8);
-    bytes.writeUInt8(whenTrue, n * 8 + 2);
-    bytes.writeUInt8(whenFalse, n * 8 + 3);
-    bytes.writeUInt32LE(constant >>> 0, n * 8 + 4);
-  }
-  return bytes;
 }

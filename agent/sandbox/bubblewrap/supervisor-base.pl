@@ -1,4 +1,35 @@
-# What the supervisors of bubblewrap and of the grade `own` share. It is appended to their text, and uses their $NUMBER and %RLIMIT.
+# What the supervisors of bubblewrap and of the grade `own` share. It comes first in their text (../calls/supervisor-text.ts).
+use v5.14;
+
+my %SYSCALLS = (
+  x64 => { close => 3, sigprocmask => 14, sendmsg => 46, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
+    clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
+    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112,
+    seccomp => 317, rename => 82, renameat2 => 316, link => 86, linkat => 265, capset => 126, openat => 257,
+    ioctl => 16, recvmsg => 47, ppoll => 271, ptrace => 101, process_vm_readv => 310, process_vm_writev => 311 },
+  arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
+    clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
+    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157,
+    seccomp => 277, rename => -1, renameat2 => 276, link => -1, linkat => 37, capset => 91, openat => 56,
+    ioctl => 29, recvmsg => 212, ppoll => 73, ptrace => 117, process_vm_readv => 270, process_vm_writev => 271 },
+);
+my $ARCH = $ARGV[0];
+my $NUMBER = { %{ $SYSCALLS{$ARCH} }, landlock_create_ruleset => 444, landlock_add_rule => 445, landlock_restrict_self => 446 };
+my %RLIMIT = (fsize => 1, stack => 3, core => 4, nproc => 6, nofile => 7, locks => 10, nice => 13, rtprio => 14);
+my ($PR_SET_DUMPABLE, $PR_SET_NO_NEW_PRIVS, $CAPABILITY_VERSION_3, $SIG_BLOCK, $SIG_UNBLOCK) = (4, 38, 0x20080522, 0, 1);
+my ($WNOHANG, $WALL, $O_CLOEXEC, $O_PATH, $AT_FDCWD, $CLOCK_MONOTONIC) = (1, 0x40000000, 0x80000, 0x200000, -100, 1);
+my ($AF_UNIX, $SOL_SOCKET, $SCM_RIGHTS, $EPERM, $ENOENT) = (1, 1, 1, 1, 2);
+my ($AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO) = (0x100, 0x180);
+my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
+my $GRACE_SECONDS = 1;
+my $TICK_SECONDS = 0.1;
+
+sub now {
+  my ($clock, $time) = (shift // $CLOCK_MONOTONIC, "\0" x 16);
+  syscall $NUMBER->{clock_gettime}, $clock, $time;
+  my ($seconds, $nanoseconds) = unpack 'q2', $time;
+  return $seconds + $nanoseconds / 1e9;
+}
 
 sub call {
   my ($name, @arguments) = @_;
@@ -27,9 +58,26 @@ sub contents {
   return $text // '';
 }
 
+# The inode and its change time, which no program can set back. Perl's lstat has only whole seconds. On a file
+# system that has no more either, the result never repeats, so nothing is kept.
+sub attributes {
+  my ($path, $statx) = (shift, "\0" x 256);
+  syscall $NUMBER->{statx}, $AT_FDCWD, $path, $AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO, $statx;
+  my ($inode, $seconds, $nanoseconds) = unpack 'x32 Q x56 q L', $statx;
+  state $unique = 0;
+  return $nanoseconds == 0 ? ++$unique : "$inode $seconds $nanoseconds";
+}
+
 sub write_all {
   my ($handle, $name, $bytes) = @_;
   for (my $at = 0; $at < length $bytes;) { $at += syswrite($handle, $bytes, length $bytes, $at) // die "cannot write $name: $!\n" }
+}
+
+sub send_descriptor {
+  my ($socket, $descriptor, $text) = @_;
+  my $vector = pack 'P Q', $text, length $text;
+  my $control = pack 'Q i i i x4', 20, $SOL_SOCKET, $SCM_RIGHTS, $descriptor;
+  call('sendmsg', $socket, pack('x16 P Q P Q x8', $vector, 1, $control, length $control), 0);
 }
 
 # Protocol

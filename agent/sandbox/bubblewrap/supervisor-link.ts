@@ -40,6 +40,9 @@ export type Report =
   | { readonly type: 'staleFolder' }
   | { readonly type: 'started' }
   | { readonly type: 'drained' }
+  /** A part of the record, before `drained` or `exit`. */
+  | { readonly type: 'observed'; readonly kind: string; readonly subject: string; readonly detail: string }
+  | { readonly type: 'systemV'; readonly bytes: number }
   | { readonly type: 'output'; readonly stream: LogStream; readonly bytes: Buffer }
   /** `tasks`: processes and threads at the moment when the main process ended. */
   | { readonly type: 'exit'; readonly exit: CommandExit; readonly tasks: number; readonly isReusable: boolean };
@@ -66,6 +69,11 @@ function decode(letter: string, bytes: Buffer): Report {
   if (letter === 'f') return { type: 'staleFolder' };
   if (letter === 's') return { type: 'started' };
   if (letter === 'd') return { type: 'drained' };
+  if (letter === 'm') return { type: 'systemV', bytes: Number(bytes.toString()) };
+  if (letter === 'w') {
+    const [kind = '', subject = '', detail = ''] = bytes.toString().split('\0');
+    return { type: 'observed', kind, subject, detail };
+  }
   if ('OETX'.includes(letter)) return { type: 'entered', id: bytes.readUInt32BE(), letter, bytes: bytes.subarray(4) };
   if (letter !== 'x') return { type: 'output', stream: letter === 'o' ? 'stdout' : 'stderr', bytes };
   const [status = 0, errno = 0, residentKiB = 0, tasks = 0, leftovers = 0, reusable] = bytes.toString('latin1').split(' ').map(Number);

@@ -7,46 +7,20 @@
 #
 # The command runs as the same user but cannot interfere: process 1 receives no signals from its own namespace, its /proc entries are closed
 # by PR_SET_DUMPABLE, and the seccomp filter refuses to change its resource limits. A change of its scheduling ends the sandbox.
-use v5.14;
 
 # kill(-1) and the cleanup of /tmp would be destructive anywhere else.
 $$ == 1 or die "the supervisor must be the first process of a PID namespace\n";
 
-my %SYSCALLS = (
-  x64 => { close => 3, sigprocmask => 14, sendmsg => 46, wait4 => 61, setgroups => 116, setresuid => 117, setresgid => 119, prctl => 157,
-    clock_gettime => 228, signalfd => 289, dup3 => 292, prlimit => 302, statx => 332, read => 0, mmap => 9, munmap => 11,
-    sched_getaffinity => 204, ioprio_get => 252, sched_getattr => 315, utimensat => 280, setsid => 112,
-    seccomp => 317, rename => 82, renameat2 => 316, link => 86, linkat => 265 },
-  arm64 => { close => 57, sigprocmask => 135, sendmsg => 211, wait4 => 260, setgroups => 159, setresuid => 147, setresgid => 149, prctl => 167,
-    clock_gettime => 113, signalfd => 74, dup3 => 24, prlimit => 261, statx => 291, read => 63, mmap => 222, munmap => 215,
-    sched_getaffinity => 123, ioprio_get => 31, sched_getattr => 275, utimensat => 88, setsid => 157,
-    seccomp => 277, rename => -1, renameat2 => 276, link => -1, linkat => 37 },
-);
-my $NUMBER = $SYSCALLS{ $ARGV[0] };
-my %RLIMIT = (fsize => 1, stack => 3, core => 4, nproc => 6, nofile => 7, nice => 13, rtprio => 14);
-my ($PR_SET_PDEATHSIG, $PR_SET_DUMPABLE, $PR_SET_SECCOMP, $SECCOMP_MODE_FILTER, $SIG_BLOCK, $SIG_UNBLOCK) = (1, 4, 22, 2, 0, 1);
-my ($WNOHANG, $WALL, $O_CLOEXEC, $SIGKILL) = (1, 0x40000000, 0x80000, 9);
-my ($AT_FDCWD, $AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO) = (-100, 0x100, 0x180);
-my ($CLOCK_MONOTONIC, $CLOCK_REALTIME_COARSE) = (1, 5);
-my ($AF_UNIX, $AF_INET, $NONBLOCKING_STREAM, $SOL_SOCKET, $SCM_RIGHTS) = (1, 2, 0x801, 1, 1);
+my ($PR_SET_PDEATHSIG, $SIGKILL) = (1, 9);
+my $CLOCK_REALTIME_COARSE = 5;
+my ($AF_INET, $NONBLOCKING_STREAM) = (2, 0x801);
 my ($PROT_READ_WRITE, $MAP_SHARED, $IOPRIO_WHO_PROCESS) = (3, 1, 1);
-my ($O_RDWR_NOCTTY, $O_NONBLOCK, $F_SETFL, $ENOENT, $EAGAIN) = (0x102, 0x800, 4, 2, 11);
+my ($O_RDWR_NOCTTY, $O_NONBLOCK, $F_SETFL, $EAGAIN) = (0x102, 0x800, 4, 11);
 my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ, $TIOCGPTN, $TIOCSPTLCK, $IUTF8) = (0x5401, 0x5402, 0x540e, 0x5414, 0x80045430, 0x40045431, 0x4000);
-my ($SET_MODE_FILTER, $NEW_LISTENER, $WAIT_KILLABLE, $NOTIF_RECV, $NOTIF_SEND, $NOTIF_CONTINUE) = (1, 8, 32, 0xc0502100, 0xc0182101, 1);
-my ($O_PATH, $STATX_BASIC, $RENAME_EXCHANGE, $FICLONE, $EIO, $EACCES, $EXDEV, $ENOTEMPTY) = (0x200000, 0x7ff, 2, 0x40049409, 5, 13, 18, 39);
-my ($NOTIF_SET_FLAGS, $SYNC_WAKE_UP, $OWN_CALL, $STALE_FOLDER) = (0x40082104, 1, 0x63677264, 200);
-my $ONLY_SIGCHLD = pack 'Q', 1 << 16;
-my $GRACE_SECONDS = 1;
-my $TICK_SECONDS = 0.1;
+my ($STATX_BASIC, $RENAME_EXCHANGE, $FICLONE, $EIO, $EACCES, $EXDEV, $ENOTEMPTY) = (0x7ff, 2, 0x40049409, 5, 13, 18, 39);
+my $STALE_FOLDER = 200;
 # The pipes are not read for this long after the start and after a small write, so that the agent is not woken for every byte.
 my ($FIRST_REST_SECONDS, $REST_SECONDS) = (0.003, 0.001);
-
-sub now {
-  my ($clock, $time) = (shift // $CLOCK_MONOTONIC, "\0" x 16);
-  syscall $NUMBER->{clock_gettime}, $clock, $time;
-  my ($seconds, $nanoseconds) = unpack 'q2', $time;
-  return $seconds + $nanoseconds / 1e9;
-}
 
 # Writable folders
 
@@ -55,8 +29,8 @@ my (%shared, %own, %created);
 # By path: modification times in microseconds. Other entries get $file_time, which is in seconds.
 my (%shared_times, %own_times);
 my (@shared_paths, $file_time);
-# The state of overlay-calls.pl. $overlay_calls is open if /work is an overlay, which the agent renews for each command.
-my ($overlay_calls, @waiting_calls, $rebuilder);
+# The state of overlay-calls.pl. $has_overlay is true if /work is an overlay, which the agent renews for each command.
+my ($has_overlay, @waiting_calls, $rebuilder);
 
 sub take_entries {
   my ($fields, $entries, $times) = @_;
@@ -67,16 +41,6 @@ sub take_entries {
     $times->{"/work/$path"} = $time if $time ne '';
   }
   return @paths;
-}
-
-# The inode and its change time, which no program can set back. Perl's lstat has only whole seconds. On a file
-# system that has no more either, the result never repeats, so nothing is kept.
-sub attributes {
-  my ($path, $statx) = (shift, "\0" x 256);
-  syscall $NUMBER->{statx}, $AT_FDCWD, $path, $AT_SYMLINK_NOFOLLOW, $STATX_CTIME_AND_INO, $statx;
-  my ($inode, $seconds, $nanoseconds) = unpack 'x32 Q x56 q L', $statx;
-  state $unique = 0;
-  return $nanoseconds == 0 ? ++$unique : "$inode $seconds $nanoseconds";
 }
 
 # Change times advance only with the kernel's clock tick, so a modification in the tick of a file's creation would go unnoticed.
@@ -137,7 +101,7 @@ sub create {
   my ($path, $wanted) = @_;
   my ($kind, $source) = split / /, $wanted, 2;
   # An overlay may have a shared entry of the same kind there.
-  unlink $path if $overlay_calls && $kind ne 'folder';
+  unlink $path if $has_overlay && $kind ne 'folder';
   if ($kind eq 'folder') { mkdir $path or -d $path or die "cannot create $path: $!\n"; return }
   if ($kind eq 'link') { symlink $source, $path or die "cannot create $path: $!\n"; return set_time($path) }
   open my $from, '<', $source or die "cannot read the source of $path: $!\n";
@@ -156,7 +120,7 @@ sub reset_folders {
   state $keeps_copies;
   $keeps_copies //= notices_mapped_writes() if %created;
   %created = () unless $keeps_copies;
-  prune('/work', 0755, \%kept) unless $overlay_calls;
+  prune('/work', 0755, \%kept) unless $has_overlay;
   prune($_, 01777, \%kept) for '/tmp', '/dev/shm';
   for my $path (@shared_paths, @_) {
     my $wanted = $own{$path} // $shared{$path};
@@ -197,8 +161,8 @@ sub is_reusable {
 # Processes
 
 my $child_events;
-# A further seccomp filter that entered commands do not get; empty for none.
-my $main_filter;
+# The seccomp filters of the main command and of entered commands.
+my ($main_filter, $entered_filter);
 # The sockets that a worker gets as its descriptors 3 and 4.
 my @worker_pipes;
 
@@ -211,13 +175,18 @@ sub start {
   # A group of its own: the supervisor's group includes processes outside the sandbox.
   # An entered command, which has no $errors, gets a session, and with it the terminal that it may have been given.
   if ($errors) { setpgrp 0, 0 } else { call('setsid'); ioctl $streams[0], $TIOCSCTTY, 0 }
+  %ENV = @$environment;
+  $ENV{PWD} = $folder if $folder ne '' && chdir $folder;
+  if (!eval { confine($errors ? $main_filter : $entered_filter); 1 }) {
+    syswrite $errors // $streams[2], $@;
+    exit 126;
+  }
   call('dup3', fileno $streams[$_], 0 + $_, 0) for 0 .. $#streams;
   call('sigprocmask', $SIG_UNBLOCK, $ONLY_SIGCHLD, 0, 8);
   set_limit('fsize', $file_limit);
-  call('prctl', $PR_SET_SECCOMP, $SECCOMP_MODE_FILTER, pack('S x6 P', length($main_filter) / 8, $main_filter), 0, 0) if $errors && $main_filter;
-  %ENV = @$environment;
-  $ENV{PWD} = $folder if $folder ne '' && chdir $folder;
   sleep until @$argv; # Without a command it only keeps the sandbox open.
+  # The supervisor reads the path of the program. No other process exists yet that could use this access.
+  call('prctl', $PR_SET_DUMPABLE, 1, 0, 0, 0) if $errors;
   exec { $argv->[0] } @$argv;
   my $errno = 0 + $!;
   syswrite $errors // \*STDERR, $errors ? $errno : "corpgrid: cannot run $argv->[0]: $!\n";
@@ -231,10 +200,7 @@ my %entered_sessions; # Of all entered commands so far.
 # Also returns when the input of an entered command has room.
 sub readable {
   my ($timeout, @handles) = @_;
-  my ($set, $inputs) = ('', '');
-  vec($set, fileno $_, 1) = 1 for @handles;
-  vec($inputs, fileno $_->{input}, 1) = 1 for grep { length $_->{unwritten} && $_->{input} } values %entered;
-  return select($set, $inputs, undef, $timeout) > 0 ? grep { vec $set, fileno $_, 1 } @handles : ();
+  return serve_until($timeout, \@handles, [map { $_->{input} } grep { length $_->{unwritten} && $_->{input} } values %entered]);
 }
 
 sub run {
@@ -264,8 +230,7 @@ sub run {
   my ($status, $max_resident, $tasks, $is_empty, $is_stopped, $rest) = (undef, 0, 0, 0, 0, $FIRST_REST_SECONDS);
   my $reap = sub {
     while (1) {
-      my ($raw, $usage) = ("\0" x 4, "\0" x 144);
-      my $pid = syscall $NUMBER->{wait4}, -1, $raw, $_[0] | $WALL, $usage;
+      my ($pid, $raw, $usage) = next_exit($_[0]);
       $is_empty = $pid < 0;
       return if $pid <= 0;
       my $resident = unpack 'x32 q', $usage;
@@ -286,18 +251,17 @@ sub run {
 
   my ($grace, $last) = ($GRACE_SECONDS, undef);
   until ($is_empty || $grace <= 0) {
-    my @sources = (\*STDIN, $child_events, $overlay_calls // (), $rest ? () : values %pipes);
+    my @sources = (\*STDIN, $child_events, $rest ? () : values %pipes);
     my @entered_outputs = map { values %{ $_->{outputs} } } grep { $_->{may_report} > 0 } values %entered;
-    my $timeout = $rest || ($is_stopped || defined $status ? $TICK_SECONDS : undef);
+    my $timeout = $rest || ($is_stopped || defined $status || $has_system_v ? $TICK_SECONDS : undef);
     $rest = my $must_drain = 0;
     for my $source (readable($timeout, @sources, @entered_outputs)) {
       next if grep { $_ == $source } @entered_outputs;
       if ($source == $child_events) { sysread $child_events, my $event, 128; $reap->($WNOHANG); next }
-      if ($source == $overlay_calls) { receive_call(); next }
       if ($source != \*STDIN) { report($read_output->($source)); next }
       my ($command, @fields) = receive();
       if ($command eq 'signal') { kill $fields[0], @fields[1 .. $#fields] }
-      elsif ($command eq 'stop') { $is_stopped = 1 }
+      elsif ($command eq 'stop') { $is_stopped = 1; kill 'STOP', -1 }
       elsif ($command eq 'continue') { $is_stopped = 0; kill 'CONT', -1 }
       elsif ($command eq 'drain') { $must_drain = 1 }
       elsif ($command eq 'kill') { $grace = 0 }
@@ -305,15 +269,16 @@ sub run {
       else { tell_entered($command, @fields) }
     }
     serve_entered();
-    serve_calls() unless $is_empty;
+    serve_overlay() unless $is_empty;
+    report(system_v_report($TICK_SECONDS)) if $has_system_v;
     if ($must_drain) {
       # A pipe holds at most 1 MiB. The command may go on writing.
       for (1 .. 16) { my @full = readable(0, values %pipes) or last; report($read_output->($_)) for @full }
-      report('d', '');
+      report(take_record(), 'd', '');
     }
     # Repeated, because a process that has not stopped yet can continue another one.
     kill 'STOP', -1 if $is_stopped;
-    enforce_suspension() if $is_stopped && %entered_sessions;
+    enforce_suspension() if $is_stopped && ($has_timers || %entered_sessions);
     next if $is_empty || !defined $status;
     # Time in which the sandbox was stopped or frozen does not count.
     my $elapsed = now() - ($last //= now());
@@ -324,13 +289,15 @@ sub run {
   my $leftovers = $is_empty ? 0 : grep { !is_entered($_) } other_processes();
   end_entered($_) for keys %entered;
   unless ($is_empty) { kill 'KILL', -1; $reap->(0) }
+  close_listeners();
   my @last_output;
   while (my @sources = readable(0, values %pipes)) { push @last_output, $read_output->($_) for @sources }
-  sysread $start_errors, my $errno, 16;
+  sysread $start_errors, my $errno, 4096;
+  die $errno if $errno =~ /\D/;
   # A command must not be able to kill the supervisor with a folder that cannot be removed.
   my $is_reusable = eval { prune('/corpgrid/out', 0755, {}); is_reusable($scheduling) } // 0;
-  chdir '/' if $overlay_calls;
-  report(@last_output, 'x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
+  chdir '/' if $has_overlay;
+  report(@last_output, take_record(), $has_system_v ? system_v_report(0) : (), 'x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers, $is_reusable);
 }
 
 # Listens on the sandbox's loopback and passes the socket to the agent, in the format of Node's IPC channel (network-port.ts).
@@ -339,17 +306,15 @@ sub pass_port {
   socket my $listener, $AF_INET, $NONBLOCKING_STREAM, 0 or die "socket: $!\n";
   bind $listener, pack 'S n C4 x8', $AF_INET, $port, 127, 0, 0, 1 or die "bind: $!\n";
   listen $listener, 128 or die "listen: $!\n";
-  my $text = qq({"cmd":"NODE_HANDLE","type":"net.Native","msg":"port"}\n);
-  my $vector = pack 'P Q', $text, length $text;
-  my $control = pack 'Q i i i x4', 20, $SOL_SOCKET, $SCM_RIGHTS, fileno $listener;
-  call('sendmsg', $channel, pack('x16 P Q P Q x8', $vector, 1, $control, length $control), 0);
+  send_descriptor($channel, fileno $listener, qq({"cmd":"NODE_HANDLE","type":"net.Native","msg":"port"}\n));
   close $listener;
 }
 
 sub set_up {
   my (undef, @fields) = receive();
-  (my $user, $file_time, my $channel, my $port) = map { 0 + $_ } splice @fields, 0, 4;
-  ($main_filter, my $overlay_filter) = map { pack 'H*', $_ } splice @fields, 0, 2;
+  (my $user, $file_time, my $channel, my $port, $has_overlay) = map { 0 + $_ } splice @fields, 0, 5;
+  ($main_filter, $entered_filter) = map { pack 'H*', $_ } splice @fields, 0, 2;
+  my @listening = take_list(\@fields);
   my @kept = take_list(\@fields);
   my @groups = take_list(\@fields);
   my %limits = take_list(\@fields);
@@ -374,7 +339,8 @@ sub set_up {
   call('prctl', $PR_SET_PDEATHSIG, $SIGKILL, 0, 0, 0);
   set_limit($_, $limits{$_}) for keys %limits;
   umask 022;
-  watch_calls($overlay_filter) if $overlay_filter;
+  $HANDLERS{overlay} = \&queue_call;
+  set_up_listening(@listening);
   call('sigprocmask', $SIG_BLOCK, $ONLY_SIGCHLD, 0, 8);
   open $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC) or die "signalfd: $!\n";
 }

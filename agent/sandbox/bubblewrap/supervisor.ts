@@ -42,6 +42,8 @@ type ExitReport = Extract<Report, { type: 'exit' }>;
 export class Supervisor {
   /** Resolves when no process of the sandbox is left. */
   readonly lost: Promise<CommandEnd>;
+  /** The memory of the sandbox's System V objects, which only the supervisor can see. It is zero under a cgroup. */
+  systemVBytes = 0;
   readonly #started: StartedSupervisor;
   readonly #scheduler: TreeOptions['scheduler'];
   readonly #judge: Judge;
@@ -141,6 +143,8 @@ export class Supervisor {
         else if (report.type === 'ready') this.#ready.resolve();
         else if (report.type === 'staleFolder') this.#current?.command.onStaleFolder?.();
         else if (report.type === 'drained') this.#drained?.();
+        else if (report.type === 'observed') this.#current?.command.observed?.(report);
+        else if (report.type === 'systemV') this.systemVBytes = report.bytes;
         else if (report.type === 'entered') {
           this.#entered.get(report.id)?.receive(report.letter, report.bytes);
           if (report.letter === 'X') this.#entered.delete(report.id);

@@ -1,10 +1,11 @@
-import { lstatSync, readFileSync } from 'node:fs';
+import { lstatSync } from 'node:fs';
 import { chmod, lchown, link, mkdir, mkdtemp, readdir, realpath, stat, unlink, writeFile } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import path from 'node:path';
 
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
+import { supervisorText } from '../calls/supervisor-text.ts';
 import {
   CHECKPOINT_PATH,
   type GENERATED_ETC,
@@ -33,9 +34,7 @@ import { writeMachineView } from './machine-view.ts';
  */
 
 /** Read once, so that a running agent keeps the version whose protocol it speaks when its files are updated. */
-const SUPERVISOR = ['supervisor.pl', 'supervisor-base.pl', 'entered-commands.pl', 'overlay-calls.pl']
-  .map((name) => readFileSync(new URL(name, import.meta.url), 'utf8'))
-  .join('');
+const SUPERVISOR = supervisorText('bubblewrap/supervisor.pl', 'bubblewrap/entered-commands.pl', 'bubblewrap/overlay-calls.pl');
 export const SUPERVISOR_PATH = '/corpgrid/in/supervisor.pl';
 
 const etcOf = (addresses: HostAddresses | undefined): Readonly<Record<(typeof GENERATED_ETC)[number], string>> => ({

@@ -163,7 +163,8 @@ async function stoppedState(processes: readonly TreeProcess[]): Promise<string |
       const state = fieldOf(status, 'State');
       // A parent in vfork waits for its stopped child, and stops only after that.
       const isInVfork = state === 'D' && /clone|fork/.test(readKernelFile(`${folder}/task/${thread}/wchan`));
-      if (!/^[TZX]?$/.test(state) && !isInVfork) return null;
+      // The state of a stopped process that the supervisor traces is `t`.
+      if (!/^[TtZX]?$/.test(state) && !isInVfork) return null;
       const switches = ['voluntary_ctxt_switches', 'nonvoluntary_ctxt_switches'].map((name) => fieldOf(status, name));
       if (threads.push([thread, ...switches].join(' ')) % BATCH === 0) await yieldToLoop();
     }

@@ -1,6 +1,5 @@
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
 import { release } from 'node:os';
 import type { Readable } from 'node:stream';
 
@@ -8,6 +7,9 @@ import { MIB } from '#contract/primitives.ts';
 import { lowerSession } from '#runtime/os/priority.ts';
 import { preferForOomKill } from '#runtime/os/process-memory.ts';
 
+import { treeFilters } from '../calls/command-filters.ts';
+import type { FilteredArch } from '../calls/filter-program.ts';
+import { canListen } from '../calls/supervisor-text.ts';
 import type { Cgroup, Cgroups } from '../cgroup.ts';
 import { CHECKPOINT_PATH, type CommandEnd, FILE_TIME, NETWORK_PORT, type ProcessTree, type TreeOptions } from '../process-tree.ts';
 import { DirectConnections } from './direct-connections.ts';
@@ -19,7 +21,7 @@ import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from '
 import { receivePort } from './network-port.ts';
 import { killSandbox, type StartedSupervisor, Supervisor } from './supervisor.ts';
 import { encodeMessage, entryFields, listOf } from './supervisor-link.ts';
-import { type FilteredArch, mainCommandFilter, processTreeFilter, overlayFilter } from './seccomp.ts';
+import { supervisorFilter } from './seccomp.ts';
 import { authorityMounts, gpuMounts, sharedFolderMounts, softwareMounts, systemPrograms, type SystemView } from './system-view.ts';
 import { createTreeFolder, SUPERVISOR_PATH, type TreeFolder } from './tree-folder.ts';
 import {
@@ -72,6 +74,9 @@ export function kernelLimitsTasks(): boolean {
 
 /** Starts a process tree under bubblewrap, with supervisor.pl as its first process. */
 export async function openTree(tools: TreeTools, options: TreeOptions): Promise<ProcessTree> {
+  const perl = typeof tools.perl === 'string' ? [tools.perl] : tools.perl.outside;
+  const listens = await canListen(perl, tools.arch);
+  if (options.overlay !== undefined && !listens) throw new Error('an overlay needs seccomp notifications and permission to use ptrace');
   const asNobody = switchesUser();
   const addresses = options.hosts?.length ? new HostAddresses(options.hosts) : undefined;
   const folder = await createTreeFolder(options, asNobody, addresses);
@@ -82,14 +87,13 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const groups = asNobody ? groupsOf(gpus?.devices ?? []) : [];
     const system = systemOf(tools, options);
     const args = optionsOf(options, system, folder, { asNobody, sizesTmpfs: tools.sizesTmpfs });
-    const listsTimers = existsSync('/proc/self/timers');
     const overhead = OVERHEAD_BYTES + entries.length * OVERHEAD_BYTES_PER_ENTRY;
     // Three extra tasks: bubblewrap, the supervisor, and one that lets the agent detect that the limit was exceeded.
     cgroup = tools.cgroups?.create({ memoryBytes: memoryBytes + overhead, tasks: tasks + 3 });
     child = tools.launch({
       // Options go through a pipe, because every user of the machine can read a command line.
       args: ['--args', String(OPTIONS_PIPE), '--', ...system.perl, SUPERVISOR_PATH, tools.arch],
-      filter: processTreeFilter(tools.arch, { hasCgroup: cgroup !== undefined, hasGpus: gpus !== undefined, listsTimers }),
+      filter: supervisorFilter(tools.arch),
       cgroup,
       extraPipes: 3,
       hasChannel: hasNetwork,
@@ -106,13 +110,19 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const limits = { ...RESOURCE_LIMITS, ...(kernelLimitsTasks() && { nproc: tasks + 2 }) };
     const shared = entryFields(entries, (file) => folder.sourceOf(file));
     const port = hasNetwork ? receivePort(child) : undefined;
-    const mainFilter = cgroup === undefined ? mainCommandFilter(tools.arch).toString('hex') : '';
-    const callFilter = options.overlay === undefined ? '' : overlayFilter(tools.arch).toString('hex');
-    const settings = [JOB_USER, FILE_TIME, CHANNEL, hasNetwork ? NETWORK_PORT : 0, mainFilter, callFilter];
+    const filters = treeFilters(tools.arch, options, { listens, hasCgroup: cgroup !== undefined });
+    const settings = [
+      JOB_USER,
+      FILE_TIME,
+      CHANNEL,
+      hasNetwork ? NETWORK_PORT : 0,
+      Number(options.overlay !== undefined),
+      filters.main,
+      filters.entered,
+    ];
     const workerPipes = options.hasChannel === true ? [WORKER_PIPES.requests, WORKER_PIPES.replies] : [];
-    const lists = [workerPipes, groups, Object.entries(limits).flat()].flatMap(listOf);
+    const lists = [filters.listening, workerPipes, groups, Object.entries(limits).flat()].flatMap(listOf);
     pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...lists, ...shared]));
-    const perl = typeof tools.perl === 'string' ? [tools.perl] : tools.perl.outside;
     const direct = port && addresses && new DirectConnections(addresses);
     if (direct !== undefined && (await Promise.race([port?.opened.then(() => true), ended])) === true)
       await direct.open(perl, tools.arch, supervisor);
@@ -202,13 +212,14 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
   let hasLowestPriority = false;
   let isClean = !hasChannel;
   let closing: Promise<void> | undefined;
-  const supervisor = new Supervisor(started, scheduler, (report) => {
+  const supervisor: Supervisor = new Supervisor(started, scheduler, (report) => {
     if (report === undefined) return exceededBy({ memoryBytes: 0, tasks: 0 });
-    const exceeded = exceededBy({ memoryBytes: sharedFileBytes(root), tasks: report.tasks });
+    const exceeded = exceededBy({ memoryBytes: sharedBytes(), tasks: report.tasks });
     isClean &&= report.isReusable && exceeded === null;
     return exceeded;
   });
   void supervisor.lost.then(() => direct?.close());
+  const sharedBytes = (): number => sharedFileBytes(root) + supervisor.systemVBytes;
   const isRunning = (): boolean => supervisor.state === 'running';
 
   function exceededBy(used: { readonly memoryBytes: number; readonly tasks: number }): CommandEnd['exceeded'] {
@@ -258,7 +269,7 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
       const processes = isRunning() ? await listProcesses(root) : [];
       for (const session of sessionFolders(processes)) lowerSession(session, hasLowestPriority);
       const used = { tasks: countTasks(processes), memoryBytes: 0 };
-      if (used.tasks <= tasks && isRunning()) used.memoryBytes = await measureMemory(processes, sharedFileBytes(root), memoryBytes);
+      if (used.tasks <= tasks && isRunning()) used.memoryBytes = await measureMemory(processes, sharedBytes(), memoryBytes);
       return { memoryBytes: used.memoryBytes, exceeded: exceededBy(used), ...(withCpu && { cpuSeconds: cpuSecondsOf(root, processes) }) };
     },
     openFiles: async () => (isRunning() ? listOpenFiles(await listProcesses(root), ['/work', '/tmp', '/corpgrid']) : []),

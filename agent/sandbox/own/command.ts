@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { constants, openSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { constants, openSync, readdirSync, statSync } from 'node:fs';
 import { Socket } from 'node:net';
 import path from 'node:path';
 
@@ -10,10 +10,13 @@ import { preferForOomKill } from '#runtime/os/process-memory.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
 import { pipeOf } from '../bubblewrap/launch.ts';
-import { type FilteredArch, sharedMachineFilter } from '../bubblewrap/seccomp.ts';
+import { sharedMachineRules } from '../bubblewrap/seccomp.ts';
 import { encodeMessage, listOf, readReports } from '../bubblewrap/supervisor-link.ts';
 import * as proc from '../bubblewrap/tree-processes.ts';
 import { endOf, RESOURCE_LIMITS } from '../bubblewrap/tree.ts';
+import { ownFilter } from '../calls/command-filters.ts';
+import type { FilteredArch } from '../calls/filter-program.ts';
+import { canListen, supervisorText } from '../calls/supervisor-text.ts';
 import type { CommandEnd, TreeCommand, TreeOptions } from '../process-tree.ts';
 import { killAll, signalAll } from '../seatbelt/members.ts';
 import { type Grants, relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
@@ -21,9 +24,7 @@ import { rulesetOf, SINCE } from './landlock.ts';
 
 /** Runs a command below supervisor.pl, and measures its processes. */
 
-const SUPERVISOR = ['supervisor.pl', '../bubblewrap/supervisor-base.pl']
-  .map((file) => readFileSync(new URL(file, import.meta.url), 'utf8'))
-  .join('');
+const SUPERVISOR = supervisorText('own/supervisor.pl');
 /** The supervisor makes the pipes, because those of Node are sockets, which a program cannot open as /dev/stdout. */
 const OUTPUTS = [
   ['stdout', 20],
@@ -69,11 +70,13 @@ export function killOrphans(): Promise<void> {
 
 export async function startCommand(
   { perl: [perl = '', ...args], arch, abi }: OwnTools,
-  { tasks, memoryBytes: maxBytes, hasChannel = false, settings }: TreeOptions,
+  options: TreeOptions,
   folders: TreeFolders,
   command: TreeCommand,
   { reads, writes, port }: Grants,
 ): Promise<RunningCommand> {
+  const { tasks, memoryBytes: maxBytes, hasChannel = false, settings } = options;
+  const listens = await canListen([perl, ...args], arch);
   const { stdinPath, stdoutPath = '' } = command;
   const ruleset = rulesetOf(abi, [...reads, stdinPath], [...writes, stdoutPath], port, settings);
   const stdio = Array.from({ length: hasChannel ? 5 : 3 }, () => 'pipe' as const);
@@ -84,6 +87,7 @@ export async function startCommand(
   preferForOomKill(supervisor);
   let state: 'starting' | 'running' | 'ended' = 'starting';
   let isKilled = false;
+  let drained: (() => void) | undefined;
   const input = pipeOf(child, 0).on('error', () => undefined);
   const tell = (message: string): void => void (state === 'running' && input.write(encodeMessage([message])));
   const processes = async (): Promise<proc.TreeProcess[]> => (state === 'running' ? proc.listDescendants(supervisor) : []);
@@ -99,10 +103,11 @@ export async function startCommand(
       isRoot: process.getuid?.() === 0,
       mayTruncate: abi === 0 || abi >= SINCE.truncation,
     };
-    const filter = sharedMachineFilter(arch, facts).toString('hex');
+    const view = { work: folders.work };
+    const { filter, listening } = ownFilter(arch, sharedMachineRules(facts), options, listens ? view : null);
     const nproc = Number(/\/(\d+)/.exec(readKernelFile('/proc/loadavg'))?.[1] ?? 0) + tasks + SPARE_TASKS;
     const limits = { ...RESOURCE_LIMITS, nproc, fsize: command.maxFileBytes, locks: markOf(supervisor) };
-    const lists = [command.argv, Object.entries(command.env).flat(), Object.entries(limits).flat(), ruleset].flatMap(listOf);
+    const lists = [command.argv, Object.entries(command.env).flat(), Object.entries(limits).flat(), ruleset, listening].flatMap(listOf);
     input.write(
       encodeMessage(['run', folders.work, folders.tmp, tmpOf(folders), stdinPath, stdoutPath, stdio.length - 1, filter, ...lists]),
     );
@@ -116,6 +121,8 @@ export async function startCommand(
       for await (const report of readReports(pipeOf(child, 1))) {
         if (report.type === 'ready') relayed = start();
         if (report.type === 'exit') end = { ...report.exit, exceeded: report.tasks > tasks ? 'tasks' : null };
+        if (report.type === 'observed') command.observed?.(report);
+        if (report.type === 'drained') drained?.();
         if (report.type !== 'started') continue;
         state = 'running';
         if (isKilled) tell('kill');
@@ -125,6 +132,7 @@ export async function startCommand(
       end = { kind: 'lost', reason: messageOf(error), exceeded: null };
     }
     state = 'ended';
+    drained?.();
     input.destroy();
     const reason = await gone;
     if (end === undefined) await killOrphans();
@@ -137,6 +145,10 @@ export async function startCommand(
     ended: run(),
     setLowestPriority: (isLowest) => void (hasLowestPriority = isLowest),
     pipes: hasChannel ? workerPipes(child, 3) : undefined,
+    async drainRecord() {
+      tell('drain');
+      if (state === 'running') await new Promise<void>((resolve) => (drained = resolve));
+    },
     async sample(withCpu = false) {
       const all = await processes();
       for (const session of proc.sessionFolders(all)) lowerSession(session, hasLowestPriority);

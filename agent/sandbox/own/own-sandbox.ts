@@ -5,7 +5,7 @@ import path from 'node:path';
 import { ENVIRONMENT_PATH, PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
 
 import { findPerl, type LinuxMachine } from '../bubblewrap/find-bubblewrap.ts';
-import type { FilteredArch } from '../bubblewrap/seccomp.ts';
+import type { FilteredArch } from '../calls/filter-program.ts';
 import { ENVIRONMENT } from '../bubblewrap/tree.ts';
 import { PROGRAM_PATH, type ProcessTree, secondsOf, type TreeOptions } from '../process-tree.ts';
 import { linkOrCopy } from '../provided-files.ts';

@@ -1,23 +1,14 @@
-# Runs one command of the grade `own`, with the protocol of supervisor-link.ts. supervisor-base.pl is appended to this text.
+# Runs one command of the grade `own`, with the protocol of supervisor-link.ts. It follows the shared parts of supervisor-text.ts.
 #
 # There is no PID namespace, so the command's processes are the descendants of this one. It adopts their orphans as a subreaper, and kills
 # them all before it exits, also when the agent has died. It is not confined itself.
-use v5.14;
 
-my %SYSCALLS = (
-  x64 => { sigprocmask => 14, wait4 => 61, capset => 126, prctl => 157, openat => 257, signalfd => 289, dup3 => 292, prlimit => 302 },
-  arm64 => { sigprocmask => 135, wait4 => 260, capset => 91, prctl => 167, openat => 56, signalfd => 74, dup3 => 24, prlimit => 261 },
-);
-my $NUMBER = { %{ $SYSCALLS{ $ARGV[0] } }, landlock_create_ruleset => 444, landlock_add_rule => 445, landlock_restrict_self => 446 };
-my %RLIMIT = (fsize => 1, stack => 3, core => 4, nproc => 6, nofile => 7, locks => 10, nice => 13, rtprio => 14);
-my ($PR_SET_SECCOMP, $PR_SET_CHILD_SUBREAPER, $PR_SET_NO_NEW_PRIVS, $SECCOMP_MODE_FILTER, $CAPABILITY_VERSION_3) = (22, 36, 38, 2, 0x20080522);
-my ($WNOHANG, $WALL, $O_CLOEXEC, $O_PATH, $AT_FDCWD, $SIG_BLOCK, $SIG_UNBLOCK) = (1, 0x40000000, 0x80000, 0x200000, -100, 0, 1);
+my $PR_SET_CHILD_SUBREAPER = 36;
 my ($RULE_PATH, $RULE_PORT, $CONNECT_TCP) = (1, 2, 2);
 # SIGHUP, SIGINT, SIGPIPE, SIGTERM and SIGCHLD.
-my ($BLOCKED, $ONLY_SIGCHLD) = map { pack 'Q', $_ } 0x15003, 0x10000;
+my $BLOCKED = pack 'Q', 0x15003;
 # The agent reads the command's output from these descriptors, through /proc.
 my @OUTPUTS = (20, 21);
-my ($GRACE_SECONDS, $TICK_SECONDS) = (1, 0.1);
 
 my ($supervisor, $main, $status, $made_link) = $$;
 my ($max_resident, $tasks) = (0, 0);
@@ -36,11 +27,12 @@ sub descendants {
   return @found;
 }
 
+sub other_processes { descendants() }
+
 # Returns whether any process is left.
 sub reap {
   while (1) {
-    my ($raw, $usage) = ("\0" x 4, "\0" x 144);
-    my $pid = syscall $NUMBER->{wait4}, -1, $raw, $WNOHANG | $WALL, $usage;
+    my ($pid, $raw, $usage) = next_exit($WNOHANG);
     return $pid == 0 if $pid <= 0;
     my $resident = unpack 'x32 q', $usage;
     $max_resident = $resident if $resident > $max_resident;
@@ -72,7 +64,9 @@ my ($stdout, $stderr) = map { pipe my $from, my $to or die "pipe: $!\n"; call('d
 report('r', '');
 
 my (undef, $work, $tmp, $tmp_link, $stdin_path, $stdout_path, $last_kept, $filter, @fields) = receive();
-my ($argv, $environment, $limits, $landlock) = map { [take_list(\@fields)] } 1 .. 4;
+my ($argv, $environment, $limits, $landlock, $listening) = map { [take_list(\@fields)] } 1 .. 5;
+set_up_listening(@$listening);
+for (my $at = 4; $at < @$landlock; $at += 2) { $allowed{ $landlock->[$at] } |= 0 + $landlock->[ $at + 1 ] }
 if ($tmp_link ne $tmp) { symlink $tmp, $tmp_link or die "cannot create $tmp_link: $!\n"; $made_link = $tmp_link }
 open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
 if ($stdout_path ne '') { open $stdout, '+<', $stdout_path or die "cannot open the output: $!\n" }
@@ -91,8 +85,7 @@ if ($main == 0) {
     call('dup3', fileno(($stdin, $stdout, $stderr)[$_]), 0 + $_, 0) for 0 .. 2;
     call('sigprocmask', $SIG_UNBLOCK, $BLOCKED, 0, 8);
     set_limit(splice @$limits, 0, 2) while @$limits;
-    $filter = pack 'H*', $filter;
-    call('prctl', $PR_SET_SECCOMP, $SECCOMP_MODE_FILTER, pack('S x6 P', length($filter) / 8, $filter), 0, 0);
+    confine(pack 'H*', $filter);
     %ENV = @$environment;
     exec { $argv->[0] } @$argv;
   };
@@ -101,20 +94,21 @@ if ($main == 0) {
 }
 close $errors_end;
 for (3 .. $last_kept) { open my $worker_pipe, '<&=', $_; close $worker_pipe }
+1 until serve_until(undef, [$errors]);
 sysread $errors, my $errno, 4096;
 die $errno if $errno =~ /\D/;
 report('s', '');
 
 my ($grace, $is_stopped) = ($GRACE_SECONDS, 0);
 while (reap() && $grace > 0) {
-  my $set = '';
-  vec($set, fileno $_, 1) = 1 for \*STDIN, $child_events;
-  my ($count, $left) = select $set, undef, undef, $is_stopped || defined $status ? $TICK_SECONDS : undef;
-  $grace -= $TICK_SECONDS - $left if defined $status && !$is_stopped;
-  sysread $child_events, my $event, 128 if $count > 0 && vec $set, fileno $child_events, 1;
-  my ($command) = $count > 0 && vec($set, 0, 1) ? receive() : '';
+  my $before = now();
+  my @ready = serve_until($is_stopped || defined $status ? $TICK_SECONDS : undef, [\*STDIN, $child_events]);
+  $grace -= now() - $before if defined $status && !$is_stopped;
+  sysread $child_events, my $event, 128 if grep { $_ == $child_events } @ready;
+  my ($command) = grep({ $_ == \*STDIN } @ready) ? receive() : '';
   last if $command eq 'kill';
-  $is_stopped = $command eq 'stop' if $command;
+  if ($command eq 'drain') { report(take_record(), 'd', '') }
+  elsif ($command) { $is_stopped = $command eq 'stop' }
   # Repeated, because a process that has not stopped yet can continue another one.
   descendants('STOP') if $is_stopped;
   # Listed first, because the list is exact only while no process runs.
@@ -122,4 +116,4 @@ while (reap() && $grace > 0) {
 }
 my $leftovers = descendants();
 kill_all();
-report('x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers);
+report(take_record(), 'x', join ' ', $status, $errno || 0, $max_resident, $tasks, $leftovers);

@@ -139,7 +139,7 @@ describe.runIf(hasFullSandbox)('a command in the sandbox of a running one', () =
     const timer = (signal: number): string =>
       `syscall(${process.arch === 'x64' ? 222 : 107}, 1, $event = pack('x8 i i x48', ${signal}, 0), $id = '1234') == 0 or die "$!\\n"`;
 
-    it('gives timers to no ordinary program', async () => {
+    it('gives an ordinary program no timer that could end a suspension', async () => {
       expect((await run({ run: ['perl', '-e', timer(18)] })).stderr).toBe('Function not implemented\n');
     });
 

@@ -1,6 +1,10 @@
 import { describe, expect, it } from 'vitest';
 
-import { type FilteredArch, processTreeFilter, singleProcessFilter } from '#agent/sandbox/bubblewrap/seccomp.ts';
+import { singleProcessFilter, treeRules } from '#agent/sandbox/bubblewrap/seccomp.ts';
+import { assemble, type FilteredArch } from '#agent/sandbox/calls/filter-program.ts';
+
+const processTreeFilter = (arch: FilteredArch, facts: object): Buffer =>
+  assemble(arch, treeRules({ hasCgroup: false, hasGpus: false, allowsTimers: false, ...facts }));
 
 const ALLOWED = 0x7fff0000;
 const KILLED = 0x80000000;
@@ -137,6 +141,13 @@ describe.each(['x64', 'arm64'] as const)('the filter for a process tree on %s', 
     ['a vsock', EAFNOSUPPORT, 41, 198, { first: 40 }],
     ['its own resource limits', ALLOWED, 302, 261, {}],
     ['the resource limits of the supervisor', EPERM, 302, 261, { first: 1 }],
+    ['the ordinary scheduling policy', ALLOWED, 144, 119, {}],
+    ['a real-time policy', EPERM, 144, 119, { second: 1 }],
+    ['the policy of the supervisor', EPERM, 144, 119, { first: 1, second: 5 }],
+    ['fixed addresses', ALLOWED, 135, 92, { first: 0x40000 }],
+    ['another personality', EPERM, 135, 92, { first: 0x400000 }],
+    ['a filter of its own', ALLOWED, 317, 277, { first: 1 }],
+    ['a listener of its own', EPERM, 317, 277, { first: 1, second: 8 }],
     ['typing into a terminal', EPERM, 16, 29, { second: 0x5412 }],
   ])('decides on %s', (_what, expected, x64, arm64, more) => {
     expect(ask(plain, x64, arm64, more)).toBe(expected);
@@ -157,7 +168,7 @@ describe.each(['x64', 'arm64'] as const)('the filter for a process tree on %s', 
   });
 
   it('allows timers without a cgroup if the supervisor can list them', () => {
-    const filter = processTreeFilter(arch, { hasCgroup: false, hasGpus: false, listsTimers: true });
+    const filter = processTreeFilter(arch, { hasCgroup: false, hasGpus: false, allowsTimers: true });
     expect([ask(filter, 29, 194), ask(filter, 222, 107)]).toEqual([ENOSYS, ALLOWED]);
   });
 });

@@ -1,0 +1,79 @@
+import { realpathSync, statSync } from 'node:fs';
+import { posix as path } from 'node:path';
+
+import type { Observed } from '#agent/sandbox/process-tree.ts';
+import {
+  MAX_OBSERVATIONS,
+  MAX_RECORD_CHARACTERS,
+  MAX_SUBJECT_LENGTH,
+  type Observation,
+  recordCharacters,
+} from '#contract/jobs/watch-record.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
+import { programDigest } from '#runtime/os/program-digest.ts';
+
+import type { PreparedAttempt } from '../driver.ts';
+import { maskText } from './mask-secrets.ts';
+import type { Lease } from './sandbox-pool.ts';
+
+/** Turns what a sandbox has observed into the record of an attempt. */
+
+const BOUND: Observation = ['incomplete', 'bound', ''];
+/** Every sandbox can read these, so a digest tells a job nothing new. */
+const PUBLIC_PROGRAMS = /^\/(usr\/(local\/)?)?(s?bin|lib\w*|share)\//;
+const MAX_DIGESTS = 256;
+const digests = new Map<string, string>();
+
+function digestOf(file: string): string | undefined {
+  const stats = statSync(file);
+  const version = `${stats.ino} ${stats.ctimeMs} ${file}`;
+  if (!digests.has(version) && stats.isFile() && (stats.mode & 0o004) !== 0 && PUBLIC_PROGRAMS.test(realpathSync.native(file))) {
+    digests.set(version, programDigest(file));
+    evictOldest(digests, MAX_DIGESTS);
+  }
+  return digests.get(version);
+}
+
+/** The name of an absolute path in a record. It is the same in every grade. */
+function nameOf(file: string, { tree }: Lease): string {
+  const { PWD: work = '', HOME: home = '' } = tree.environment;
+  const normal = path.resolve(file);
+  const below = (folder: string): string | undefined => (`${normal}/`.startsWith(`${folder}/`) ? normal.slice(folder.length) : undefined);
+  const inWork = below(work);
+  if (inWork !== undefined) return inWork.slice(1).replace(/^~/, './~') || '.';
+  const inHome = below(home) ?? below(tree.files().tmp);
+  if (inHome !== undefined) return `~${inHome}`;
+  return below(path.dirname(work)) || (file.startsWith(`${work}/`) ? path.resolve('/work', file.slice(work.length + 1)) : normal);
+}
+
+function observationOf({ kind, subject, detail }: Observed, lease: Lease, { process }: PreparedAttempt): Observation | undefined {
+  if (kind === 'refused' || kind === 'incomplete') return [kind, subject, ''];
+  const name = nameOf(maskText(subject, process?.secrets ?? []), lease);
+  if (kind === 'started') {
+    const digest = process?.environment?.layout === 'root' ? undefined : ifPossible(() => digestOf(name));
+    return digest === undefined ? undefined : [kind, detail === path.basename(name) ? detail : name, digest];
+  }
+  if (kind === 'created' && /^[/~]/.test(name)) return undefined;
+  // The command has removed an input of its own. A link may lead to something that is missing.
+  const given = (lease.own.entries.get(name) ?? lease.shared.entries.get(name))?.kind ?? 'link';
+  return (kind === 'missing' || kind === 'created') && given !== 'link' ? undefined : [kind, name, detail];
+}
+
+/** Passes the record to `PreparedProcess.record`, unless the sandbox did not watch or ended before it could report. */
+export function deliverRecord(observed: readonly Observed[], lease: Lease, request: PreparedAttempt, failed: boolean): void {
+  const times = observed.filter(({ kind }) => kind === 'seconds');
+  if (times.length === 0) return;
+  const kept = new Map<string, Observation>();
+  let room = MAX_RECORD_CHARACTERS - recordCharacters([BOUND]);
+  for (const each of observed) {
+    const observation = each.kind === 'seconds' ? undefined : observationOf(each, lease, request);
+    if (observation === undefined) continue;
+    room -= recordCharacters([observation]);
+    const fits = room >= 0 && kept.size < MAX_OBSERVATIONS - 1 && observation[1].length <= MAX_SUBJECT_LENGTH;
+    const added = fits ? observation : BOUND;
+    kept.set(added.join('\0'), added);
+  }
+  const seconds = times.reduce((sum, { subject }) => sum + Number(subject), 0);
+  request.process?.record?.({ observations: [...kept.values()], seconds, failed });
+}

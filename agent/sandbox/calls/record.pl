@@ -1,0 +1,225 @@
+# Records what a command missed, with the kinds of contract/jobs/watch-record.ts. A listener does not learn the result of a call, so the
+# supervisor looks up each new path itself before it lets the call continue. The record decides nothing, so a command gains nothing by
+# changing a path in between.
+
+my ($ACCESS_MODE, $O_WRONLY, $O_CREAT, $O_EXCL_OR_TRUNC) = (3, 1, 0x40, 0x280);
+my ($READ_FILE, $READ_DIR, $MAKE_REG) = (0x4, 0x8, 0x100);
+# How a command has used a path. A higher value says more surely that it wanted the contents.
+my ($OVERWRITES, $CHECKS, $READS) = (0, 1, 2);
+# Each area of a record has this many bytes, so that the searches of a compiler cannot displace the files of the project.
+my ($AREA_BYTES, $ENTRY_BYTES, $MAX_PATH, $MAX_NAMES, $MAX_SEEN_BYTES) = (48_000, 40, 1024, 300, 4_000_000);
+# The time of a call in the caller's own context, which the supervisor cannot measure.
+my $SWITCH_SECONDS = 3e-6;
+
+# The kernel's files, and what the C library and Python look for in every run.
+my $ROUTINE = qr{^/(?:proc|sys|dev|run|corpgrid|usr/(?:lib|share)/locale[^/]*|etc/ld\.so\.\w+)(?:/|\z)};
+my $ROUTINE_PART = qr{/(?:__pycache__|glibc-hwcaps)};
+my $SOFTWARE = qr{^/(?:usr|s?bin|lib[^/]*)/(?!local/(?:etc|share)/)};
+
+# $work is empty if the command is not watched. %allowed has the rights of Landlock's rules by their paths.
+my ($work, $ignored, %allowed);
+# By path: whether it was examined, and the use of a missing one.
+my (%seen, %missing);
+# By last name: the missing paths of installed software, or 1 if the search for that name has ended in another folder.
+my %searches;
+my (%entries, %area_bytes, $seen_bytes, $is_bounded);
+# By thread: the path that it checked last, how often in a row, and the `attributes` of the folders that it listed for modules.
+my (%last_checked, %checks, %imported);
+
+sub set_up_record {
+  ($work, my @ignored_folders) = @_;
+  my $folders = join '|', map { quotemeta } @ignored_folders;
+  $ignored = $folders ? qr{$ROUTINE|^(?:$folders)/} : $ROUTINE;
+}
+
+sub in_work { index("$_[0]/", "$work/") == 0 }
+
+sub has_room {
+  my ($area, $text) = @_;
+  my $bytes = $area_bytes{$area} + $ENTRY_BYTES + length $text;
+  return $area_bytes{$area} = $bytes if $bytes <= $AREA_BYTES;
+  $is_bounded = 1;
+  return 0;
+}
+
+sub note {
+  my $entry = join "\0", @_;
+  $entries{$entry} = 1 if $work && !$entries{$entry} && has_room($_[0], $entry);
+  return;
+}
+
+# The absolute path that a call names, followed by its later arguments. It takes the parameters of a handler.
+sub take_path {
+  my ($pid, $has_folder) = splice @_, 0, 2;
+  my $folder = $has_folder ? shift : $AT_FDCWD;
+  my $path = read_text($pid, shift);
+  return if $path eq '';
+  return $path, @_ if substr($path, 0, 1) eq '/';
+  my $start = readlink folder_link($pid, $folder) or return;
+  return "$start/$path", @_;
+}
+
+# Whether Landlock gives this right, or by default that to read. Its rules belong to files, so a link counts as its target.
+sub is_allowed {
+  my ($path, $right) = @_;
+  $right //= -d $path ? $READ_DIR : $READ_FILE;
+  my $real = real_path($path) // return 1;
+  return 1 if rights_above($real) & $right;
+  state $has_targets;
+  unless ($has_targets++) { $allowed{ real_path($_) // $_ } |= $allowed{$_} for keys %allowed }
+  return rights_above($real) & $right;
+}
+
+sub real_path {
+  sysopen my $file, $_[0], $O_PATH or return;
+  return readlink '/proc/self/fd/' . fileno $file;
+}
+
+sub rights_above {
+  my $path = shift;
+  my $rights = 0;
+  do { $rights |= $allowed{$path} } while $path =~ s{/[^/]*\z}{};
+  return $rights;
+}
+
+# Only the first use of a path shows whether the command was given it.
+sub examine {
+  my ($path, $use) = @_;
+  if ($seen{$path}) {
+    $missing{$path} = $READS if $use == $READS && $missing{$path} && !-e $path;
+    # Landlock lets a command check a file that it cannot open.
+    return unless %allowed && $use == $READS && $seen{$path}++ == 1 && -e $path;
+  }
+  forget_seen() if ($seen_bytes += 200 + 2 * length $path) > $MAX_SEEN_BYTES;
+  $seen{$path} ||= 1;
+  return if $use == $OVERWRITES || $path =~ $ignored || $path =~ $ROUTINE_PART;
+  my $name = substr $path, 1 + rindex $path, '/';
+  if (-e $path && !(%allowed && $use == $READS && !is_allowed($path))) {
+    for my $earlier (ref $searches{$name} ? @{ $searches{$name} } : ()) {
+      $area_bytes{software} -= $ENTRY_BYTES + length $earlier if delete $missing{$earlier};
+    }
+    $searches{$name} = 1;
+    return;
+  }
+  my $area = in_work($path) ? 'work' : $path =~ $SOFTWARE ? 'software' : 'other';
+  return if $missing{$path} || $area eq 'software' && $searches{$name} == 1 || length $path > $MAX_PATH || !has_room($area, $path);
+  push @{ $searches{$name} }, $path if $area eq 'software';
+  $missing{$path} = $use;
+}
+
+sub forget_seen {
+  %seen = %searches = ();
+  $seen_bytes = 0;
+}
+
+sub check_creation {
+  my $path = shift;
+  return if !%allowed || $path =~ $ignored || -e $path;
+  return is_allowed($path =~ s{[^/]+/*\z}{}r, $MAKE_REG) ? () : note('denied', $path);
+}
+
+sub opened {
+  my ($path, $flags) = @_;
+  check_creation($path) if $flags & $O_CREAT;
+  my $only_checks = ($flags & $ACCESS_MODE) == $O_WRONLY || $flags & $O_PATH;
+  examine($path, $flags & $O_EXCL_OR_TRUNC ? $OVERWRITES : $only_checks ? $CHECKS : $READS);
+  return;
+}
+
+$HANDLERS{open} = sub {
+  my ($path, $flags) = &take_path or return;
+  return opened($path, $flags);
+};
+
+$HANDLERS{open_how} = sub {
+  my ($path, $how) = take_path(@_) or return;
+  return opened($path, unpack 'Q', read_memory($_[0], $how, 8));
+};
+
+$HANDLERS{look} = sub {
+  my $pid = $_[0];
+  my ($path) = &take_path or return;
+  %last_checked = %checks = %imported = () if keys %last_checked > 256;
+  $checks{$pid} = $last_checked{$pid} eq $path ? $checks{$pid} + 1 : 1;
+  $last_checked{$pid} = $path;
+  examine($path, $CHECKS) unless $seen{$path};
+  return;
+};
+
+$HANDLERS{create} = sub {
+  my ($path) = &take_path or return;
+  return check_creation($path);
+};
+
+$HANDLERS{bind} = sub {
+  my ($pid, undef, undef, $address) = @_;
+  my ($family, $path) = unpack 'S Z*', read_memory($pid, $address, 110);
+  return $family == $AF_UNIX && $path =~ m{^/} ? check_creation($path) : ();
+};
+
+$HANDLERS{execute} = sub {
+  my $pid = $_[0];
+  my ($path, $argv) = &take_path or return;
+  examine($path, $READS);
+  return if $path !~ $SOFTWARE || !-f $path;
+  return note('started', $path, substr read_text($pid, unpack 'q', read_memory($pid, $argv, 8) || "\0" x 8), 0, 255);
+};
+
+# Python checks a folder several times before it first lists it for modules, and once before it lists it again after a change.
+sub is_import {
+  my ($pid, $folder) = @_;
+  my $checks = delete $checks{$pid};
+  return 0 if readlink("/proc/$pid/exe") !~ m{/(?:python|pypy)[^/]*\z} || !in_work($last_checked{$pid});
+  return 0 if (stat $last_checked{$pid})[1] != (stat $folder)[1];
+  my $version = attributes($folder);
+  return 0 if $checks < (($imported{$pid}{$folder} // $version) eq $version ? 2 : 1);
+  return $imported{$pid}{$folder} = $version;
+}
+
+$HANDLERS{list} = sub {
+  my ($pid, undef, $descriptor) = @_;
+  my $link = folder_link($pid, $descriptor);
+  my $folder = readlink $link;
+  return if !in_work($folder) || $entries{"listed\0$folder"} || contents($link =~ s{/fd/}{/fdinfo/}r) !~ /^pos:\s*0$/m;
+  return note(is_import($pid, $folder) ? 'imported' : 'listed', $folder);
+};
+
+$HANDLERS{refuse} = sub { refused($_[1]) };
+
+sub refused {
+  note('refused', $CALLS[$call_number][2]);
+  return -$_[0];
+}
+
+# The entries for a folder that was listed.
+sub with_names {
+  my ($kind, $folder) = @_;
+  return if -l $folder || !-d _ || $kind eq 'imported' && $entries{"listed\0$folder"};
+  my @names = sort grep { !/^\./ && $_ ne '__pycache__' } names($folder);
+  my $bytes = $area_bytes{present} + @names * ($ENTRY_BYTES + length($folder) - length $work) + length join '', @names;
+  return join "\0", $kind, $folder, 0 + @names if @names > $MAX_NAMES || $bytes > $AREA_BYTES;
+  $area_bytes{present} = $bytes;
+  return "$kind\0$folder", map { "present\0$folder/$_" } @names;
+}
+
+# Outside the working directory, what a program reads and then creates is its cache or its default settings.
+sub was_created {
+  my $path = shift;
+  return -e $path && (in_work($path) ? $missing{$path} == $CHECKS : !%allowed || is_allowed($path));
+}
+
+# Returns the reports of the record, and starts a new one.
+sub take_record {
+  return unless $work;
+  my @record = (
+    map({ (was_created($_) ? 'created' : 'missing') . "\0$_" } sort { in_work($b) <=> in_work($a) || $a cmp $b } keys %missing),
+    map({ /^(listed|imported)\0(.*)/s ? with_names("$1", "$2") : $_ } reverse sort keys %entries),
+    $is_bounded ? "incomplete\0bound" : (),
+    $has_hidden ? "incomplete\0hidden" : (),
+    "seconds\0" . ($watch_seconds + $call_count * $SWITCH_SECONDS),
+  );
+  forget_seen();
+  %missing = %entries = %area_bytes = ();
+  $is_bounded = $has_hidden = $watch_seconds = $call_count = 0;
+  return map { ('w', $_) } @record;
+}
