@@ -1,5 +1,6 @@
 import { BucketError, reasonOf } from '#actors/services/buckets/bucket-error.ts';
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
+import { NO_MATCH } from '#contract/api/job-status.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { equalTimesWarning } from '#contract/jobs/stale-outputs.ts';
@@ -11,6 +12,7 @@ import { isFinal, nextStep } from './job.state.ts';
 import { exportResults } from './evidence/export-results.ts';
 import { makeManifest, type Sealed } from './evidence/manifest.ts';
 import { reviewPass } from './review-pass.ts';
+import { emptyOutputWarning } from './explain/empty-outputs.ts';
 import { unchangedOutputWarning } from './explain/unchanged-outputs.ts';
 
 /** After this many reviews of a job, a result that is still in doubt goes to a trusted device at once. */
@@ -94,7 +96,8 @@ export function createJobSealing(
       onProgress(`writes its results to ${out}`);
       const order = { out, prune, signal, onProgress, now: () => context.clock.wall() };
       const { warnings = [] } = await services.retrying(() => exportResults(services, job.row, order));
-      for (const [n, text] of warnings.entries()) job.warn(`bucket ${n}`, text);
+      // `seal` has named the shards without a match.
+      for (const [n, text] of warnings.entries()) if (!text.endsWith(NO_MATCH)) job.warn(`bucket ${n}`, text);
       await job.warningsStored;
       return failed && { ...failed, reason: `${failed.reason}; the results of the other shards are in ${out}` };
     } catch (error) {
@@ -121,7 +124,10 @@ export function createJobSealing(
     const unchanged = (await unchangedOutputWarning(services, job.row).catch(() => null)) ?? equalTimesWarning(job.row.spec);
     if (unchanged !== null) job.warn('unchanged', unchanged);
     // A client that sees the job end must find its logs and warnings.
-    await Promise.all([reports.flush(), job.warningsStored]);
+    await reports.flush();
+    const empty = await emptyOutputWarning(services, job.row).catch(() => null);
+    if (empty !== null) job.warn('empty', empty);
+    await job.warningsStored;
     const ofShards = await failureSummary(store, job.row, job.shards, commands);
     if (ofShards !== undefined && job.shards.settled === 0)
       return void (await job.move(['sealing'], 'failed', ofShards.reason, ofShards.failure));

@@ -36,6 +36,7 @@ export type JobStoreMethods =
   | EnvironmentStoreMethods
   | keyof StorageMethods
   | 'chunkListsOf'
+  | 'readLogs'
   | 'recordObjects'
   | 'grantObjects';
 

@@ -5,6 +5,7 @@ import type { Paced } from '#agent/bulk/paced.ts';
 import { MIN_PART_BYTES } from '#agent/bundle/output-parts.ts';
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
 import { hasTime } from '#agent/sandbox/process-tree.ts';
+import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { MIB } from '#contract/primitives.ts';
 import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
@@ -25,8 +26,8 @@ export interface Collection extends Search {
   readonly note?: ((text: string) => void) | undefined;
   /** Called if the outputs exceed `maxBytes`. */
   readonly tooLarge?: (() => void) | undefined;
-  /** Tells the user what the outputs lose on their way. */
-  readonly onConverted?: ((text: string) => void) | undefined;
+  /** Tells the user what the outputs lose on their way, and which of them are unchanged inputs. */
+  readonly warn?: ((warning: ShardWarning) => void) | undefined;
   /** The program has failed, so outputs may be missing, and those beyond the limit are left out. */
   readonly isPartial?: boolean;
 }
@@ -76,6 +77,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     );
   }
   const entries: OutputFile[] = [];
+  const unchanged: string[] = [];
   const linkTargets = new Set(files.flatMap(({ isLinked, location }) => (isLinked ? location : [])));
   let [bytes, listingBytes] = [0, LISTING_BYTES];
   const checkSize = (size: number): void => {
@@ -83,7 +85,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     collection.tooLarge?.();
     throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
   };
-  for (const { name, location, original, time, isLinked, isOptional } of files) {
+  for (const { name, location, original, time, isNamed, isLinked, isOptional } of files) {
     const { size, mtimeMs, mode, nlink, ino } = await readable(name, lstat(location));
     const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
     const listed = LISTING_BYTES + Buffer.byteLength(JSON.stringify(name));
@@ -95,7 +97,10 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     // Before hashing: a sparse file can claim any size.
     if (!mayBeUnchanged) checkSize(bytes + size);
     const entry = await readable(name, describeFile(location, name, { hashes: mayBeUnchanged }));
-    if (mayBeUnchanged && original.sha256 === entry.sha256) continue;
+    if (mayBeUnchanged && original.sha256 === entry.sha256) {
+      if (!isNamed) continue;
+      unchanged.push(name);
+    }
     const problem = outputPathProblem(name);
     if (problem !== null) throw new BadOutput(`the output ${quoted(name)} cannot be collected: ${problem}`);
     bytes += size;
@@ -118,7 +123,14 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     names.length === 0 ? [] : `${what} (${names.sort().slice(0, 3).map(quoted).join(', ')}${names.length > 3 ? ', …' : ''})`,
   );
   if (converted.length > 0)
-    collection.onConverted?.(`among the outputs, ${converted.join('; ')}. To keep them as they are, pack them with tar`);
+    collection.warn?.({
+      code: 'converted',
+      text: `among the outputs, ${converted.join('; ')}. To keep them as they are, pack them with tar`,
+    });
+  if (unchanged.length > 0) {
+    const text = `the uploaded ${unchanged.map(quoted).join(', ')} came back unchanged, because the command did not write to it. If you delete old outputs first, every such shard fails`;
+    collection.warn?.({ code: 'unchanged', text });
+  }
   const sorted = sortEntries(entries);
   checkSize(bytes + encodeListing(sorted).length);
   return sorted;

@@ -17,10 +17,12 @@ export class BadOutput extends Error {}
 export interface FoundOutput {
   readonly name: string;
   readonly location: string;
-  /** What the working directory started with there. The file is no output if it is still the same. */
+  /** What the working directory started with there. The file is no output if it is still the same, unless it `isNamed`. */
   readonly original: Entry | undefined;
   /** The modification time that `original` was given. */
   readonly time: number | undefined;
+  /** A pattern without wildcards names it. */
+  readonly isNamed: boolean;
   /** It is a symbolic link, or below one. */
   readonly isLinked: boolean;
   /** It was found through a link and no pattern names it, so it is left out if it exceeds a limit. */
@@ -101,7 +103,7 @@ export class OutputFinder {
     const isNamed = this.#literals.has(name);
     const isOptional = isLinked && !isNamed;
     const time = original && this.#given.get(original.path)?.layer.timeOf?.(original.path);
-    this.#files.set(name, { name, location, original: isNamed ? undefined : original, time, isLinked, isOptional });
+    this.#files.set(name, { name, location, original, time, isNamed, isLinked, isOptional });
     if (!isOptional && original === undefined && (this.#required += 1) > MAX_FILE_SET_ENTRIES)
       throw new BadOutput(`there are more than ${MAX_FILE_SET_ENTRIES} output files: pack them into an archive`);
   }

@@ -65,6 +65,7 @@ function withBundles<T>(
     const times = list && (await readJobTimes(list));
     const layerOf = (tree: Tree, n: number): Layer => ({
       ...tree,
+      isInput: bundles[n]?.readOnly,
       isOwn: n >= (worker?.sharedBundles ?? Infinity),
       timeOf: n < (fileTimes?.bundles ?? 0) ? times?.submitted : times?.received,
     });
@@ -102,11 +103,11 @@ export function preparedProcessOf(
   const maxBytes = limits.outputMiB * MIB;
   const collect: PreparedProcess['collect'] =
     patterns &&
-    ((files, note, tooLarge, onConverted) => {
+    ((files, note, tooLarge, onWarning) => {
       onCollect?.();
       // A local run reads its output as one file.
       const movable = outgoing && files.movable;
-      return collectOutputs({ ...files, movable, layers, patterns, maxBytes, outputPath, note, tooLarge, onConverted, outgoing });
+      return collectOutputs({ ...files, movable, layers, patterns, maxBytes, outputPath, note, tooLarge, warn: onWarning, outgoing });
     });
   const collectFailed: PreparedProcess['collectFailed'] =
     patterns === undefined || failedPath === undefined

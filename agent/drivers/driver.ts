@@ -142,14 +142,14 @@ export interface PreparedProcess {
    * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
    * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
    * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the reason why the attempt failed.
-   * `note` adds a line to the attempt's stderr, `tooLarge` says that the reason is the output limit, and `onConverted` gives a warning.
+   * `note` adds a line to the attempt's stderr, `tooLarge` says that the reason is the output limit, and `warn` gives a warning.
    */
   readonly collect?:
     | ((
         files: TreeFiles,
         note: (text: string) => void,
         tooLarge?: () => void,
-        onConverted?: (text: string) => void,
+        warn?: (warning: ShardWarning) => void,
       ) => Promise<string | null>)
     | undefined;
   /** Like `collect`, after a failure of the program or of `collect`. Its outcome does not change that of the attempt. */
@@ -212,6 +212,8 @@ export interface Layer {
   readonly entries: readonly Entry[];
   /** The layer belongs to this attempt alone. Other layers are the same for all attempts of the job. */
   readonly isOwn: boolean;
+  /** It is one of the job's `inputs`. */
+  readonly isInput?: boolean | undefined;
   /** The modification time of a file or folder, as in `WorkFile.time`. Attempts with the same times get the same function. */
   readonly timeOf?: ((path: string) => number | undefined) | undefined;
 }

@@ -92,6 +92,17 @@ export interface SettingsView {
   readonly folders: readonly string[];
 }
 
+/** A file or folder of a layer that commands may also read at a path above their working directory. */
+export interface OuterTree {
+  readonly layer: { readonly folder: string };
+  /** Its path in the layer. */
+  readonly place: string;
+  /** Such as `../data`. */
+  readonly relative: string;
+  /** The entry at `place`, and those below it. */
+  readonly entries: readonly WorkEntry[];
+}
+
 export interface TreeOptions {
   readonly scheduler: Pick<Scheduler, 'after'>;
   /** The sandbox keeps its files in a new folder below this one. */
@@ -113,6 +124,8 @@ export interface TreeOptions {
    * keep their times and modes, and must belong to `Overlays.owner`. Only with `Sandbox.overlays`.
    */
   readonly overlay?: readonly string[] | undefined;
+  /** With `Sandbox.overlays`, their layers must be prepared like those of `overlay`. */
+  readonly outer?: readonly OuterTree[] | undefined;
   /** Only on Linux. */
   readonly program?: string | undefined;
   /** Further files of the machine that commands may read, at their own paths. Not under bubblewrap. */
@@ -252,6 +265,8 @@ export interface TreeFiles {
  * its entries, and an empty /tmp and /dev/shm.
  */
 export interface ProcessTree {
+  /** Those of `TreeOptions.outer` for whose paths this sandbox has no room. */
+  readonly unplaced?: readonly OuterTree[];
   /** The folders on the agent's disk that a command can write to. */
   readonly scratchFolders: readonly string[];
   /** The variables that a command needs on this system, such as PATH and its temporary folder. */

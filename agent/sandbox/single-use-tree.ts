@@ -6,12 +6,14 @@ import type { Duplex, Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
+import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import { cloneFile } from '#runtime/os/clone-file.ts';
 
 import { openLoopbackProxy } from './loopback-proxy.ts';
 import {
   type CommandEnd,
+  type OuterTree,
   type ProcessTree,
   secondsOf,
   type TreeCommand,
@@ -63,6 +65,9 @@ export interface TreeSystem {
   start(folders: TreeFolders, command: TreeCommand, grants: Grants): Promise<RunningCommand>;
 }
 
+/** What the sandboxes keep in `root`. No outer input may have one of these names. */
+const OWN_NAMES = ['work', 'tmp', 'in', 'bin', 'start.sh', 'unreadable', 'package.json', 'node_modules'];
+
 const CLOSED: CommandEnd = { kind: 'lost', reason: 'it was closed', exceeded: null };
 
 export async function openSingleUseTree(system: TreeSystem, options: TreeOptions): Promise<ProcessTree> {
@@ -80,6 +85,8 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   }
   const writes = [folders.work, folders.tmp, ...(checkpoint === undefined ? [] : [checkpoint])];
   for (const { source, isWritable } of options.binds ?? []) (isWritable === true ? writes : readable).push(source);
+  const outer = placeable(options.outer ?? []);
+  readable.push(...outer.map(({ relative }) => path.join(folders.work, relative)));
   let running: RunningCommand | undefined;
   let finished: Promise<unknown> = Promise.resolve();
   let isKilled = false;
@@ -88,13 +95,17 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
   async function run(command: TreeCommand): Promise<CommandEnd> {
     // A command's own entry replaces a shared one at the same path.
     const entries = new Map([...options.entries, ...command.entries].map((entry) => [entry.path, entry]));
-    for (const entry of entries.values()) {
+    for (const { place, relative, entries: below } of outer) {
+      await mkdir(path.join(folders.work, relative, '..'), { recursive: true });
+      for (const entry of below) entries.set(relative + entry.path.slice(place.length), entry);
+    }
+    for (const [name, entry] of entries) {
       if (isKilled) return CLOSED;
-      await create(path.join(folders.work, entry.path), entry);
+      await create(path.join(folders.work, name), entry);
     }
     // Creating an entry changes the time of its folder.
-    for (const entry of entries.values())
-      await (entry.kind === 'link' ? lutimes : utimes)(path.join(folders.work, entry.path), secondsOf(entry.time), secondsOf(entry.time));
+    for (const [name, entry] of entries)
+      await (entry.kind === 'link' ? lutimes : utimes)(path.join(folders.work, name), secondsOf(entry.time), secondsOf(entry.time));
     // The system libraries of macOS exist only in dyld's cache.
     const reads = [...readable, ...(options.reads ?? []), ...(options.gpus?.libraries ?? [])].filter((file) => existsSync(file));
     const proxy = command.proxy && (await openLoopbackProxy(command.proxy, command.env));
@@ -114,6 +125,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
 
   return {
     scratchFolders: writes,
+    unplaced: (options.outer ?? []).filter((tree) => !outer.includes(tree)),
     environment: system.environment(folders),
     places: options.environment && { work: folders.work, environment: options.environment.folder },
     checkpointPath: checkpoint ?? '',
@@ -152,6 +164,21 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       await removeTree(root).catch(() => undefined);
     },
   };
+}
+
+/**
+ * Only the parent of `work` belongs to the sandbox. The agent itself writes there, so a path must mean the same on every file system, and
+ * must lead neither into the sandbox's own folders nor through a link.
+ */
+function placeable(trees: readonly OuterTree[]): OuterTree[] {
+  const taken = OWN_NAMES.map((name) => `../${name}/`);
+  return trees.filter(({ relative, entries }) => {
+    const name = `${relative.toLowerCase()}/`;
+    const isFree = !taken.some((other) => name.startsWith(other) || other.startsWith(name));
+    taken.push(name);
+    const isPlain = /^\.\.(\/[\w .,+()-]*[\w)])+$/.test(relative) && windowsNamesProblem([relative.slice(3)]) === null;
+    return isFree && isPlain && entries.every(({ kind }) => kind !== 'link');
+  });
 }
 
 async function create(target: string, entry: WorkEntry): Promise<void> {

@@ -2,18 +2,23 @@ import { createReadStream } from 'node:fs';
 import path from 'node:path';
 import { text as readText } from 'node:stream/consumers';
 
-import { GridError } from '#runtime/errors.ts';
+import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
+import { flagsOf, translateDirectives } from '#sdk/client/pack/slurm-directives.ts';
+import { slurmSettings, slurmVariablesIn } from '#sdk/client/pack/slurm-variables.ts';
+import { parseMiB } from '#sdk/client/run-flags/units.ts';
 
 /** Recognises the files that are mistaken for job files, and gives the command that runs each. */
 
-const HEAD_BYTES = 16_384;
+const HEAD_BYTES = 65_536;
+const SBATCH = /^[ \t]*#SBATCH\s/m;
 
 /** By name, or by content for YAML. `FILE` stands for the file's name in its folder, and `PATH` for its path as typed. */
 // prettier-ignore
 const KINDS: readonly (readonly [name: RegExp | null, content: RegExp | null, what: string, fix: string])[] = [
-  [null, /^#SBATCH\s/m, 'a Slurm script', 'corpgrid run OPTIONS-- bash FILE'],
   [/\.py$/, /^#!.*python/, 'a Python program', 'corpgrid run OPTIONS-- python3 FILE'],
+  [/\.(sbatch|slurm)$/, SBATCH, 'a Slurm script', 'corpgrid run OPTIONS-- bash FILE'],
   [/\.(ba)?sh$|\.pbs$/, /^#!.*\b(ba)?sh\b/, 'a shell script', 'corpgrid run OPTIONS-- bash FILE'],
   [/\.[cm]?[jt]s$/, null, 'a Node program', 'corpgrid run OPTIONS--conda nodejs -- node FILE'],
   [/\.r$/, null, 'an R program', 'corpgrid run OPTIONS--conda r-base -- Rscript FILE'],
@@ -31,30 +36,28 @@ const KINDS: readonly (readonly [name: RegExp | null, content: RegExp | null, wh
   [null, /^(?![^]*^(?:run|module|jobs):)[^]*^(?:apiVersion|services):/my, 'a Kubernetes or Compose file', 'corpgrid run --image IMAGE -- COMMAND'],
 ];
 
-/** Slurm reads `M`, `M:S`, `H:M:S`, `D-H`, `D-H:M` and `D-H:M:S`. */
-function slurmTime(time: string): string {
-  const units = time.includes('-') ? 'dhms' : time.split(':').length === 3 ? 'hms' : 'ms';
-  return time
-    .split(/[-:]/)
-    .map((amount, n) => (Number(amount) === 0 ? '' : `${Number(amount)}${units[n]}`))
-    .join('');
-}
-
-/** The options of `run` for the `#SBATCH` lines that have one. */
-function slurmOptions(script: string): string[] {
-  const valueOf = (names: string): string | undefined =>
-    new RegExp(String.raw`^#SBATCH.*?\s(?:${names})[= ]*(\d[^\s]*)`, 'm').exec(script)?.[1];
-  const [array, parallel] = valueOf('--array|-a')?.split('%') ?? [];
-  const options = {
-    array,
-    'max-parallel': parallel,
-    env: array && 'SLURM_ARRAY_TASK_ID={index}',
-    cpus: valueOf('--cpus-per-task|-c'),
-    gpus: valueOf(String.raw`--gpus|-G|--gres[= ]gpu:(?:\w+:)?`),
-    memory: valueOf('--mem')?.replace(/\d$/, '$&M'),
-    time: slurmTime(valueOf('--time|-t') ?? '0'),
-  };
-  return Object.entries(options).flatMap(([name, value]) => (value ? [`--${name}`, value] : []));
+/** The options of `run` that replace Slurm's directives and variables, and sentences about what they do not replace. */
+function slurmAdvice(name: string, script: string): { flags: string[]; notes: string[] } {
+  if (!SBATCH.test(script) && !script.includes('SLURM_')) return { flags: [], notes: [] };
+  const { options, tasks, dropped } = translateDirectives(script);
+  // A program that the script starts may read the index too.
+  const variables = new Set([...(options.array === undefined ? [] : ['SLURM_ARRAY_TASK_ID']), ...slurmVariablesIn(script)]);
+  const { flags, unknown } = slurmSettings([...variables], {
+    name: options.name ?? name,
+    array: options.array,
+    cpus: Number(options.cpus ?? 1),
+    tasks,
+    gpus: Number(options.gpus ?? 0),
+    memoryMiB: ifPossible(() => parseMiB(options.memory ?? '', '--memory', Infinity)) ?? DEFAULT_RUN_MIB,
+  });
+  const commands = [...new Set(script.match(/(?<=^[ \t]*)(srun|scontrol|module)(?= )/gm))];
+  const notes = [
+    dropped.length > 0 && `No option replaces ${dropped.join(', ')}`,
+    unknown.length > 0 && `Set ${unknown.join(', ')} yourself with --env`,
+    commands.length > 0 && `Remove ${commands.join(' and ')} from the script, because a shard has no such command`,
+  ];
+  // Under Slurm, every file that a script writes stays.
+  return { flags: [...flagsOf(options), ...flags, '--output', '.'], notes: notes.filter((note) => note !== false) };
 }
 
 /** The error for a file that `submit` has refused, if it is of another kind. */
@@ -65,9 +68,10 @@ export async function otherKindError(file: string): Promise<GridError | null> {
   const [, , what, fix] =
     KINDS.find(([named, content]) => named?.test(name.toLowerCase()) || (content !== null && head.search(content) >= 0)) ?? [];
   if (fix === undefined) return null;
-  const options = [...(folder === '.' ? [] : ['--workdir', folder]), ...slurmOptions(head)].map((word) => `${shellWord(word)} `).join('');
+  const { flags, notes } = slurmAdvice(name, head);
+  const options = [...(folder === '.' ? [] : ['--workdir', folder]), ...flags].map((word) => `${shellWord(word)} `).join('');
   const words: Readonly<Record<string, string>> = { OPTIONS: options, FILE: shellWord(name), PATH: shellWord(file) };
-  return new GridError('BAD_SPEC', `${file} is ${what}, not a job file`, {
+  return new GridError('BAD_SPEC', [`${file} is ${what}, not a job file`, ...notes].join('. '), {
     fix: fix.replaceAll(/OPTIONS|FILE|PATH/g, (word) => words[word] ?? word),
   });
 }

@@ -1,5 +1,5 @@
 import { interruptionsText, isSuspended, repetitionsText } from '#contract/api/interruptions.ts';
-import { hasResultsInBucket, isGrowing, soFar } from '#contract/api/job-status.ts';
+import { hasResultsInBucket, isGrowing, NO_MATCH, soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
@@ -78,8 +78,8 @@ export function exportLine({ out, files, bytes, pruned }: ExportedResults): stri
 
 const KEPT_BECAUSE = { inputs: 'took its inputs from there', 'no-files': 'has no files' } as const;
 
-/** The lines that describe a download. */
-export function resultsLines(results: FetchedResults): string[] {
+/** The lines that describe a download. They do not repeat the `warning` of a job that has been printed. */
+export function resultsLines(results: FetchedResults, warning = ''): string[] {
   const { folder, outputs, receipts, missing, files, relocated = 0, renamed, empty = 0, replaced, kept, edited, failedFiles } = results;
   const what = files === undefined ? counted(outputs, 'output') : `${counted(files, 'output file')} of ${counted(outputs, 'shard')}`;
   const lines =
@@ -101,7 +101,9 @@ export function resultsLines(results: FetchedResults): string[] {
       ? []
       : `  ${relocated} files are below a folder of their shard, because another output or an existing file has their path`,
     renamed === undefined ? [] : `  renamed ${counted(renamed, 'file')} whose name this system cannot store; shards.json has both names`,
-    empty === 0 ? [] : `  warning: in ${counted(empty, 'shard')} no new or changed file matched the declared outputs`,
+    empty === 0 || warning.includes(NO_MATCH)
+      ? []
+      : `  warning: in ${counted(empty, 'shard')} ${NO_MATCH}: ${onOneLine(results.emptyShards ?? '')}`,
     replaced === undefined ? [] : `  they replace the results of job ${shortId(replaced)}, which \`${CLI} results\` can download again`,
     kept === undefined
       ? []

@@ -44,8 +44,10 @@ export function jobStatusNote(job: JobSummary): string | null {
   return waiting?.text ?? reasons[0]?.reason ?? interruptionsText(job.interruptions);
 }
 
+export const NO_MATCH = 'no new or changed file matched the declared outputs';
+
 /** The start of the warning of a job that had no file to write to its bucket. */
-export const NO_RESULTS = 'no new or changed file matched the declared outputs, so only shards.json was written';
+export const NO_RESULTS = `${NO_MATCH}, so only shards.json was written`;
 
 export function hasResultsInBucket({ state, buckets, warning = '' }: JobSummary): boolean {
   return state === 'done' && buckets?.out !== undefined && !warning.includes(NO_RESULTS);

@@ -67,6 +67,12 @@ export function inputLabel({ file, line, values = {} }: ShardInput): string {
   return label.length > 100 ? `${label.slice(0, 99).join('')}…` : label.join('');
 }
 
+/** Such as `shard 3 (clips/a.mov)`. */
+export function shardLabel({ shard, input }: Pick<ShardReport, 'shard' | 'input'>): string {
+  const label = inputLabel(input);
+  return label === '' ? `shard ${shard}` : `shard ${shard} (${label})`;
+}
+
 export interface LogEntry {
   readonly shard: number;
   /** Identifies the attempt. Later attempts have higher numbers. */

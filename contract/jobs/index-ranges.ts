@@ -29,7 +29,7 @@ function parse(text: string): Range[] | string {
   return ranges;
 }
 
-function rangesOf(text: string): Range[] {
+export function rangesOf(text: string): Range[] {
   const ranges = parse(text);
   if (typeof ranges === 'string') throw new RangeError(ranges);
   return ranges;

@@ -9,8 +9,8 @@ export const MAX_MOUNTS = 16;
 export const MAX_JOB_SECRETS = 32;
 
 const WantedHost = HostPattern.refine(
-  (pattern) => !splitPattern(pattern).includes('*'),
-  'a job must name the host and the port; `*.example.com` is the only wildcard',
+  (pattern) => splitPattern(pattern)[0] !== '*',
+  'a job must name the host or its domain, as in `db.example.com:5432`, `db.example.com:*` or `*.example.com`',
 );
 
 export const JobNetwork = z.strictObject({

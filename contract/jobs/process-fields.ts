@@ -82,7 +82,7 @@ export type CheckpointSignal = z.infer<typeof CheckpointSignal>;
 export const OnFailure = z.enum(['stop', 'continue']);
 
 const RUN_DEFAULTS = { kind: 'process', quorum: 1, maxFailures: 1 };
-const RUN_LIMITS = { memoryMiB: DEFAULT_RUN_MIB, timeoutSeconds: 24 * 3600, outputMiB: 4096 };
+export const RUN_LIMITS = { memoryMiB: DEFAULT_RUN_MIB, timeoutSeconds: 24 * 3600, outputMiB: 4096 };
 
 function withDefaults(given: Record<string, unknown>, defaults: Record<string, unknown>): Record<string, unknown> {
   return { ...defaults, ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) };

@@ -1,8 +1,10 @@
+import { NO_MATCH } from '#contract/api/job-status.ts';
 import type { ResultTable } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { csvCell, isNumber } from '#contract/csv.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { isEmptyFileSet } from '#runtime/files/file-set.ts';
 import { Spool } from '#runtime/files/spool.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
@@ -49,6 +51,8 @@ export interface TableOptions {
   readonly open: OpenStored;
   /** Whether the job has ended, so that no shard waits or runs. */
   readonly hasEnded: boolean;
+  /** Quotes the stderr of a shard without output files. */
+  readonly stderrOf?: (shard: number) => Promise<string>;
   /** The most rows. */
   readonly limit?: number | undefined;
 }
@@ -74,6 +78,10 @@ export class TableBuilder {
   async add(reports: readonly ShardReport[]): Promise<void> {
     const read = async (report: ShardReport): Promise<ShardResult> => {
       const losses: string[] = [];
+      if (report.outputPatterns !== undefined && report.output !== null && isEmptyFileSet(report.output)) {
+        const reason = NO_MATCH + ((await this.#options.stderrOf?.(report.shard)) ?? '');
+        return { report: { ...report, reason }, records: [], losses };
+      }
       try {
         return { report, records: await readResult(report, this.#options.open, (loss) => losses.push(loss)), losses };
       } catch (error) {

@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream';
 
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
+import { stderrClause } from '#actors/job/explain/empty-outputs.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { fileNameOf } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -26,7 +27,12 @@ export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void 
       throw new GridError('BUSY', `a coordinator builds at most ${MAX_TABLES_PER_TENANT} tables per tenant at a time`, {
         fix: 'try again',
       });
-    const table = new TableBuilder({ open, hasEnded: finishedAt !== null, limit });
+    const table = new TableBuilder({
+      open,
+      hasEnded: finishedAt !== null,
+      limit,
+      stderrOf: (shard) => stderrClause(services.store, id, shard),
+    });
     running.set(table, tenant);
     const closed = new Promise<void>((resolve) => whenClosed(reply.raw, resolve)).then(() => running.delete(table));
     try {

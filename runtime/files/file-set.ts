@@ -176,3 +176,8 @@ export function outputsProblem({ entries, totalBytes }: Pick<FileSetReader, 'ent
   }
   return totalBytes === size ? null : `its files add up to ${totalBytes} bytes, but it has ${size}`;
 }
+
+/** Whether a file set of this size has no entries. */
+export function isEmptyFileSet({ size }: { readonly size: number }): boolean {
+  return size === `${MAGIC}[]\n`.length;
+}

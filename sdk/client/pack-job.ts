@@ -9,6 +9,7 @@ import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Trust } from '#contract/jobs/spec/trust.ts';
 import { outlivesFailure } from '#contract/jobs/needs.ts';
+import { outerInputsVariable } from '#contract/data/outer-inputs.ts';
 import { placeholdersIn } from '#contract/jobs/placeholders.ts';
 import { lastStepFolders } from '#contract/jobs/results-layout.ts';
 import { unknownPlaceholders } from '#contract/jobs/shard-command.ts';
@@ -238,6 +239,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const stdin = await packStdin(packing, job);
     const times = takesFileTimes(job) ? packTimes(packing) : undefined;
     const { workdir: _workdir, inputs: _inputs, out: _out, prune: _prune, notify, ...settings } = job;
+    const env = { ...job.env, ...environment?.variables, ...outerInputsVariable(packing.outerInputs) };
     const packed = {
       ...settings,
       // A YAML block scalar ends in a line break, and the name is printed on one line.
@@ -245,7 +247,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       quorum: overrides.quorum ?? job.quorum,
       trust: overrides.quorum === undefined ? job.trust : countedTrust(job.trust, overrides.quorum),
       environment: environment?.request,
-      ...(environment && Object.keys(environment.variables).length > 0 && { env: environment.variables }),
+      ...(Object.keys(env).length > 0 && { env }),
       bundles: bundles.length === 0 ? undefined : bundles,
       ...(times && { fileTimes: times.ref }),
       ...(stdin && { stdin }),

@@ -6,7 +6,7 @@ import { BucketError, reasonOf } from '#actors/services/buckets/bucket-error.ts'
 import type { BucketOptions } from '#actors/services/buckets/bucket.ts';
 import { PrefixWriter } from '#actors/services/buckets/prefix-writer.ts';
 import { ResultsFolder } from '#actors/services/results/results-folder.ts';
-import { NO_RESULTS } from '#contract/api/job-status.ts';
+import { NO_MATCH, NO_RESULTS } from '#contract/api/job-status.ts';
 import { type ExportedResults, type ExportOrder, type ImportedObject, prefixUrl, splitBucketUrl } from '#contract/data/buckets.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
@@ -76,8 +76,7 @@ export function exportResults(
     const other = (before ?? writes.find(isConcurrent))?.job;
     const warnings: string[] = [];
     if (names.length === 0) warnings.push(`${NO_RESULTS} to ${out}`);
-    else if (folder.emptyShards > 0)
-      warnings.push(`in ${folder.emptyShards} of the shards, no new or changed file matched the declared outputs`);
+    else if (folder.emptyShards > 0) warnings.push(`in ${folder.emptyShards} of the shards, ${NO_MATCH}`);
     if (other)
       warnings.push(
         `job ${shortId(other)} also wrote to ${out} meanwhile, and files of the same name replaced each other: give each job its own prefix`,

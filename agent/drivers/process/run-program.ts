@@ -57,6 +57,8 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
   const { process } = needs.request;
   const differences = process?.warn && (await machineDifferences(process, host.clock.wall()));
   if (differences) warn(needs.request, 'machine', differences);
+  for (const { relative, place } of lease.tree.unplaced ?? [])
+    noteOf(needs.request)(`warning: this machine cannot put an input at ${relative}, so the command finds it only as ${place}`);
   const ran = await supervise(host, lease, needs, store);
   if (ran.cause === 'stopped') return { ok: false, reason: 'stopped', seconds: ran.seconds };
   if (!ran.hasStarted && lease.isWarm) return null;
@@ -107,7 +109,8 @@ async function outcomeOf(ran: Ran, lease: Lease, { request, limits, own }: Sandb
   const problem = await collect(lease, request);
   if (problem !== null) return failed(problem);
   if (request.process?.warn !== undefined)
-    for (const { code, text } of await findUncollected(lease, request.process, ran.stdout !== '')) warn(request, code, text);
+    for (const { code, text } of await findUncollected(lease, request.process, { ...ran, outputPath: request.outputPath }))
+      warn(request, code, text);
   return { ok: true, ...measured, ...(bytes && { bytes }) };
 }
 
@@ -151,7 +154,7 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
     });
     if (order !== undefined && store !== undefined) {
       const note = (text: string): void => output.note(text);
-      taker = takeCheckpoints(host, { order, store, tree, suspension, note, warn: (text) => warn(request, 'logged', text) });
+      taker = takeCheckpoints(host, { order, store, tree, suspension, note, warn: (code, text) => warn(request, code, text) });
     }
     suspension.attach(tree);
     request.started?.({ ...suspension, save: taker?.save });
@@ -241,7 +244,7 @@ async function collect({ tree }: Lease, request: PreparedAttempt): Promise<strin
   await rm(outputPath);
   try {
     const tooLarge = (): void => explain?.(exceeded('outputMiB', limits.outputMiB));
-    return await process.collect(tree.files(), noteOf(request), tooLarge, (text) => warn(request, 'converted', text));
+    return await process.collect(tree.files(), noteOf(request), tooLarge, ({ code, text }) => warn(request, code, text));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

@@ -4,6 +4,7 @@ import { availableParallelism } from 'node:os';
 import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { PublicSettings } from '#agent/sandbox/public-settings.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
+import { outerInputsIn } from '#contract/data/outer-inputs.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -11,6 +12,7 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
+import { outerTreesOf } from './outer-inputs.ts';
 import { prepareOverlay } from './overlay-layers.ts';
 import { canAdd, planLayers, prefersCopies, type WorkPlan } from './working-directory.ts';
 import { CopyRoom } from './copy-room.ts';
@@ -134,6 +136,8 @@ export function createSandboxPool({
     const access = { hasNetwork: network !== undefined, hosts: network?.hosts, sharedFolders };
     // Only builds have binds. What they make must also work on other machines.
     const seesMachine = request.process?.binds === undefined;
+    const outer = request.process && outerTreesOf(request.process);
+    if (sandbox.overlays !== undefined) for (const { layer } of outer ?? []) await prepareOverlay([layer], sandbox.overlays.owner);
     const tree = await sandbox.openTree({
       scheduler,
       parentFolder: trialFolder,
@@ -142,6 +146,7 @@ export function createSandboxPool({
       ...(seesMachine && { software: await listSoftware?.(), settings: await settings?.current() }),
       entries,
       overlay,
+      outer,
       program,
       hasChannel: request.process?.worker !== undefined,
       binds: request.process?.binds,
@@ -167,8 +172,9 @@ export function createSandboxPool({
       const findWarm = (): Opened | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
       const shared = findWarm()?.shared ?? planLayers(common);
       if (!canAdd(own, shared, ownComeLast)) return leaseOf(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
-      // Another job may have used the files of a warm overlay meanwhile.
-      if (findWarm()?.tree.files().changes !== undefined) await prepareOverlay(common, sandbox.overlays?.owner);
+      // Another job may have used the files of a warm overlay, or of mounted outer inputs, meanwhile.
+      const hasOuter = findWarm() !== undefined && outerInputsIn(needs.request.process?.env ?? {}).length > 0;
+      if (hasOuter || findWarm()?.tree.files().changes !== undefined) await prepareOverlay(common, sandbox.overlays?.owner);
       const warm = mayBeWarm ? findWarm() : undefined;
       if (warm === undefined) return leaseOf(await open(needs, common, shared, key), own, false);
       take(warm);

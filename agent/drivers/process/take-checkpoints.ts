@@ -17,6 +17,7 @@ const POLL_MS = 50;
 /** The directory has settled when it has not changed for this long and no file in it is open for writing. */
 const QUIET_MS = 200;
 const MAX_FREEZE_MS = 5000;
+const SAVE_THERE = 'The program must save its state in $CORPGRID_CHECKPOINT_DIR, and load it from there';
 
 export interface CheckpointTaker {
   /** Takes a checkpoint now, or after the one in progress. */
@@ -35,7 +36,7 @@ export interface CheckpointParts {
   /** Tells the user through the attempt's log. */
   readonly note: (text: string) => void;
   /** Tells the user in the job's summary. */
-  readonly warn: (text: string) => void;
+  readonly warn: (code: 'logged' | 'checkpoint', text: string) => void;
 }
 
 export function takeCheckpoints(
@@ -44,7 +45,8 @@ export function takeCheckpoints(
 ): CheckpointTaker {
   const stopping = new AbortController();
   const noted = new Set<string>();
-  let timer = scheduler.after(order.everyMs, request);
+  let timer = scheduler.after(order.everyMs, onInterval);
+  let intervals = 0;
   let taking: Promise<void> | null = null;
   let isRequested = false;
   /** The fingerprint at the last save. */
@@ -86,7 +88,7 @@ export function takeCheckpoints(
     if (handlers === 0 || stopping.signal.aborted || (isInTime && !suspension.isPaused())) return;
     const text = `the handler of ${order.signal} did not finish a checkpoint within ${HANDLER_MS / 1000} s`;
     noteOnce(text);
-    warn(text);
+    warn('logged', text);
   }
 
   async function take(): Promise<void> {
@@ -110,8 +112,15 @@ export function takeCheckpoints(
         if (!stopping.signal.aborted) noteOnce(oneLine(`the checkpoint directory was not saved: ${error.message}`, 500));
       });
     }
+    // The user of a long job must learn this before its end. A program may need more than one interval for its first step.
+    if (intervals === 2 && saved === '' && noted.size === 0 && !stopping.signal.aborted) noteOnce(`no checkpoint yet. ${SAVE_THERE}`);
     taking = null;
-    if (!stopping.signal.aborted) timer = scheduler.after(order.everyMs, request);
+    if (!stopping.signal.aborted) timer = scheduler.after(order.everyMs, onInterval);
+  }
+
+  function onInterval(): void {
+    intervals += 1;
+    request();
   }
 
   function request(): void {
@@ -134,6 +143,8 @@ export function takeCheckpoints(
       stopping.abort();
       timer.cancel();
       await taking;
+      if (intervals > 0 && saved === '' && (await store.fingerprint().catch(() => null)) === '')
+        warn('checkpoint', `the checkpoint directory stayed empty, so an interrupted shard would start from the beginning. ${SAVE_THERE}`);
     },
   };
 }

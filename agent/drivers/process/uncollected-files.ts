@@ -6,10 +6,12 @@ import { hasTime, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { ifPossible } from '#runtime/errors.ts';
+import { isEmptyFileSet } from '#runtime/files/file-set.ts';
 import { escapeGlob, globMatcher, literalOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { PreparedProcess } from '../driver.ts';
+import { resultsInTmp } from './results-in-tmp.ts';
 import type { Lease } from './sandbox-pool.ts';
 
 /** Finds what a successful command did to its files that the user does not get back. */
@@ -22,11 +24,30 @@ const MAX_NAMED = 5;
 /** The agent's other work runs after this many entries. */
 const BATCH = 512;
 
+interface Ended {
+  /** The ends of the streams. */
+  readonly stdout: string;
+  readonly stderr: string;
+  /** With declared outputs, their file set. */
+  readonly outputPath: string;
+}
+
+export async function findUncollected(lease: Lease, process: PreparedProcess, ended: Ended): Promise<ShardWarning[]> {
+  return [...(await workdirWarnings(lease, process)), ...tmpWarnings(lease, process, ended)];
+}
+
+function tmpWarnings({ tree }: Lease, { argv = [], collect }: PreparedProcess, { stdout, stderr, outputPath }: Ended): ShardWarning[] {
+  const hasResult = collect === undefined ? stdout !== '' : !isEmptyFileSet(lstatSync(outputPath));
+  const left = resultsInTmp(tree.files().tmp, { argv, printed: stdout + stderr, hasResult }).map((name) => `/tmp/${name}`);
+  const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory, and name the file with --output`;
+  return left.length === 0 ? [] : [{ code: 'temporary', text }];
+}
+
 /** It follows no link, because a warning would then tell the job which files exist outside its sandbox. */
-export async function findUncollected(lease: Lease, process: PreparedProcess, hasPrinted: boolean): Promise<ShardWarning[]> {
+async function workdirWarnings(lease: Lease, process: PreparedProcess): Promise<ShardWarning[]> {
   const { tree, shared, own } = lease;
-  const { outputs = [], argv = [], env } = process;
-  const { workdir, tmp, changes } = tree.files();
+  const { outputs = [], env } = process;
+  const { workdir, changes } = tree.files();
   const isDeclared = globMatcher(outputs);
   const written: string[] = [];
   const present = new Set<string>();
@@ -58,16 +79,8 @@ export async function findUncollected(lease: Lease, process: PreparedProcess, ha
 
   if (!outputs.some((pattern) => literalOf(pattern) === '')) await visit('');
   if (written.length > 0) return [uncollectedWarning(written.sort(), env['CORPGRID_SHARDS'] === '1')];
-  // With declared outputs, deleted inputs and temporary files are only steps on the way.
-  if (outputs.length > 0) return [];
-
-  const temporary = hasPrinted ? [] : [...new Set(argv.join(' ').match(/(?<=(?:^|[\s=>'"])\/tmp\/)[\w-][\w.-]*/g))];
-  const left = temporary.filter((name) => ifPossible(() => lstatSync(path.join(tmp, name)))).map((name) => `/tmp/${name}`);
-  if (left.length > 0) {
-    const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory, and name the file with --output`;
-    return [{ code: 'uncollected', text }];
-  }
-  if (untouched.has('')) return [];
+  // With declared outputs, deleting an input is only an intermediate step.
+  if (outputs.length > 0 || untouched.has('')) return [];
   const isGone = ({ kind, path: name }: WorkEntry): boolean =>
     kind !== 'folder' &&
     !present.has(name) &&

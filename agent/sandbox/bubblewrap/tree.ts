@@ -19,6 +19,7 @@ import type { HostPerl, Perl } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from './launch.ts';
 import { receivePort } from './network-port.ts';
+import { withOuterInputs } from './outer-mounts.ts';
 import { killSandbox, type StartedSupervisor, Supervisor } from './supervisor.ts';
 import { encodeMessage, entryFields, listOf } from './supervisor-link.ts';
 import { supervisorFilter } from './seccomp.ts';
@@ -85,7 +86,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
   try {
     const { memoryBytes, tasks, entries, gpus, hasNetwork = false } = options;
     const groups = asNobody ? groupsOf(gpus?.devices ?? []) : [];
-    const system = systemOf(tools, options);
+    const system = withOuterInputs(systemOf(tools, options), options, tools.hostPerl);
     const args = optionsOf(options, system, folder, { asNobody, sizesTmpfs: tools.sizesTmpfs });
     const overhead = OVERHEAD_BYTES + entries.length * OVERHEAD_BYTES_PER_ENTRY;
     // Three extra tasks: bubblewrap, the supervisor, and one that lets the agent detect that the limit was exceeded.
@@ -127,7 +128,8 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     if (direct !== undefined && (await Promise.race([port?.opened.then(() => true), ended])) === true)
       await direct.open(perl, tools.arch, supervisor);
     const overlay = options.overlay && new WorkOverlay(perl, tools.arch, supervisor, options.overlay.length);
-    return control({ child, pid: supervisor, ended, cgroup, port }, { direct, overlay }, folder, options);
+    const tree = control({ child, pid: supervisor, ended, cgroup, port }, { direct, overlay }, folder, options);
+    return Object.assign(tree, { unplaced: system.unplaced });
   } catch (error) {
     if (child !== undefined) killSandbox(child);
     await Promise.all([cgroup?.remove(), folder.remove()]);

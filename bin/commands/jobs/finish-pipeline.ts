@@ -68,7 +68,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
         }
         const fetched = await download(client, step, path.resolve(out), signal);
         results.set(step.id, fetched);
-        for (const line of resultsLines(fetched)) say(line);
+        for (const line of resultsLines(fetched, step.state === 'done' ? step.warning : '')) say(line);
       }
       if (options.json === true) asJson(steps.map((step) => ({ ...step, results: results.get(step.id) })));
       for (const step of steps) exitFor(step);

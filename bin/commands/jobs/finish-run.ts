@@ -70,7 +70,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       for (const line of [
         ...jobLines({ ...job, id: shortId(job.id) }),
         ...failures.lines,
-        ...(results === undefined ? [] : resultsLines(results)),
+        ...(results === undefined ? [] : resultsLines(results, job.warning)),
       ])
         note(line);
       // The coordinator has written to the job's own prefix, or has failed the job for it.

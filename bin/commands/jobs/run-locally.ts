@@ -165,8 +165,8 @@ async function layersOf(job: PackedJob, row: TableRow | null, folder: string): P
   };
   const timeOf = fileTimes && (await readJobTimes(await extract('times', bytesOf(job, fileTimes)))).submitted;
   const layers: Layer[] = [];
-  for (const [n, { object }] of bundles.entries())
-    layers.push({ ...(await extract(`bundle-${n}`, bytesOf(job, object))), isOwn: false, timeOf });
+  for (const [n, { object, readOnly }] of bundles.entries())
+    layers.push({ ...(await extract(`bundle-${n}`, bytesOf(job, object))), isOwn: false, isInput: readOnly, timeOf });
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return layers;
   if (row.extract === true) return [...layers, { ...(await extract('files', rowData(job, row))), isOwn: true, timeOf }];
   const own = path.join(folder, 'files');

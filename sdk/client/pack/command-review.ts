@@ -9,11 +9,14 @@ import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
 import { openSync, path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { globMatcher, literalStartOf } from '#runtime/files/glob.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 
 import { listed } from './amounts.ts';
-import { pathBelow } from './find-inputs.ts';
+import { pathBelow, placeOf } from './find-inputs.ts';
+import { outerPathOf } from './pack-bundles.ts';
 import type { Packing } from './packing.ts';
 import { shellDifferences } from './shell-differences.ts';
+import { directiveWarnings, variableWarnings } from './slurm-warnings.ts';
 import { systemWarnings } from './system-warnings.ts';
 import { gridWarnings } from './value-doubts.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
@@ -27,8 +30,8 @@ const WRAPPER = /^(\w+=.*|exec|env|time|nice|nohup|then|do|else)$/;
 /** More words that may precede the name of a program. */
 const PREFIX = /^(if|while|!|\{|xargs|timeout|stdbuf|-.*|\d+[smh]?)$/;
 const INTERPRETER = /^(python[\d.]*|Rscript|julia|node|perl|ruby)$/;
-const DIRECTIVE = /^#(SBATCH|PBS|BSUB|\$) +-/m;
-const TASK_VARIABLE = /\b(SLURM_ARRAY_TASK_ID|PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/;
+const DIRECTIVE = /^#(PBS|BSUB|\$) +-/m;
+const TASK_VARIABLE = /\b(PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/;
 /** Those of GNU parallel, Snakemake, HTCondor and Slurm. */
 const OTHER_PLACEHOLDER = /(?<!\$)\{(\d?(\.|\/|\/\.|\/\/)?|#|(wildcards|params|input|output)\.\w+)\}|\$\((Process|ProcId|Item)\)|%a\b/;
 /** An absolute path below one of these may mean the shard's own. */
@@ -62,6 +65,9 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
     ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' ')))) : []),
     ...unsentWarnings(reviewed, [...commands.flat(), ...Object.values(job.env ?? {})]),
     ...habitWarnings(job, text),
+    ...scripts.flatMap(({ name, start }) => directiveWarnings(job, name, start)),
+    ...variableWarnings(job, [...templatesOf(job).slice(0, MAX_WORDS), ...withNested(reviewed, scripts).map(({ start }) => start)]),
+    ...importWarnings(reviewed, shardFiles),
     ...systemWarnings(job, root, commands.flat(), reviewed.sent),
     ...shellDifferences(packing, job, { source: text, programs: programsOf(job.run, scripts), sent: reviewed.sent }),
   ];
@@ -82,8 +88,7 @@ function commandsOf(run: string | readonly string[]): string[][] {
 
 /** The programs that a command and its shell scripts start. The `sort` of `samtools sort` is not one. */
 function programsOf(run: string | readonly string[], scripts: readonly Script[]): string[] {
-  const texts = scripts.flatMap(({ startedBy, start }) => (startedBy === 'shell' || /^#!.*sh\b/.test(start) ? start : []));
-  const commands = [run, ...texts.map((text) => text.replaceAll(/^\s*#.*/gm, '').replaceAll('`', ';'))].flatMap(commandsOf);
+  const commands = [run, ...scripts.map(shellTextOf)].flatMap(commandsOf);
   return commands.map((words) => path.basename(words.find((word) => !WRAPPER.test(word) && !PREFIX.test(word)) ?? ''));
 }
 
@@ -111,14 +116,45 @@ function scriptOf({ root, sent }: Reviewed, command: readonly string[]): Script 
   const name = startedBy === 'system' ? program : (words.find((word) => !word.startsWith('-')) ?? '');
   const location = realOf(path.resolve(root, name));
   if (location === null || !sent.has(location) || isFolder(location) || (startedBy === 'system' && !name.includes('/'))) return null;
+  return { name, startedBy, start: startOf(location), isExecutable: isExecutable(location, statSync(location).mode) };
+}
+
+function startOf(location: string): string {
   const file = openSync(location);
   try {
     const bytes = Buffer.alloc(SCRIPT_BYTES);
-    const start = bytes.toString('latin1', 0, file.read(bytes, bytes.length, 0));
-    return { name, startedBy, start, isExecutable: isExecutable(location, file.stat().mode) };
+    return bytes.toString('latin1', 0, file.read(bytes, bytes.length, 0));
   } finally {
     file.close();
   }
+}
+
+/** Empty for a script in another language. */
+function shellTextOf({ startedBy, start }: Script): string {
+  return startedBy === 'shell' || /^#!.*sh\b/.test(start) ? start.replaceAll(/^\s*#.*/gm, '').replaceAll('`', ';') : '';
+}
+
+/** These scripts, and those that they start. */
+function withNested(reviewed: Reviewed, scripts: readonly Script[]): Script[] {
+  const found = new Map(scripts.map((script) => [script.name, script]));
+  for (const script of found.values())
+    for (const inner of commandsOf(shellTextOf(script)).flatMap((words) => scriptOf(reviewed, words) ?? [])) found.set(inner.name, inner);
+  return [...found.values()];
+}
+
+/** Python finds a module by listing its folder, so no record of missed paths shows that it is the file of another shard. */
+function importWarnings({ packing, job }: Reviewed, shardFiles: readonly FoundFile[]): string[] {
+  if (!/\b(pytest|unittest|python[\d.]*( -\w+)* "?\{file\})/.test([job.run].flat().join(' '))) return [];
+  const shared = new Set(packing.locations);
+  const modules = shardFiles.filter((file) => file.path.endsWith('.py') && file.isFolder !== true);
+  const unshared = new Map(modules.flatMap((file) => (shared.has(file.location) ? [] : [[path.basename(file.path).slice(0, -3), file]])));
+  const imported = modules.flatMap((file) => {
+    const lines = startOf(file.location).match(/^[ \t]*(from \S+ )?import [^#\n]*/gm) ?? [];
+    return lines.flatMap((line) => line.split(/\W+/).flatMap((name) => unshared.get(name) ?? [])).filter((other) => other !== file);
+  });
+  const names = [...new Set(imported.map((file) => file.path))];
+  const flags = names.map((name) => `--input ${shellWord(name)}`).join(' ');
+  return names.length === 0 ? [] : [`other files import ${listed(names)}, but --each gives a shard only its own file. Add ${flags}`];
 }
 
 /** `isRepaired`: the command changes modes or line ends itself. */
@@ -149,10 +185,24 @@ function unsentWarnings(reviewed: Reviewed, words: readonly string[]): string[] 
   const outside = hasOwnRoot ? [] : names.filter((name) => isElsewhere(name) && realOf(path.resolve(root, name)) !== null);
   const unsent = job.from !== undefined || job.inputs?.some(isBucketUrl) === true ? [] : names.filter((name) => isUnsent(reviewed, name));
   return [
-    outside.length > 0 &&
-      `the command names ${listed(outside)}, but a shard has only its working directory. Use a relative path, and send what is outside with ${input}`,
+    ...outside.flatMap((name) => outsideWarning(reviewed, name) ?? []).slice(0, 3),
     unsent.length > 0 && `the command names ${listed(unsent)}, which is not uploaded. If the command reads it, send it with ${input}`,
   ].filter((warning) => warning !== false);
+}
+
+/** For a path outside the working directory. Null if an input is there. */
+function outsideWarning({ packing, job, root }: Reviewed, name: string): string | null {
+  const location = path.resolve(root, name);
+  const below = (input: string): string | null => pathBelow(path.resolve(packing.folder, input), location);
+  const start = `the command names ${name}, but a shard has only its working directory`;
+  const inside = pathBelow(root, location);
+  if (inside !== null) return `${start}. Use a relative path: ${shellWord(inside || '.')}`;
+  const given = job.inputs?.find((input) => below(input) !== null);
+  const input = given ?? (path.isAbsolute(name) ? name : path.relative(packing.folder, location));
+  const add = `Add ${packing.options.fromFlags === true ? `--input ${shellWord(input)}` : `${input} to \`inputs\``}`;
+  if (!path.isAbsolute(name) && outerPathOf(packing, job, input) !== null) return given === undefined ? `${start}. ${add}` : null;
+  const arrival = [placeOf(packing, path.resolve(packing.folder, input)), below(input)].filter(Boolean).join('/');
+  return `${start}. Use the path at which the input arrives: ${shellWord(arrival)}${given === undefined ? `. ${add}` : ''}`;
 }
 
 function isUnsent({ packing, job: { outputs = [] }, root, sent }: Reviewed, word: string): boolean {

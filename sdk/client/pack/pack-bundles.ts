@@ -1,5 +1,6 @@
 import { isBucketUrl } from '#contract/data/buckets.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
+import { mountPointOf } from '#contract/data/outer-inputs.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -14,7 +15,7 @@ import { addOutputFolders } from './output-folders.ts';
 import { packTree } from './pack-tree.ts';
 import type { PackedObject } from './packed-object.ts';
 import { atField, type Packing } from './packing.ts';
-import { fileAt, type FoundFile } from './walk-files.ts';
+import { fileAt, type FoundFile, isFolder } from './walk-files.ts';
 import { bundleLimit, type Tree, type TreeRules, walkTree } from './walk-tree.ts';
 
 /** The working directory and the shared inputs of a job, as file sets. */
@@ -44,11 +45,33 @@ export async function packBundles(packing: Packing, job: FileWork, shardFiles: r
   const sent = [...inputs, ...shardFiles, ...(given === undefined ? tableFileOf(packing, job) : [])];
   const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, job, given, sent));
   if (workdir !== null) bundles.push({ object: workdir.ref });
-  for (const [{ field, given: name }, tree] of trees) {
-    const { ref } = await atField(field, addTree(packing, `input ${name}`, tree));
+  const own = new Set(packing.locations);
+  for (const [input, tree] of trees) reportReplaced(packing, input, tree, own);
+  for (const [position, [{ field, given: name, place }, tree]] of trees.entries()) {
+    const relative = outerPathOf(packing, job, name);
+    if (relative !== null) packing.outerInputs.push([position, place, relative]);
+    const arrival = name.startsWith('..') ? ` (${relative === null ? 'only' : 'also'} as ${place})` : '';
+    const { ref } = await atField(field, addTree(packing, `input ${name}${arrival}`, tree));
     bundles.push({ object: ref, readOnly: true });
   }
   return bundles;
+}
+
+/** The path from the working directory to an input outside it, if a shard can have the input there. */
+export function outerPathOf({ folder }: Packing, { run, workdir, mounts }: FileWork, given: string): string | null {
+  const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
+  if (run === undefined || path.isAbsolute(given) || !isFolder(root)) return null;
+  const relative = path.relative(root, path.resolve(folder, given)).split(path.sep).join('/');
+  const target = mountPointOf(relative);
+  return target === null || (mounts !== undefined && `${target}/`.startsWith('/data/')) ? null : relative;
+}
+
+/** An input from elsewhere takes precedence over a file of the working directory with the same path. */
+function reportReplaced({ folder, leftOut }: Packing, { given }: Input, { files }: Tree, sent: ReadonlySet<string>): void {
+  for (const file of files) {
+    const own = path.join(folder, file.path);
+    if (own !== file.location && sent.has(own)) leftOut.push({ path: file.path, reason: `is replaced by the input ${given}` });
+  }
 }
 
 /** With `cache`, a new row must not change the working directory of the other shards. */
@@ -161,14 +184,14 @@ async function packWorkdir(
 }
 
 /** With `cache`, each of these would make a step run again although nothing that it reads has changed, or add stale files to its input. */
-function isKeptFromStep({ options: { pipeline }, leftOut }: Packing, location: string, name: string, isFolder: boolean): boolean {
+function isKeptFromStep({ options: { pipeline }, leftOut }: Packing, location: string, name: string, isDirectory: boolean): boolean {
   if (pipeline === undefined) return false;
   if (name === pipeline.file) return true;
   const has = (record: string): boolean => existsSync(path.join(location, record));
-  const source = isFolder ? undefined : pipeline.sourceOf(name);
-  if (isFolder && has(RECORDS.shards) && (has(RECORDS.receipts) || has(RECORDS.partial)) && !pipeline.mayEnter(name))
+  const source = isDirectory ? undefined : pipeline.sourceOf(name);
+  if (isDirectory && has(RECORDS.shards) && (has(RECORDS.receipts) || has(RECORDS.partial)) && !pipeline.mayEnter(name))
     leftOut.push({ path: `${name}/`, reason: 'holds the results of an earlier job' });
-  else if (!isFolder && pipeline.isOfOthers(name))
+  else if (!isDirectory && pipeline.isOfOthers(name))
     leftOut.push({ path: name, reason: `is used only by other steps, so ${pipeline.step} does not get it` });
   else if (source !== undefined)
     leftOut.push({ path: name, reason: `matches the outputs of ${source}, so ${pipeline.step} does not get the local file` });

@@ -1,5 +1,6 @@
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { OuterInput } from '#contract/data/outer-inputs.ts';
 import { GridError } from '#runtime/errors.ts';
 import { nextTurn } from '#runtime/files/file-platform.ts';
 import { Spool } from '#runtime/files/spool.ts';
@@ -43,10 +44,22 @@ export interface LeftOut {
   readonly reason: string;
 }
 
-/** One line for each reason. */
+/** What version control, editors and file managers keep. No command's result depends on it. */
+const TOOL_FILE =
+  /(^|\/)\.(git(ignore|attributes|modules|keep|hub|lab.*)?|hg.*|svn|DS_Store|idea|vscode|editorconfig|dockerignore|pre-commit.*|.*\.sw.)\/?$/;
+
+/** Hidden files may be settings, and those at the top most often are. Hidden folders are usually caches. */
+function rankOf(path: string): number {
+  if (TOOL_FILE.test(path)) return 3;
+  if (/(^|\/)\.[^/]*\/$/.test(path)) return 2;
+  return path.includes('/.') ? 1 : 0;
+}
+
+/** One line for each reason, which starts with what a command most likely needs. */
 export function leftOutLines(leftOut: readonly LeftOut[]): string[] {
   return Array.from(new Set(leftOut.map(({ reason }) => reason)), (reason) => {
     const paths = leftOut.filter((each) => each.reason === reason).map(({ path }) => path);
+    paths.sort((a, b) => rankOf(a) - rankOf(b));
     return paths.length === 1 ? `left out: ${listed(paths)} ${reason}` : `left out: ${listed(paths)} (each ${reason})`;
   });
 }
@@ -69,6 +82,7 @@ export class Packing {
   readonly parts: PackedPart[] = [];
   readonly leftOut: LeftOut[] = [];
   readonly warnings: string[] = [];
+  readonly outerInputs: OuterInput[] = [];
   /** The absolute paths of the files that were read, and of the records of output folders. */
   readonly locations: string[] = [];
   /** The modification times of the files and folders of the working directory, by path, in milliseconds. */

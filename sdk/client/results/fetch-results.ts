@@ -18,7 +18,7 @@ import { saveSourceReceipts } from './source-receipts.ts';
 import type { Staging } from './staging.ts';
 
 export interface FetchedResults extends Partial<
-  Pick<SavedResults, 'files' | 'relocated' | 'renamed' | 'empty' | 'kept' | 'edited' | 'failedFiles'>
+  Pick<SavedResults, 'files' | 'relocated' | 'renamed' | 'empty' | 'emptyShards' | 'kept' | 'edited' | 'failedFiles'>
 > {
   readonly folder: string;
   /** Shards with a result. */

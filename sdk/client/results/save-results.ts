@@ -2,7 +2,7 @@ import { lstatSync, utimesSync } from 'node:fs';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import {
   failedName,
   KEPT_RECORD,
@@ -18,6 +18,7 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { storedPaths } from '#runtime/files/windows-names.ts';
 import { rename } from '#runtime/os/rename.ts';
 
+import { listed } from '../pack/amounts.ts';
 import { type EarlierResults, readEarlierResults, removeEarlierResults } from './earlier-results.ts';
 import { downloadsIn, fileExistsError } from './folder-history.ts';
 import { jsonArrayLines } from './json-array-file.ts';
@@ -60,6 +61,8 @@ export interface SavedResults {
   readonly files: number;
   readonly relocated: number;
   readonly empty: number;
+  /** The first of the `empty` shards with their inputs, as text. */
+  readonly emptyShards?: string;
   /** Declared outputs that have another name, because this system cannot store theirs. */
   readonly renamed?: number;
   /** Another job whose results the folder held before. */
@@ -184,6 +187,7 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
 
   const files = shards.flatMap((shard) => shard.files ?? []);
   const renamed = files.filter((file) => file.name !== file.path).length;
+  const empty = shards.flatMap((shard) => (shard.files?.length === 0 ? shardLabel(shard.entry) : []));
   const lastKept = earlier.kept.at(-1);
   const failed = shards.filter(({ failedFiles }) => failedFiles !== undefined);
   const failedCount = failed.reduce((total, { failedFiles = [] }) => total + failedFiles.length, 0);
@@ -194,7 +198,8 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
     files: files.length,
     relocated: files.filter((file) => file.savedAs !== file.name).length,
     ...(renamed > 0 && { renamed }),
-    empty: shards.filter((shard) => shard.files?.length === 0).length,
+    empty: empty.length,
+    ...(empty.length > 0 && { emptyShards: listed(empty) }),
     replaced: earlier.job,
     ...(lastKept && { kept: { job: lastKept.job, files: earlier.kept.length, reason } }),
     ...(earlier.edited.size > 0 && { edited: earlier.edited.size }),

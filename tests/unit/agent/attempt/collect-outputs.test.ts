@@ -106,6 +106,6 @@ it('says that hard links among the outputs become separate files', async () => {
   linkSync(path.join(workdir, 'a'), path.join(workdir, 'b'));
   linkSync(path.join(workdir, 'c'), path.join(workdir, 'not-collected'));
   const outputPath = path.join(workdir, 'output');
-  await collectOutputs({ workdir, layers: [], patterns: ['?'], maxBytes: 4096, outputPath, onConverted: (text) => told.push(text) });
+  await collectOutputs({ workdir, layers: [], patterns: ['?'], maxBytes: 4096, outputPath, warn: ({ text }) => told.push(text) });
   expect(told).toEqual([expect.stringContaining('hard links arrive as separate files ("a", "b")')]);
 });

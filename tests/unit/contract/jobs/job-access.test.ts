@@ -29,6 +29,7 @@ describe('a spec with access', () => {
 
   it.each<[string, object]>([
     ['network.allow.0', { ...command, network: { allow: ['*'] } }],
+    ['network.allow.1', { ...command, network: { allow: ['a.test:*', '*:443'] } }],
     ['quorum', { ...command, network: { grid: true }, quorum: 2 }],
     ['trust', { ...command, secrets: ['A'], trust: { maxError: 0.01 } }],
     ['env.A', { ...command, secrets: ['A'], env: { A: 'b' } }],

@@ -58,6 +58,18 @@ describe.runIf(anySandbox.takesPrograms)('checkpoints of a command', () => {
     });
   }
 
+  it('cause a warning if the directory stays empty beyond an interval', async () => {
+    const codes: string[] = [];
+    const process = { warn: ({ code }: { code: string }) => void codes.push(code) };
+    await start({ run: 'true', process }).finished;
+    await start({ run: 'echo 1 > $CORPGRID_CHECKPOINT_DIR/step', process }, { everyMs: 1 }).finished;
+    expect(codes).toEqual([]);
+    const attempt = start({ run: 'echo 1 > last.ckpt; sleep 100', process }, { everyMs: 10 });
+    await attempt.logged('no checkpoint yet. The program must save its state in $CORPGRID_CHECKPOINT_DIR');
+    await attempt.stop();
+    expect(codes).toEqual(['checkpoint']);
+  });
+
   it('signal the program below wrapper shells and beside helpers, and resume with a higher step', async () => {
     const wrapped = `bash -c 'trap "echo wrapper ended" EXIT; sleep 100 || echo helper ended & perl -e "$COUNTER"; echo program ended'; echo shell ended`;
     const command = { run: wrapped, process: { env: { COUNTER } } };

@@ -22,6 +22,9 @@ describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
     ['touch 1.png 2.png 3.png 4.png 5.png 6.png', "and 1 more, which were not collected. To get them, add --output '*.png'"],
     ['rm in.txt', 'deleted its copy of in.txt'],
     ['echo 42 >/tmp/answer.txt', 'wrote /tmp/answer.txt, but /tmp is discarded'],
+    ['cd; mkdir out; echo 42 > out/1.txt', 'wrote /tmp/out/1.txt, but'],
+    ['frame=/tmp/$((1 + 1)).png; echo 42 > $frame; echo Saved $frame', 'wrote /tmp/2.png, but'],
+    ['echo 42 > /tmp/unread; touch -a -d @1 /tmp/unread; echo done', 'wrote /tmp/unread, but'],
   ])('is reported after `%s`', async (run, text) => {
     expect(await warningsOf(run)).toEqual([expect.stringContaining(text)]);
   });
@@ -30,6 +33,8 @@ describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
     'cat in.txt big',
     'mkdir src/__pycache__ .pytest_cache empty; touch src/__pycache__/lib.pyc .pytest_cache/v',
     'echo 1 > /tmp/step; cat /tmp/step',
+    'echo 1 > /tmp/step; wc /tmp/step',
+    'cd; mkdir .config hsperfdata_job; echo 1 | tee .config/a hsperfdata_job/2 run.log $(mktemp) > $(mktemp -d)/a.csv',
   ])('causes no warning after `%s`', async (run) => {
     expect(await warningsOf(run)).toEqual([]);
   });

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
+import { leftOutLines } from '#sdk/client/pack/packing.ts';
 import { type Files, folderWith, packIn, rowsOf } from '#tests/support/packed-jobs.ts';
 
 async function warningsOf(job: object, files: Files = {}): Promise<readonly string[]> {
@@ -19,7 +20,9 @@ describe('a script', () => {
     ['./job.sh', '\ufeff#!/bin/sh\n', 'byte order mark'],
     ['./job.sh', '#!/home/me/venv/bin/python\n', 'which a shard does not have'],
     ['bash job.sh', '#!/bin/bash\n#SBATCH --mem=8G\n', '#SBATCH lines of job.sh are ignored'],
-    ['python3 job.sh', 'os.environ["SLURM_ARRAY_TASK_ID"]', "--env 'SLURM_ARRAY_TASK_ID={index}'"],
+    ['bash job.sh', '#SBATCH --chdir=sub\n', 'no option replaces --chdir=sub'],
+    ['python3 job.sh', 'os.environ["SLURM_ARRAY_TASK_ID"]', "--env 'SLURM_ARRAY_TASK_ID={shard}'"],
+    ['sh job.sh', 'echo SLURM_NTASKS=$SLURM_NTASKS $SLURM_X # $SLURM_Y', 'Add --env SLURM_NTASKS=1 --env SLURM_X=VALUE'],
     ['./plain.sh', '#!/bin/sh\n', './plain.sh is not executable'],
   ])('gets a warning for %j with %j', async (run, text, warning) => {
     expect(await warningsOf({ run }, { 'job.sh': text, 'plain.sh': text })).toEqual([expect.stringContaining(warning)]);
@@ -27,12 +30,37 @@ describe('a script', () => {
 
   it.each<[object, string]>([
     [{ run: ['python3', 'job.sh'] }, '#!/usr/bin/env python3\r\nprint(1)\r\n'],
+    [{ run: 'sh job.sh', limits: { memoryMiB: 100 } }, '#SBATCH --mem=100\nexport SLURM_X=1\necho $SLURM_X'],
     [{ run: 'chmod +x plain.sh; ./plain.sh' }, '#!/bin/sh\n'],
     [{ run: './job.sh', env: { SLURM_ARRAY_TASK_ID: '{shard}' } }, '#!/bin/sh\necho $SLURM_ARRAY_TASK_ID\n'],
     [{ run: './job.sh', shards: { grid: { rate: [1, 2] } } }, '#!/bin/sh\necho $CORPGRID_PARAM_RATE\n'],
   ])('gets none if it works: %j', async (job, text) => {
     expect(await warningsOf(job, { 'job.sh': text, 'plain.sh': text })).toEqual([]);
   });
+});
+
+it('names the variables of Slurm in a program that a script starts', async () => {
+  const files = { 'job.sh': 'python3 a.py', 'a.py': 'environ["SLURM_ARRAY_TASK_ID"], environ["SLURM_ARRAY_TASK_MAX"]' };
+  expect(await warningsOf({ run: 'sh job.sh', shards: { array: '1-8:3' } }, files)).toEqual([
+    expect.stringContaining("--env 'SLURM_ARRAY_TASK_ID={index}' --env SLURM_ARRAY_TASK_MAX=7"),
+  ]);
+});
+
+it('names a test file that the test of another shard imports', async () => {
+  const files = { 't/test_a.py': '', 't/test_b.py': 'from t.test_a import make' };
+  const job = { run: 'pytest {file}', shards: { each: 't/*.py' } };
+  expect(await warningsOf(job, files)).toEqual([expect.stringContaining('Add --input t/test_a.py')]);
+  expect(await warningsOf({ ...job, inputs: 't' }, files)).toEqual([]);
+  expect(await warningsOf({ ...job, run: 'wc {file}' }, files)).toEqual([]);
+});
+
+it('names hidden settings before the files of tools, and a file that an input replaces', async () => {
+  const files = { 'p/.git/': '', 'p/.gitignore': '', 'p/.cache/': '', 'p/.spiceinit': '', 'p/a': '1', a: '2' };
+  const { leftOut } = await packIn(path.join(await folderWith(files), 'p'), { run: 'true', inputs: '../a' });
+  expect(leftOutLines(leftOut)).toEqual([
+    'left out: .spiceinit, .cache/, .git/, .gitignore (each is hidden)',
+    'left out: a is replaced by the input ../a',
+  ]);
 });
 
 describe('a job for other systems', () => {
@@ -69,6 +97,7 @@ describe('a command', () => {
     [{ run: 'ls data/' }, 'names data/, which is not uploaded'],
     [{ run: 'sh job.sh', workdir: false }, 'names job.sh, which is not uploaded'],
     [{ run: 'cat ../job.sh', workdir: 'in' }, 'names ../job.sh, but a shard has only its working directory'],
+    [{ run: 'cat ../data/a.csv', workdir: 'in', inputs: 'data', mounts: ['a'] }, 'the input arrives: data/a.csv'],
     [{ run: ['gzip', '{}'], shards: each }, '{} is not a placeholder here and stays as typed. Write {file}'],
     [{ run: 'echo $(Process)', shards: { array: '1-2' } }, 'Write {index}'],
     [{ run: ['echo', ':::', 'a'] }, '::: is passed to the program'],
@@ -80,6 +109,7 @@ describe('a command', () => {
 
   it.each<object>([
     { run: 'cat data/a.csv data/', inputs: 'data/a.csv' },
+    { run: 'cat ../data/a.csv', workdir: 'in', inputs: 'data' },
     { run: 'make build > old.log' },
     { run: ['fit', '--log', 'old.log', 'build/'], outputs: ['*.log', 'build/*'] },
     { run: 'find {file} -exec cat {} +', shards: each },

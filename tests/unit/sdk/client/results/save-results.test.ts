@@ -36,7 +36,7 @@ it('keeps names, and puts only colliding paths below a folder per shard', async 
     { 'small/b.mp4': 'b', 'log.txt': '1', 'x/y': 'inner', 'shards.json': 'forged' },
     {},
   ]);
-  expect(saved).toEqual({ outputs: 3, missing: 0, files: 7, relocated: 5, empty: 1, replaced: null });
+  expect(saved).toEqual({ outputs: 3, missing: 0, files: 7, relocated: 5, empty: 1, emptyShards: 'shard 2 (in/2)', replaced: null });
   expect(await readFiles(folder)).toEqual({
     'small/a.mp4': 'a',
     'small/b.mp4': 'b',

@@ -1,0 +1,57 @@
+import { lstatSync, readdirSync, type Stats } from 'node:fs';
+import path from 'node:path';
+
+import { ifPossible } from '#runtime/errors.ts';
+
+/** Tells the results that a command left in /tmp from its temporary files, and from its caches, because /tmp is also its home. */
+
+const MAX_VISITED = 2000;
+/** Hidden files, caches, Go's downloads, logs, locks, the folders of a user (`hsperfdata_job`), and the random numbers of Java's names. */
+const NO_RESULT = /^\.|cache|^(go|Library)$|(^|[._-])(log|(std)?err|lock|pid|tmp|so|job)$|\d{15}/i;
+
+interface Left {
+  readonly name: string;
+  readonly stats: Stats;
+}
+
+/** It follows no link. `mkstemp` and `mkdtemp` create private files and folders, so these are temporary. */
+function filesIn(tmp: string): Left[] {
+  const files: Left[] = [];
+  const folders = [''];
+  let visited = 0;
+  for (const folder of folders) {
+    for (const entry of ifPossible(() => readdirSync(path.join(tmp, folder))) ?? []) {
+      if ((visited += 1) > MAX_VISITED) return files;
+      const name = folder + entry;
+      const stats = NO_RESULT.test(entry) ? undefined : ifPossible(() => lstatSync(path.join(tmp, name)));
+      if (stats === undefined || (stats.mode & 0o044) === 0) continue;
+      if (stats.isDirectory()) folders.push(`${name}/`);
+      else if (stats.isFile() && stats.size > 0) files.push({ name, stats });
+    }
+  }
+  return files;
+}
+
+interface Command {
+  readonly argv: readonly string[];
+  /** The ends of its stdout and stderr. */
+  readonly printed: string;
+  /** Whether the user gets any text or file from it. */
+  readonly hasResult: boolean;
+}
+
+/** Paths below `tmp`. If the command has a result, only files count that it did not read again, as their access times show. */
+export function resultsInTmp(tmp: string, { argv, printed, hasResult }: Command): string[] {
+  const files = filesIn(tmp);
+  // The listing has set this time, unless the disk is mounted with `noatime`.
+  const folder = files.length === 0 ? undefined : lstatSync(tmp);
+  const recordsReads = folder !== undefined && folder.atimeMs >= folder.mtimeMs;
+
+  function isUnused({ name, stats }: Left): boolean {
+    if (recordsReads && stats.atimeMs !== stats.mtimeMs) return stats.atimeMs < stats.mtimeMs;
+    // Within one tick of the clock the order is unknown. A program that reports a path of its own choice has saved something there.
+    return printed.includes(`tmp/${name}`) && !argv.some((word) => word.includes(name));
+  }
+
+  return files.flatMap((file) => (!hasResult || isUnused(file) ? file.name : [])).sort();
+}
