@@ -1,5 +1,8 @@
 import type { AttemptUsage, LogChunk, LogStream } from '#contract/agent/attempt-report.ts';
+import type { JobWatchRecord, ObservationKind, WatchRecord } from '#contract/jobs/watch-record.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+
+import type { NewJob } from './rows.ts';
 
 /** The logs, progress and resource usage that agents report. They are deleted with their job. */
 
@@ -18,6 +21,8 @@ export interface NewAttemptReport extends OfAttempt {
   readonly usage?: AttemptUsage | undefined;
   /** Only together with `usage`. The object is kept as long as the job. */
   readonly failedFiles?: ObjectRef | undefined;
+  /** Only together with `usage`. */
+  readonly record?: WatchRecord | undefined;
 }
 
 /** The latest reported values of an attempt. */
@@ -25,6 +30,30 @@ export interface AttemptReportRow extends OfAttempt, AttemptUsage {
   readonly progress: number | null;
   readonly failedFiles?: ObjectRef;
 }
+
+/** Readers get the records only merged, because they are large. */
+export interface StoredAttemptReport extends AttemptReportRow {
+  readonly record?: WatchRecord;
+}
+
+/** The shard `index` takes the result of a shard of an earlier job, and with it that shard's records. */
+export interface RecordCopy {
+  readonly index: number;
+  readonly from: { readonly job: string; readonly index: number };
+}
+
+export interface RecordBounds {
+  /** The most observations that are merged. Equal records count once, and those of failed attempts come first. */
+  readonly read: number;
+  /** The most observations in the merged record, and the most bytes of their texts. */
+  readonly observations: number;
+  readonly bytes: number;
+}
+
+export const RECORD_BOUNDS: RecordBounds = { read: 2_000_000, observations: 100_000, bytes: 4 * 1024 * 1024 };
+
+/** A merged record loses these kinds first, starting with the last. A listing without its entries would make them all look absent. */
+export const EXPENDABLE_KINDS: readonly ObservationKind[] = ['created', 'present', 'imported', 'listed'];
 
 export interface LogRow extends OfAttempt, LogChunk {
   /** Within a job, ids grow in the order of the commits. */
@@ -54,13 +83,15 @@ export interface AttemptReportMethods {
   attemptReports(job: string, range: { readonly from: number; readonly to: number }): Promise<readonly AttemptReportRow[]>;
   /** One page. An empty page means that there is nothing further yet. */
   readLogs(job: string, query: LogQuery): Promise<readonly LogRow[]>;
+  /** The records of the job's attempts together. A shard has run to its end if it has a result or an exit code. */
+  watchRecord(job: string, bounds: RecordBounds): Promise<JobWatchRecord>;
 }
 
 /** Merges a report into an attempt's row. Fields that the report omits keep their values. */
 export function mergeReport(
-  before: AttemptReportRow | undefined,
-  { index, attempt, device, progress, usage, failedFiles = before?.failedFiles }: NewAttemptReport,
-): AttemptReportRow {
+  before: StoredAttemptReport | undefined,
+  { index, attempt, device, progress, usage, failedFiles = before?.failedFiles, record = before?.record }: NewAttemptReport,
+): StoredAttemptReport {
   return {
     index,
     attempt,
@@ -70,5 +101,11 @@ export function mergeReport(
     seconds: usage?.seconds ?? before?.seconds ?? null,
     peakMemoryBytes: usage?.peakMemoryBytes ?? before?.peakMemoryBytes ?? null,
     ...(failedFiles && { failedFiles }),
+    ...(record && { record }),
   };
+}
+
+/** The records that a retry takes with its inherited shards. */
+export function inheritedRecords({ spec: { retryOf }, inherited = [] }: NewJob): RecordCopy[] {
+  return retryOf === undefined ? [] : inherited.map(({ index }) => ({ index, from: { job: retryOf, index } }));
 }

@@ -54,6 +54,7 @@ import { Suspensions } from './migrations/2026-12-31-suspensions.ts';
 import { UnattendedRuns } from './migrations/2026-12-31-unattended-runs.ts';
 import { Peers } from './migrations/2026-12-31-peers.ts';
 import { PoolSettings } from './migrations/2026-12-31-pool-settings.ts';
+import { WatchRecords } from './migrations/2026-12-31-watch-records.ts';
 import { EntityLifetimes } from './migrations/2026-12-31-entity-lifetimes.ts';
 import { PoolLimits } from './migrations/2026-12-28-pool-limits.ts';
 import { Notices } from './migrations/2026-12-31-notices.ts';
@@ -125,4 +126,5 @@ export const migrations = [
   { name: '2026-12-31-suspensions', class: Suspensions },
   { name: '2026-12-31-retired-devices', class: RetiredDevices },
   { name: '2026-12-31-pool-settings', class: PoolSettings },
+  { name: '2026-12-31-watch-records', class: WatchRecords },
 ];

@@ -1,13 +1,14 @@
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { VoteBatch } from '#contract/receipts/vote-batch.ts';
 
+import type { RecordCopy } from './attempt-reports.ts';
 import { programOf } from './program.ts';
 import type { InheritedShard, ShardRange, VoteRow } from './rows.ts';
 
 /** A counted vote of an earlier job, copied so that the earlier job can be deleted. `index` is the shard that reuses it. */
 export type ReusedVote = Omit<VoteRow, 'batch'> & Required<Pick<VoteRow, 'signed'>> & { readonly batch?: VoteBatch };
 
-export interface ReusedShard extends InheritedShard {
+export interface ReusedShard extends InheritedShard, RecordCopy {
   readonly votes: readonly ReusedVote[];
 }
 

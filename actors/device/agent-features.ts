@@ -17,7 +17,7 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
-import { CONVERTED_IMAGES, LONG_SUSPENSIONS, PLAIN_RESULTS } from '#contract/agent/protocol-level.ts';
+import { CONVERTED_IMAGES, LONG_SUSPENSIONS, PLAIN_RESULTS, WATCH_RECORDS } from '#contract/agent/protocol-level.ts';
 
 import { isTooLarge } from './split-by-size.ts';
 
@@ -157,7 +157,19 @@ const PREEMPTION = 'gives-way';
 
 /** Adapts a command to the agent: one without checkpoint support gets no checkpoint order and starts every shard from the beginning. */
 export function commandFor(command: AttemptSpec, features: ReadonlySet<string>): AttemptSpec {
-  const { checkpoint, through, process, gpus, about, terms, chunkLists, needsRegularInputs: _systems, ...plain } = command;
+  const {
+    checkpoint,
+    through,
+    process,
+    gpus,
+    about,
+    terms,
+    chunkLists,
+    watch,
+    exactCores,
+    needsRegularInputs: _systems,
+    ...plain
+  } = command;
   const [takesChunks, outputMiB] = [features.has(CHUNKS), SINGLE_UPLOAD_LIMIT / MIB];
   return {
     ...plain,
@@ -173,6 +185,8 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
     ...(process?.outputs !== undefined && features.has(FAILED_FILES) ? { failedFiles: true } : {}),
     ...(process !== undefined && features.has(SHARD_WARNINGS) ? { warnings: true } : {}),
     ...(features.has(RESOURCE_SAMPLES) ? { samples: true } : {}),
+    ...(watch !== undefined && features.has(WATCH_RECORDS) ? { watch } : {}),
+    ...(exactCores !== undefined && features.has(WATCH_RECORDS) ? { exactCores } : {}),
     ...(features.has(VOTE_REPORTS) ? { voteReports: true } : {}),
     ...(checkpoint !== undefined && features.has(CHECKPOINTS) ? { checkpoint } : {}),
     ...(through !== undefined && features.has(PREEMPTION) ? { through } : {}),

@@ -4,10 +4,13 @@ import type { Services } from '#actors/services.ts';
 import { suspensionText } from '#contract/api/interruptions.ts';
 import type { JobSnapshot } from '#contract/api/live.ts';
 import { shownTargets } from '#contract/api/notices.ts';
+import { isWatched } from '#contract/jobs/job-spec.ts';
+import { NO_RECORD } from '#contract/jobs/watch-record.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { ActorClosed } from '#runtime/actor/errors.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+import { RECORD_BOUNDS } from '#store/attempt-reports.ts';
 import { emptyTally } from '#store/job-tally.ts';
 import type { JobRow } from '#store/rows.ts';
 
@@ -157,6 +160,12 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       await live(id, (job) => job.entered(mark, ASK));
     },
     logs: async (id, request, tenant) => readLogs(services, await requireJob(store, id, tenant), request),
+    async watchRecord(id, tenant) {
+      const job = await requireJob(store, id, tenant);
+      if (!isWatched(job)) return NO_RECORD;
+      if (!isFinal(job.state)) await live(id, (actor) => actor.storeReports(undefined, ASK));
+      return store.watchRecord(job.id, RECORD_BOUNDS);
+    },
     async history(id, query, tenant) {
       await requireJob(store, id, tenant);
       const rows = await store.historyOf(id, query);

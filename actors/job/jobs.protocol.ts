@@ -9,6 +9,7 @@ import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
+import type { JobWatchRecord } from '#contract/jobs/watch-record.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
@@ -118,6 +119,8 @@ export interface JobService extends OpenJobService {
   /** Resolves when the mark is durable. The caller has checked the tenant. */
   markEntered(id: string, mark: EnteredAttempt): Promise<void>;
   logs(job: string, request: LogRequest, tenant: string | null): Promise<LogPage>;
+  /** What the job's commands have missed so far. */
+  watchRecord(job: string, tenant: string | null): Promise<JobWatchRecord>;
   /** The latest events of the job's shards, newest first. */
   history(job: string, query: HistoryQuery, tenant: string | null): Promise<HistoryEntry[]>;
   /** Why shards of the job wait, or why this one does. */

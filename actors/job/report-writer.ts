@@ -1,5 +1,6 @@
 import { claimUploads } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
+import { recordBytes } from '#contract/jobs/watch-record.ts';
 import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import type { Settled, Timer } from '#runtime/actor/actor.ts';
 import type { NewAttemptReport } from '#store/attempt-reports.ts';
@@ -7,10 +8,10 @@ import type { NewAttemptReport } from '#store/attempt-reports.ts';
 /** Reports wait this long for others, so that short attempts share a transaction. */
 const GATHER_MS = 100;
 const RETRY_MS = 1_000;
-/** While the database is slow or unavailable, log chunks beyond this are dropped. Readers see the gap. */
+/** While the database is slow or unavailable, log chunks beyond this are dropped, and then records. Readers see the gap. */
 const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 const BATCH_BYTES = 8 * 1024 * 1024;
-/** What a report costs besides its logs. */
+/** What a report costs besides its logs and its record. */
 const REPORT_BYTES = 512;
 
 export interface ReportWriterOptions {
@@ -28,8 +29,8 @@ export interface ReportWriter {
   flush(): Promise<void>;
 }
 
-function bytesOf({ logs }: NewAttemptReport): number {
-  return logs.reduce((sum, { bytes }) => sum + bytes.length, REPORT_BYTES);
+function bytesOf({ logs, record }: NewAttemptReport): number {
+  return logs.reduce((sum, { bytes }) => sum + bytes.length, REPORT_BYTES + recordBytes(record));
 }
 
 export function createReportWriter({ services, now, after, pipe }: ReportWriterOptions): ReportWriter {
@@ -85,7 +86,8 @@ export function createReportWriter({ services, now, after, pipe }: ReportWriterO
 
   return {
     add(report) {
-      const fitting = [report, { ...report, logs: [] }].find((each) => waitingBytes + bytesOf(each) <= MAX_WAITING_BYTES);
+      const forms = [report, { ...report, logs: [] }, { ...report, logs: [], record: undefined }];
+      const fitting = forms.find((each) => waitingBytes + bytesOf(each) <= MAX_WAITING_BYTES);
       if (fitting === undefined) return;
       waiting.push(fitting);
       waitingBytes += bytesOf(fitting);

@@ -73,7 +73,8 @@ export async function findReusable(
         const [index] = needsPosition ? [result.index] : indexes;
         if (index === undefined || !indexes.delete(index)) continue;
         if (indexes.size === 0) open.delete(key);
-        reused.push({ ...result, index, votes: result.votes.map((vote) => copyOf(vote, earlier.spec, index)) });
+        const from = { job: id, index: result.index };
+        reused.push({ ...result, index, from, votes: result.votes.map((vote) => copyOf(vote, earlier.spec, index)) });
       }
     }
   }

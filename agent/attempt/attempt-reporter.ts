@@ -1,5 +1,13 @@
 import type { DriverResult } from '#agent/drivers/driver.ts';
-import type { AttemptReportMessage, LogChunk, LogStream, ResourceSample, ShardWarning } from '#contract/agent/attempt-report.ts';
+import {
+  type AttemptReportMessage,
+  type LogChunk,
+  type LogStream,
+  type ResourceSample,
+  type ShardWarning,
+  VOTE_RECORD_BYTES,
+} from '#contract/agent/attempt-report.ts';
+import { recordBytes, type WatchRecord } from '#contract/jobs/watch-record.ts';
 import { type Fence, INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 
 import type { OnlyReport } from './attempt.protocol.ts';
@@ -38,6 +46,8 @@ export interface AttemptReporter {
   log(stream: LogStream, bytes: Uint8Array): void;
   /** The first of each code goes into the last report, if the attempt succeeds. */
   warn(warning: ShardWarning): void;
+  /** Goes into the last report. */
+  record(record: WatchRecord): void;
   /** Replaces a sample that has not been sent yet. */
   sample(sample: ResourceSample | undefined): void;
   /** A new session has dropped the report that was waiting. */
@@ -53,6 +63,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
   let unfinishedLine = '';
   let hasSent = false;
   let sample: ResourceSample | undefined;
+  let record: WatchRecord | undefined;
   const warnings: ShardWarning[] = [];
 
   function progressOf(chunks: readonly LogChunk[]): { progress?: number } {
@@ -96,6 +107,9 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
     warn(warning) {
       if (!warnings.some(({ code }) => code === warning.code)) warnings.push(warning);
     },
+    record(made) {
+      record = made;
+    },
     sample(latest) {
       sample = latest;
       plan();
@@ -111,9 +125,16 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
         seconds: seconds && Math.max(0, seconds),
         peakMemoryBytes: peakMemoryBytes && Math.max(0, Math.round(peakMemoryBytes)),
       };
-      const message = { ...report(result?.ok === true ? resultLogBytes : undefined), usage, ...(failedFiles && { failedFiles }) };
+      const message = {
+        ...report(result?.ok === true ? resultLogBytes : undefined),
+        usage,
+        ...(failedFiles && { failedFiles }),
+        ...(record && { record }),
+      };
       const stdoutIsOutput = resultLogBytes !== undefined && !isMasked;
-      const isSmall = message.logs.every(({ stream, bytes }) => bytes.length <= INLINE_LIMIT || (stream === 'stdout' && stdoutIsOutput));
+      const isSmall =
+        recordBytes(record) <= VOTE_RECORD_BYTES &&
+        message.logs.every(({ stream, bytes }) => bytes.length <= INLINE_LIMIT || (stream === 'stdout' && stdoutIsOutput));
       // Votes are kept in the journal, whose format has no warnings.
       const hasWarnings = result?.ok === true && warnings.length > 0;
       if (result?.ok === true && !hasSent && isSmall && !hasWarnings) return { message, stdoutIsOutput };

@@ -160,6 +160,7 @@ export const attemptActor = defineActor({
         now: () => context.clock.wall(),
         log: (stream, bytes) => reporter.log(stream, bytes),
         warn: command.warnings && ((warning) => reporter.warn(warning)),
+        record: command.watch && ((record) => reporter.record(record)),
         started(process) {
           suspension.started(process);
           args.onStarted?.(process);

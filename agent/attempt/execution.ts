@@ -53,6 +53,7 @@ interface Surroundings extends Required<Pick<PreparedAttempt, 'buildCache' | 'lo
   readonly turn: Promise<void>;
   readonly now: () => number;
   readonly warn: PreparedProcess['warn'];
+  readonly record: PreparedProcess['record'];
   readonly checkpoints: Pick<DriverCheckpoints, 'made' | 'started'>;
   /** Tells the grid that no other attempt shall start from this checkpoint. */
   readonly refuse: (from: Body, reason: string) => void;
@@ -81,7 +82,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
     const seat = args.seats?.take(command);
     try {
       if (seat?.vacated !== undefined) await seat.vacated;
-      return await run(process && { ...process, worker: seat && workerIn(seat) });
+      return await run(process && { ...process, record: around.record, exactCores: command.exactCores, worker: seat && workerIn(seat) });
     } finally {
       seat?.leave();
     }

@@ -53,7 +53,7 @@ export class SessionResults {
       pipe: (work, then) => context.pipe(work, then),
       send: uplink.send,
       isConnected: () => uplink.isConnected,
-      outgoing: ({ report, ...vote }) => (this.#reports.has(fenceText(vote.fence)) ? { ...vote, report } : vote),
+      outgoing: (vote) => this.#outgoing(vote),
       refused: (vote, { message: reason, failure: cause }) => {
         log.warn({ job: vote.job, shard: vote.shard, fence: fenceText(vote.fence), reason }, 'the object store refused an output');
         this.#lost(vote, { reason: reason.slice(0, REASON_LIMIT), cause });
@@ -155,6 +155,12 @@ export class SessionResults {
     return 'stopped';
   }
 
+  #outgoing({ report, ...vote }: VoteMessage): VoteMessage {
+    const unsent = this.#reports.get(fenceText(vote.fence));
+    if (unsent === undefined || report === undefined) return vote;
+    return { ...vote, report: { ...report, ...(unsent.record && { record: unsent.record }) } };
+  }
+
   #lost(vote: VoteMessage, failure: AttemptFailure): void {
     this.#reportAlone(fenceText(vote.fence));
     this.#uplink.failed(vote, failure);
@@ -167,8 +173,9 @@ export class SessionResults {
   }
 }
 
+/** The vote for the journal. It lacks the record, because version 0.2.0 must be able to read the journal after a rollback. */
 function withReport(vote: VoteMessage, { message, stdoutIsOutput }: OnlyReport): VoteMessage {
-  const { type: _type, fence: _fence, ...whole } = message;
+  const { type: _type, fence: _fence, record: _record, ...whole } = message;
   const logs = whole.logs.filter(({ stream }) => stream !== 'stdout' || !stdoutIsOutput);
   return { ...vote, report: { ...whole, logs, ...(logs.length < whole.logs.length && { stdoutIsOutput: true }) } };
 }

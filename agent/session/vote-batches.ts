@@ -1,4 +1,5 @@
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
+import { recordBytes } from '#contract/jobs/watch-record.ts';
 import type { Fence } from '#contract/primitives.ts';
 
 /** A message, and the fences of the votes in it. */
@@ -7,7 +8,7 @@ export interface OutgoingVotes {
   readonly fences: readonly Fence[];
 }
 
-/** The most output bytes in one message. */
+/** The most bytes of outputs and records in one message. */
 const OUTPUT_BYTES = 1_048_576;
 
 /** Packs votes into messages. A complete batch for one job with small outputs becomes one message; other votes are sent singly. */
@@ -19,7 +20,7 @@ export function inBatches(votes: readonly VoteMessage[]): OutgoingVotes[] {
 function whole(batch: readonly VoteMessage[]): OutgoingVotes[] | null {
   const [first] = batch;
   if (first?.batch === undefined || first.batch.size !== batch.length || batch.some(({ job }) => job !== first.job)) return null;
-  if (batch.reduce((sum, { bytes }) => sum + (bytes?.length ?? 0), 0) > OUTPUT_BYTES) return null;
+  if (batch.reduce((sum, { bytes, report }) => sum + (bytes?.length ?? 0) + recordBytes(report?.record), 0) > OUTPUT_BYTES) return null;
   const { job, signature } = first;
   const ordered = batch.toSorted((a, b) => (a.batch?.index ?? 0) - (b.batch?.index ?? 0));
   const votes = ordered.map(({ fence, shard, output, bytes, seconds, report }) => {

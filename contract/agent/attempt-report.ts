@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { ShardFailure } from '../jobs/failure.ts';
+import { recordBytes, WatchRecord } from '../jobs/watch-record.ts';
 import { Bytes, Fence, INLINE_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 
 /** What an agent reports about an attempt besides its result: logs, progress and resource usage. None of it is signed. */
@@ -77,11 +78,16 @@ export const AttemptReportMessage = z.strictObject({
   failedFiles: ObjectRef.optional(),
   /** In the last report of a successful attempt whose command asked for them. */
   warnings: z.array(ShardWarning).max(16).optional(),
+  /** In the last report of an attempt whose command asked for it. An invalid record is left out, and does not end the session. */
+  record: WatchRecord.optional().catch(undefined),
 });
 export type AttemptReportMessage = z.infer<typeof AttemptReportMessage>;
 
 /** The feature of an agent that sends the report of a short attempt with its vote, when a command asks for that. */
 export const VOTE_REPORTS = 'vote-reports';
+
+/** A record with more `recordBytes` does not travel with a vote. */
+export const VOTE_RECORD_BYTES = 32 * 1024;
 
 /** The only report of an attempt. It is stored in the commit of its vote. */
 export const VoteReport = z.strictObject({
@@ -89,6 +95,9 @@ export const VoteReport = z.strictObject({
   logs: z.array(LogChunk.refine(({ bytes }) => bytes.length <= INLINE_LIMIT)).max(4),
   /** `logs` lacks stdout, because that is the output. */
   stdoutIsOutput: z.literal(true).optional(),
+  record: WatchRecord.refine((record) => recordBytes(record) <= VOTE_RECORD_BYTES)
+    .optional()
+    .catch(undefined),
 });
 
 /** The feature of an agent that uploads the declared outputs of a failed attempt, when a command asks for that. */

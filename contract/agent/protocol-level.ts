@@ -31,6 +31,9 @@ export const BULK_LIMITS = 'bulk-limits';
 /** The agent reports where a model's layers are, if the plan asks for that. */
 export const PLACEMENT_REPORTS = 'placement-reports';
 
+/** The agent understands `watch` and `exactCores` in a command. */
+export const WATCH_RECORDS = 'watch-records';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -44,6 +47,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLAIN_RESULTS,
     PLACEMENT_REPORTS,
   ],
+  [WATCH_RECORDS],
 ];
 
 export const PROTOCOL_LEVEL = LEVELS.length;

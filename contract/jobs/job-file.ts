@@ -164,6 +164,11 @@ const Work = {
   onFailure: OnFailure.optional(),
   cache: z.boolean().optional(),
   copies: z.boolean().optional(),
+  watch: z
+    .literal([true, false, 'on', 'off'], 'expected true, false, on or off')
+    // Version 0.2.0 refuses a spec with this field, so the default is left out.
+    .transform((value) => (value === false || value === 'off' ? false : undefined))
+    .optional(),
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),

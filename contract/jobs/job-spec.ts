@@ -15,6 +15,7 @@ import { KernelLaunch, KernelSettings } from './kernels/gpu-kernel.ts';
 import { checkWhen, MAX_NEEDS, When } from './needs.ts';
 import { fitsOpen, OpenSettings, withOpenDefaults } from './open-job.ts';
 import { combinationOf, gridSize, longestValues } from './parameter-grid.ts';
+import { isPrivateJob } from './private-job.ts';
 import {
   Bundle,
   Env,
@@ -98,6 +99,8 @@ const Fields = z.strictObject({
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
   /** False: a suspended or overdue shard gets no spare copy. */
   copies: z.boolean().optional(),
+  /** False: the sandbox does not record what a command missed. */
+  watch: z.boolean().optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),
   /** Higher first, among the jobs of one tenant. */
@@ -219,6 +222,12 @@ function fillsStandardInput(spec: Pick<JobSpec, 'shards'>): boolean {
 /** Whether the other shards keep running after one has failed. */
 export function continuesOnFailure({ onFailure, run }: Pick<JobSpec, 'onFailure' | 'run'>): boolean {
   return onFailure === undefined ? run !== undefined : onFailure === 'continue';
+}
+
+/** Whether agents are asked to record what the job's command missed. Nobody would read the records of the grid's own jobs. */
+export function isWatched({ id, spec }: { readonly id: string; readonly spec: JobSpec }): boolean {
+  const isInternal = spec.build !== undefined || spec.deployment !== undefined || isPrivateJob(id);
+  return spec.run !== undefined && spec.watch !== false && !isInternal;
 }
 
 /** A spec with an id that the client chose, which makes submitting idempotent. `notify` is beside the spec, which devices and receipts see. */

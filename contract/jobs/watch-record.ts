@@ -62,6 +62,11 @@ export const WatchRecord = z.object({
 });
 export type WatchRecord = z.infer<typeof WatchRecord>;
 
+/** About the most that a record takes in a message or in memory. */
+export function recordBytes(record: WatchRecord | undefined): number {
+  return record === undefined ? 0 : 3 * recordCharacters(record.observations) + 64 * record.observations.length;
+}
+
 export interface JobObservation {
   readonly kind: string;
   readonly subject: string;
@@ -81,6 +86,8 @@ export interface JobWatchRecord {
   readonly watchSeconds: number;
   readonly seconds: number;
 }
+
+export const NO_RECORD: JobWatchRecord = { observations: [], unwatched: 0, watchSeconds: 0, seconds: 0 };
 
 /** A shorter delay is not worth a message. */
 const NOTICEABLE_SECONDS = 0.25;

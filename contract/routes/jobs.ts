@@ -14,6 +14,7 @@ import { type ExportedResults, ExportOrder } from '../data/buckets.ts';
 import { ExecRequest, ExecResult, ExecStarted, ExecStep } from '../exec/exec.ts';
 import { type JobSpec, Submission } from '../jobs/job-spec.ts';
 import { SHORT_ID } from '../jobs/short-id.ts';
+import type { JobWatchRecord } from '../jobs/watch-record.ts';
 import { WhyPending } from '../jobs/why-pending.ts';
 import { DeviceId, JobId, MAX_SHARDS, type ObjectRef } from '../primitives.ts';
 import { ByJob, ByShard, PageSize } from './parameters.ts';
@@ -129,6 +130,8 @@ export const JOB_ROUTES = {
   'GET /api/jobs/:id/pipeline': { id: 'getPipeline', summary: 'List a job and the jobs that `from` and `needs` connect it with', roles: VIEWERS, params: ByJob, response: z.array(JobSummary) },
   'GET /api/jobs/:id/reuse': { id: 'explainReuse', summary: 'Explain why a job with `cache` reused nothing', roles: VIEWERS, params: ByJob, response: ReuseReport },
   'GET /api/jobs/:id/logs': { id: 'getLogs', summary: 'Read a page of the shards’ stdout and stderr', roles: VIEWERS, params: ByJob, query: Logs, response: json<LogPage>() },
+  'GET /api/jobs/:id/record': { id: 'getWatchRecord', summary: 'Read what the shards’ commands looked for and did not find', roles: VIEWERS,
+    params: ByJob, response: json<JobWatchRecord>() },
   'GET /api/jobs/:id/log': { id: 'listJobEvents', summary: 'List the events of a job’s attempts', roles: VIEWERS, params: ByJob, query: History, response: json<HistoryEntry[]>() },
   'GET /api/jobs/:id/why': { id: 'explainJob', summary: 'Explain why a job is waiting', roles: VIEWERS, params: ByJob, response: WhyPending },
   'GET /api/jobs/:id/shards': { id: 'listShards', summary: 'List the input, state and outcome of shards', roles: VIEWERS, params: ByJob, query: ShardPage, response: json<ShardReport[]>() },

@@ -77,6 +77,8 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
     return jobs.logs(params.id, { index: shard, streams, ...page }, scope);
   });
 
+  serve('GET /api/jobs/:id/record', ({ params, scope }) => jobs.watchRecord(params.id, scope));
+
   serve('GET /api/jobs/:id/log', ({ params, query: { shard = null, limit, trouble }, scope }) => {
     return jobs.history(params.id, { index: shard, limit, trouble }, scope);
   });

@@ -25,7 +25,9 @@ const PROGRAM_FILES = {
 };
 const DEFAULT_NODE = 'nodejs=24';
 const IDLE_SECONDS = 300;
-const JOB_FIELDS = 'inputs env secrets network mounts limits resources constraints priority maxParallel copies tenant worker'.split(' ');
+const JOB_FIELDS = 'inputs env secrets network mounts limits resources constraints priority maxParallel copies watch tenant worker'.split(
+  ' ',
+);
 const MODULE_OPTIONS = ['module', 'cwd', 'environment'];
 
 /** The program that imports the user's module in the sandbox. Its first argument is the module's path. */

@@ -26,6 +26,7 @@ type JobSettings = Pick<
   | 'priority'
   | 'maxParallel'
   | 'copies'
+  | 'watch'
   | 'tenant'
   | 'worker'
 >;

@@ -33,5 +33,7 @@ export const AttemptReport = defineEntity({
     peakMemoryBytes: p.bigint('number').nullable(),
     /** The hash and size of the file set of the declared outputs that a failed attempt left. */
     failedFiles: p.json().nullable(),
+    /** What the sandbox observed of the command. A shard that takes an earlier job's result has a copy. */
+    record: p.json().nullable(),
   },
 });

@@ -47,6 +47,7 @@ function partsOf(tenant: string) {
       union all select job_id, 'outputs', failed_files ->> 'sha256', null from attempt_reports where failed_files is not null
       union all select job_id, 'outputs', null, size from checkpoints join jobs j on j.id = job_id where j.finished_at is null
       union all select job_id, 'logs', null, octet_length(bytes) from attempt_logs
+      union all select job_id, 'logs', null, pg_column_size(record) from attempt_reports where record is not null
     ) p (job, kind, sha256, bytes) join own on own.id = p.job left join deployed d on d.id = own.deployment
     where p.job = any(array(select id from own))
     union all select 'deployment', d.name, 'deployments', sha256, bytes from (

@@ -149,7 +149,12 @@ export function storeCommandsContract(open: OpenStore): void {
         bytes,
         signed: { shard: 8, inputDigest: hash },
       });
-      const shards = [vote(2, null), vote(0, Uint8Array.of(0, 255))].map((each) => ({ index: each.index, output, votes: [each] }));
+      const shards = [vote(2, null), vote(0, Uint8Array.of(0, 255))].map((each) => ({
+        index: each.index,
+        from: { job: each.job, index: 8 },
+        output,
+        votes: [each],
+      }));
       await store.recordObjects([output], 1);
       const reuse = () => store.reuseShards(JOB, scene.epoch(), { ...command, reusedShards: 2 }, shards);
       expect(await store.listJobs({ tenant: null, limit: 1 }, 0)).toHaveLength(1);

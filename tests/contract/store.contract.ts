@@ -26,6 +26,7 @@ import { storeTrustContract } from './store-trust.contract.ts';
 import { storeUsageContract } from './store-usage.contract.ts';
 import type { OpenStore } from './store-scene.ts';
 import { storeCopiesContract } from './store-copies.contract.ts';
+import { storeWatchRecordsContract } from './store-watch-records.contract.ts';
 
 /** The contract of every store. Each test opens its own. */
 export function storeContract(open: OpenStore): void {
@@ -42,6 +43,7 @@ export function storeContract(open: OpenStore): void {
   storeModelsContract(open);
   storeCheckpointsContract(open);
   storeCommandsContract(open);
+  storeWatchRecordsContract(open);
   storeOpenJobsContract(open);
   storeDeploymentsContract(open);
   storeSchedulesContract(open);

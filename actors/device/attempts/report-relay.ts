@@ -46,7 +46,7 @@ export class ReportRelay {
     if (attempt !== undefined) attempt.permitted = files;
   }
 
-  received({ fence, logs: chunks, progress, usage, failedFiles, warnings }: AttemptReportMessage): void {
+  received({ fence, logs: chunks, progress, usage, failedFiles, warnings, record }: AttemptReportMessage): void {
     const attempt = this.#reporting.get(fenceText(fence));
     if (attempt === undefined) return;
     const { job, index, ends, permitted } = attempt;
@@ -67,6 +67,7 @@ export class ReportRelay {
       usage,
       ...(usage && isPermitted && { failedFiles }),
       ...(warnings && { warnings }),
+      ...(usage && record && { record }),
     });
   }
 

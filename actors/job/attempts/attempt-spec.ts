@@ -4,10 +4,11 @@ import type { ListedObject } from '#contract/agent/peer-link.ts';
 import type { Disturbance } from '#contract/agent/vitals.ts';
 import type { KernelLaunch, KernelSettings } from '#contract/jobs/kernels/gpu-kernel.ts';
 import { inputLine } from '#contract/jobs/input-list.ts';
-import { argumentsOf, inputOf, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { argumentsOf, inputOf, isWatched, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { reservationOf } from '#contract/jobs/requirements.ts';
 import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { isVerified } from '#contract/jobs/spec/trust.ts';
 import { INLINE_LIMIT, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { inputDigestOf } from '#contract/receipts/receipt.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -213,6 +214,8 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     limits: spec.limits,
     ...(spec.kernel && { kernel: isMerge ? mergeLaunch(spec.kernel, spec.merge?.kernel) : spec.kernel }),
     ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, address, job.tenant) }),
+    ...(isWatched(job) && { watch: true }),
+    ...(spec.kind === 'process' && isVerified(spec) && { exactCores: true }),
     through: throughOf(spec),
     about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },
   };

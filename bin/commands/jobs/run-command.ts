@@ -83,6 +83,7 @@ export function runCommand(program: Command): void {
     .option('--quorum <n>', 'devices that must compute the same result (default: 1, unverified)')
     .option('--os <system>', 'the systems that may run it: linux (default), windows, macos or any; repeatable', repeated)
     .option('--copies <switch>', '`off` gives a suspended or overdue shard no spare copy on another machine (default: on)')
+    .option('--watch <switch>', '`off` does not record which files the program missed (default: on)')
     .option('--power <source>', '`any` also uses machines that run on battery (default: mains)')
     .option('--pool <name>', 'run only on devices of this pool, which `corpgrid pools` lists; repeatable', repeated)
     .option('--priority <n>', 'from -100 to 100, among the jobs of your tenant (default: 0)')

@@ -124,6 +124,10 @@ export const AttemptSpec = z.strictObject({
   warnings: z.literal(true).optional(),
   /** The coordinator accepts `sample` in an `attemptReport`. For agents with the feature `resource-samples`. */
   samples: z.literal(true).optional(),
+  /** The coordinator wants `record` in the attempt's last report. For agents with the feature `watch-records`. */
+  watch: z.literal(true).optional(),
+  /** The result is compared with those of other machines, so the program must count only the job's cores. For the same agents. */
+  exactCores: z.literal(true).optional(),
   /** For agents with the feature `erasure`. */
   terms: DataTerms.optional(),
   /** The coordinator accepts `report` in a vote. For agents with the feature `vote-reports`. */

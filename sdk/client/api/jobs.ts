@@ -28,6 +28,8 @@ export function jobRoutes({ call, open }: RouteCalls) {
     /** Newest first. */
     jobHistory: (id: string, query: Query) => call('GET /api/jobs/:id/log', { params: { id }, query }),
     logs: (id: string, query: Query) => call('GET /api/jobs/:id/logs', { params: { id }, query }),
+    /** Version 0.2.0 answers NOT_FOUND. */
+    watchRecord: (id: string, signal?: AbortSignal) => call('GET /api/jobs/:id/record', { params: { id }, signal }),
     shard: (id: string, index: number) => call('GET /api/jobs/:id/shards/:index', { params: { id, index } }),
     why: (id: string, index?: number) =>
       index === undefined

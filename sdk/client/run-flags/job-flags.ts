@@ -32,6 +32,7 @@ export interface JobFlags {
   readonly scratch?: string;
   readonly maxOutput?: string;
   readonly copies?: string;
+  readonly watch?: string;
   readonly maxParallel?: string;
   readonly retries?: string;
   readonly allowHost?: readonly string[];

@@ -50,6 +50,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['constraints.os', '--os'],
   ['constraints.pools', '--pool'],
   ['copies', '--copies'],
+  ['watch', '--watch'],
   ['maxParallel', '--max-parallel'],
   ['maxFailures', '--retries'],
   ['cache', '--cache'],
@@ -135,7 +136,8 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
       pools: given(options.pool, itemsOf),
     }),
     maxParallel: given(options.maxParallel, (text) => parseWhole(text, '--max-parallel', 1, MAX_SHARDS)),
-    copies: given(options.copies, copiesOfFlag),
+    copies: given(options.copies, (text) => parseSwitch(text, '--copies')),
+    watch: given(options.watch, (text) => parseSwitch(text, '--watch')),
     maxFailures: given(options.retries, (text) => parseWhole(text, '--retries', 0, 99) + 1),
     onFailure: options.failFast === true ? 'stop' : undefined,
     cache: options.cache === true ? true : undefined,
@@ -188,9 +190,9 @@ function systemsOfFlag(values: readonly string[]): System[] {
   throw badFlag('--os', `${JSON.stringify(values.join(','))} names no operating system`, 'give linux, windows, macos or any');
 }
 
-function copiesOfFlag(value: string): boolean {
+function parseSwitch(value: string, flag: string): boolean {
   if (value === 'on' || value === 'off') return value === 'on';
-  throw badFlag('--copies', `${JSON.stringify(value)} is not a switch`, 'give on or off');
+  throw badFlag(flag, `${JSON.stringify(value)} is not a switch`, 'give on or off');
 }
 
 function powerOfFlag(value: string): string {

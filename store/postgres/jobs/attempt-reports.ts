@@ -1,6 +1,7 @@
 import { type RawBuilder, sql } from 'kysely';
 
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
+import { NO_RECORD } from '#contract/jobs/watch-record.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import {
@@ -11,11 +12,13 @@ import {
   type LogRow,
   mergeReport,
   type NewAttemptReport,
+  type StoredAttemptReport,
 } from '../../attempt-reports.ts';
 import { ADVISORY_LOCKS } from '../advisory-locks.ts';
 import { numbers, words } from '../arrays.ts';
 import { isJobId } from '../rows.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
+import { mergeRecords } from './watch-records.ts';
 
 export function attemptReportMethods(db: Database): AttemptReportMethods {
   return {
@@ -31,6 +34,7 @@ export function attemptReportMethods(db: Database): AttemptReportMethods {
       return rows.map(({ failedFiles, ...row }) => ({ ...row, ...(failedFiles && { failedFiles }) }));
     },
     readLogs: async (job, query) => (isJobId(job) ? readLogs(db, job, query) : []),
+    watchRecord: async (job, bounds) => (isJobId(job) ? mergeRecords(db, job, bounds) : NO_RECORD),
   };
 }
 
@@ -60,20 +64,20 @@ function hasUsage({ progress, usage }: NewAttemptReport): boolean {
 
 /** The statement that stores the progress and usage of these reports. Their jobs must be locked. */
 export function upsertUsage(reports: readonly NewAttemptReport[], where: RawBuilder<unknown> = sql``): RawBuilder<unknown> {
-  const latest = new Map<string, AttemptReportRow & { readonly job: string }>();
+  const latest = new Map<string, StoredAttemptReport & { readonly job: string }>();
   for (const report of reports.filter(hasUsage)) {
     const key = `${report.job} ${report.attempt}`;
     latest.set(key, { ...mergeReport(latest.get(key), report), job: report.job });
   }
   return sql`
-    insert into attempt_reports as r (job_id, shard_index, attempt, device, progress, exit_code, seconds, peak_memory_bytes, failed_files)
+    insert into attempt_reports as r (job_id, shard_index, attempt, device, progress, exit_code, seconds, peak_memory_bytes, failed_files, record)
     select * from json_to_recordset(${JSON.stringify([...latest.values()])}::json)
       n (job uuid, index int, attempt bigint, device text, progress float8, "exitCode" smallint, seconds float8, "peakMemoryBytes" bigint,
-        "failedFiles" jsonb) ${where}
+        "failedFiles" jsonb, record jsonb) ${where}
     on conflict (job_id, shard_index, attempt) do update set
       progress = coalesce(excluded.progress, r.progress), exit_code = coalesce(excluded.exit_code, r.exit_code),
       seconds = coalesce(excluded.seconds, r.seconds), peak_memory_bytes = coalesce(excluded.peak_memory_bytes, r.peak_memory_bytes),
-      failed_files = coalesce(excluded.failed_files, r.failed_files)
+      failed_files = coalesce(excluded.failed_files, r.failed_files), record = coalesce(excluded.record, r.record)
   `;
 }
 

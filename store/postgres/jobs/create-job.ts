@@ -3,6 +3,7 @@ import { sql } from 'kysely';
 import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
 import { classByOf, maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 
+import { inheritedRecords } from '../../attempt-reports.ts';
 import { takesAnyMachine } from '../../rules/claim-rules.ts';
 import { requireJobs, requiredJobsOf } from '../../rules/needed-jobs.ts';
 import { partitionOf } from '../../rules/partition.ts';
@@ -15,6 +16,7 @@ import { holdEpochs } from '../hold-epochs.ts';
 import { targetsJson } from '../notices.ts';
 import { JOB_COLUMNS, type JobRecord, jobRow } from '../rows.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
+import { copyRecords } from './watch-records.ts';
 
 /** Creates the job and all its shards atomically. */
 export async function createJob(db: Database, job: NewJob, epoch: number): Promise<{ created: boolean; job: JobRow }> {
@@ -43,6 +45,7 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
     }
     await insertShards(tx, job);
     await acceptInherited(tx, job.id, job.inherited ?? []);
+    copyRecords(tx, job.id, inheritedRecords(job));
     return { created: true, job: jobRow(record) };
   });
 }

@@ -2,6 +2,7 @@ import { sql } from 'kysely';
 
 import { type ReusedShard, type ReusedVote, type ReuseMethods, storedOutputsOf } from '../../reused-shards.ts';
 import { acceptInherited } from '../jobs/create-job.ts';
+import { copyRecords } from '../jobs/watch-records.ts';
 import { inEpoch } from '../hold-epochs.ts';
 import { inRange } from '../in-range.ts';
 import { isJobId } from '../rows.ts';
@@ -34,6 +35,7 @@ export function reuseMethods(db: Database): ReuseMethods {
         `.execute(tx);
         if (rows.length === 0) return false;
         await acceptInherited(tx, id, shards);
+        copyRecords(tx, id, shards);
         for (let n = 0; n < shards.length; n += SHARDS_PER_INSERT) await insertVotes(tx, id, shards.slice(n, n + SHARDS_PER_INSERT));
         return true;
       }),

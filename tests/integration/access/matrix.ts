@@ -135,6 +135,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/archives/:id': { access: 'signedUrl', of: the.finishedJob, query: { e: '9999999999', sig: 'a' } },
   'GET /api/jobs/:id/log': { ...job, query: { shard: '0', limit: '10', trouble: 'false' } },
   'GET /api/jobs/:id/logs': { ...job, query: { shard: '0', stream: 'stderr', order: 'shard', after: '' } },
+  'GET /api/jobs/:id/record': job,
   'GET /api/jobs/:id/shards': { ...job, query: { from: '0', limit: '10' } },
   'GET /api/jobs/:id/updates': { ...job, query: { from: '0' } },
   'GET /api/jobs/:id/why': job,

@@ -1,4 +1,5 @@
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
+import { NO_RECORD } from '#contract/jobs/watch-record.ts';
 
 import {
   type AttemptReportMethods,
@@ -10,6 +11,7 @@ import {
 } from '#store/attempt-reports.ts';
 import type { MemoryJob, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
+import { mergeRecords } from './watch-records.ts';
 
 function byPosition(a: LogPosition, b: LogPosition): number {
   return a.index - b.index || a.attempt - b.attempt || a.stream.localeCompare(b.stream) || a.offset - b.offset;
@@ -57,8 +59,14 @@ export function attemptReportMethods(connection: Connection, tables: Tables): At
       connection.read('attemptReports', () =>
         [...(tables.jobs.get(job)?.reports.values() ?? [])]
           .filter(({ index }) => index >= from && index < to)
+          .map(({ record: _record, ...row }) => row)
           .sort((a, b) => a.index - b.index || a.attempt - b.attempt),
       ),
+    watchRecord: (id, bounds) =>
+      connection.read('watchRecord', () => {
+        const job = tables.jobs.get(id);
+        return job === undefined ? NO_RECORD : mergeRecords(job, bounds);
+      }),
     readLogs: (job, { index, streams, after }) =>
       connection.read('readLogs', () => {
         const all = (tables.jobs.get(job)?.logs ?? []).filter((row) => streams.includes(row.stream) && (index ?? row.index) === row.index);

@@ -5,6 +5,7 @@ import { keepingClosed } from '#contract/jobs/open-job.ts';
 import { isPrivateJob } from '#contract/jobs/private-job.ts';
 import { logLeaf } from '#contract/receipts/log-leaf.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+import { inheritedRecords } from '#store/attempt-reports.ts';
 
 import { takesAnyMachine } from '#store/rules/claim-rules.ts';
 import { NOT_NEEDED } from '#store/history.ts';
@@ -25,6 +26,7 @@ import { eraseAfterJob } from './erasures.ts';
 import { notifyOfJob } from './notices.ts';
 import type { Connection, Transaction } from './transaction.ts';
 import { countAtJobEnd, historyOfDevice } from './usage-totals.ts';
+import { copiedRecords } from './watch-records.ts';
 
 type JobChanges = Pick<
   Store,
@@ -373,7 +375,8 @@ function newJob(tx: Transaction, tables: Tables, given: NewJob): MemoryJob {
     submittedAt: at,
     finishedAt: null,
   };
-  const job: MemoryJob = { row, ...newShards(tx, tables, given), votes: [], reused: [], appended: [], logs: [], reports: new Map() };
+  const reports = copiedRecords(tables, inheritedRecords(given));
+  const job: MemoryJob = { row, ...newShards(tx, tables, given), votes: [], reused: [], appended: [], logs: [], reports };
   tx.put(tables.jobs, id, job);
   return job;
 }

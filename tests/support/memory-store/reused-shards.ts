@@ -4,6 +4,7 @@ import type { ShardUnderChange } from '#store/rules/shard-rules.ts';
 import { bySubmission, FINAL } from './jobs.ts';
 import { holdEpochs, type MemoryJob, type Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
+import { copiedRecords } from './watch-records.ts';
 
 export function reuseMethods(connection: Connection, tables: Tables): ReuseMethods {
   return {
@@ -23,7 +24,7 @@ export function reuseMethods(connection: Connection, tables: Tables): ReuseMetho
         const job = tables.jobs.get(id);
         if (job?.row.state !== 'queued' || job.row.spec.reusedShards !== undefined) return false;
         const reused = shards.flatMap(({ votes }) => structuredClone(votes)).sort((a, b) => a.index - b.index);
-        tx.set<MemoryJob>(job, { row: { ...job.row, spec: structuredClone(spec) }, reused });
+        tx.set<MemoryJob>(job, { row: { ...job.row, spec: structuredClone(spec) }, reused, reports: copiedRecords(tables, shards) });
         for (const { index, output, decided } of shards) {
           const shard = job.shards[index];
           if (shard !== undefined) tx.set<ShardUnderChange>(shard, { state: 'provisional', wanted: 0, output, decided });

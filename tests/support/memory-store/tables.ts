@@ -18,7 +18,7 @@ import type { ErasureRow } from '#store/erasures.ts';
 import type { ReusedVote } from '#store/reused-shards.ts';
 import type { AnswerRow } from '#store/answers.ts';
 import type { AppendedShard } from '#store/appended-shards.ts';
-import type { AttemptReportRow, LogRow } from '#store/attempt-reports.ts';
+import type { LogRow, StoredAttemptReport } from '#store/attempt-reports.ts';
 import type { HistoryBucketRow } from '#store/grid-history.ts';
 import type { CheckpointRow } from '#store/objects.ts';
 import { FIRST_STAMP } from '#store/pools.ts';
@@ -70,7 +70,7 @@ export interface MemoryJob {
   /** In the order of their ids. */
   logs: readonly LogRow[];
   /** By attempt. */
-  reports: ReadonlyMap<number, AttemptReportRow>;
+  reports: ReadonlyMap<number, StoredAttemptReport>;
 }
 
 /** A deployment and its dependent rows. */

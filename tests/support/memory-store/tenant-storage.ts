@@ -21,6 +21,7 @@ function partsOfJob(tables: Tables, { row, votes, reused, appended, reports, log
     ...partsOf('outputs', [...votes, ...reused].map(({ refusal, bytes, output }) => (refusal === null ? (bytes?.length ?? output.sha256) : 0))), // prettier-ignore
     ...partsOf('outputs', [...Array.from(reports.values(), (each) => each.failedFiles?.sha256 ?? 0), ...checkpoints.map((each) => each?.object.size ?? 0)]), // prettier-ignore
     ['logs', sum(logs.map(({ bytes }) => bytes.length))],
+    ['logs', sum(Array.from(reports.values(), ({ record }) => (record === undefined ? 0 : JSON.stringify(record).length)))],
   ];
 }
 

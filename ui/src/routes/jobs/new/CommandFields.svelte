@@ -71,7 +71,7 @@
   </div>
   <div class="code"><TextField label="Variables" name="--env" rows={2} placeholder="e.g. LEVEL=debug" hint="One NAME=value per line. Put passwords and tokens into secrets." bind:value={form.env} /></div>
 </Fold>
-<Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={hasAny('cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'copies', 'os', 'pool', 'power')}>
+<Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={hasAny('cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'copies', 'watch', 'os', 'pool', 'power')}>
   <div class="row narrow">
     <TextField label="Cores per shard" name="--cpus" placeholder="default: 1" bind:value={form.cpus} />
     <TextField label="Memory per shard" name="--memory" placeholder="default: as needed" bind:value={form.memory} />
@@ -84,6 +84,7 @@
     <TextField label="Device pools" name="--pool" placeholder="default: any" bind:value={form.pool} />
     <TextField label="Power" name="--power" placeholder="default: mains" hint="Or any, for battery too." bind:value={form.power} />
     <TextField label="Spare copies" name="--copies" placeholder="default: on" hint="Or off." bind:value={form.copies} />
+    <TextField label="Watch for missing files" name="--watch" placeholder="default: on" hint="Or off." bind:value={form.watch} />
   </div>
 </Fold>
 <Fold title="Buckets" hint="inputs and results in S3" open={hasAny('input', 'out')}>

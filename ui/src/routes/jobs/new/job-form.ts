@@ -30,6 +30,7 @@ export interface JobForm {
   maxParallel: string;
   power: string;
   copies: string;
+  watch: string;
   /** Names, separated by commas. */
   os: string;
   pool: string;
@@ -65,6 +66,7 @@ export function emptyForm(): JobForm {
     ...environment,
     ...resources,
     copies: '',
+    watch: '',
     allowHost: '',
     secret: '',
     mount: '',
@@ -79,7 +81,20 @@ export interface CommandRequest {
 }
 
 const LISTS = ['conda', 'pip', 'npm', 'os', 'pool', 'allowHost', 'secret', 'mount'] as const;
-const SINGLE_VALUES = ['image', 'cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'copies', 'power', 'out'] as const;
+const SINGLE_VALUES = [
+  'image',
+  'cpus',
+  'memory',
+  'gpus',
+  'time',
+  'retries',
+  'quorum',
+  'maxParallel',
+  'copies',
+  'watch',
+  'power',
+  'out',
+] as const;
 
 function linesOf(text: string): string[] {
   return text.split('\n').flatMap((line) => line.trim() || []);
