@@ -9,6 +9,7 @@ const CONTAINERS = 'integration/deploy/containers.slow';
 const MANUAL = 'integration/manual.slow';
 const OLLAMA_CLIENTS = 'conformance/ollama-clients.slow';
 const CODING_AGENTS = 'conformance/coding-agents.slow';
+const LOCAL_RESULTS = 'integration/local-results.slow';
 const IMAGE_JOB = 'integration/builds/image-job';
 const IMAGES = 'integration/builds/images.slow';
 const BUILDS = 'integration/builds/{conda,packages,images,pypi,functions}.slow';
@@ -36,7 +37,7 @@ export const BUBBLEWRAP: Tool = {
 export const USER_NAMESPACES: Tool = {
   ...BUBBLEWRAP,
   name: 'user namespaces',
-  files: [IMAGE_JOB, IN_SANDBOX, 'integration/builds/{conda,packages,images,pypi}.slow', TRANSCRIPTION],
+  files: [LOCAL_RESULTS, IMAGE_JOB, IN_SANDBOX, 'integration/builds/{conda,packages,images,pypi}.slow', TRANSCRIPTION],
 };
 
 const SYSTEM: readonly Tool[] = [
@@ -126,6 +127,21 @@ const WORKLOADS: readonly Tool[] = [
     check: inSystem('mvn chromium rpm rpmbuild'),
     files: ['integration/access/machine-software.slow'],
     recipe: { apt: 'maven chromium rpm' },
+  },
+  {
+    name: 'real-programs',
+    check: `${inSystem('blender lowriter ngspice gdalinfo octave-cli pandoc pdflatex pdftotext ccx gnuplot ocrmypdf samtools')}
+      ${inSystem('xvfb-run xauth xdpyinfo jupyter-execute javac gfortran strace')}
+      /usr/bin/python3 -c 'import numpy, zmq, ipykernel' && PATH=/usr/local/go/bin:/usr/bin command -v go`,
+    files: [LOCAL_RESULTS],
+    needs: ['everyday-programs', 'packaged-software', 'postgresql-15', 'micromamba', 'bubblewrap-0.12'],
+    recipe: {
+      apt: [
+        'blender libreoffice-writer ngspice gdal-bin octave pandoc texlive-latex-recommended lmodern poppler-utils calculix-ccx',
+        'gnuplot-nox ocrmypdf samtools xvfb xauth x11-utils jupyter-core python3-nbclient python3-ipykernel python3-numpy',
+        'default-jdk-headless gfortran golang-go strace',
+      ].join(' '),
+    },
   },
   {
     name: 'runtimes',
